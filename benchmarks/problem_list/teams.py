@@ -6,6 +6,7 @@ import numpy as np
 
 from benchmarks.cpu import REPEATS, measure_median_ms
 from benchmarks.results import Result
+from brokers.alerts.models import Recipient
 
 EVERY_MS = 5_000
 FIRING = 1_000
@@ -13,7 +14,7 @@ FIRING = 1_000
 
 def measure_teams(queues: int, teams: int, rules: int) -> list[Result]:
     from brokers.alerts.evaluate import evaluate_rules
-    from brokers.alerts.models import Alert, Channel, Notification, Rule
+    from brokers.alerts.models import Channel, Notification, Rule
     from brokers.clock import now_ms
     from brokers.registry import slots
     from brokers.registry.models import Broker
@@ -49,7 +50,7 @@ def measure_teams(queues: int, teams: int, rules: int) -> list[Result]:
 
     def reset_notifications() -> None:
         Notification.objects.all().delete()
-        Alert.objects.update(told_ms=None)
+        Recipient.objects.all().delete()
 
     def list_queues() -> None:
         rows = QUEUES.load_rows(rights, list_broker_states(rights, now_ms()))

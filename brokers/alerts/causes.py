@@ -1,12 +1,16 @@
-"""Finds the root cause of an alert: an unreachable broker, a stopped node or missing consumers."""
+"""Defines which faults can explain which problems. Incidents and the suppression of notifications both use this."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import math
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
 
-from django.db.models import Q
+from django.db.models import Exists, OuterRef
 
-from brokers.alerts.models import OPEN, Alert, AlertPhase, AlertSeverity, Rule
+from brokers.alerts.models import Hold, Recipient, Rule
+from brokers.health.problem import Code
+from brokers.problems.faults import BACKLOG, ProblemIdentity
 from brokers.series.metrics import Kind
 
 # An effect can appear before its cause, because metrics are polled at different intervals. It can also outlast the
@@ -14,105 +18,84 @@ from brokers.series.metrics import Kind
 SLACK_MS = 120_000
 # Consumers need longer to clear a queue's backlog.
 QUEUE_SLACK_MS = 1_800_000
-# An alert that starts this long after a node went down has its own cause and must not be suppressed.
-FOLLOWS_MS = 600_000
-
-_OF_A_BROKER, _OF_A_NODE = (Kind.BROKER, "staleness"), (Kind.NODE, "running")
 # Queue metrics in causal order: without consumers the backlog grows, and then consumer lag rises.
 OF_A_QUEUE = ("consumer_state", "growth", "time_lag")
 
+# Topics are stored in `Recipient.topic`.
+UNREACHABLE, ALARM = "unreachable", "alarm"
+CONSUMER_TIMEOUT = "consumer_timeout"
+_LOSS_CODES = frozenset({Code.LOSING_MESSAGES, Code.EXPIRING, Code.FAILING, "unroutable"})
+_LOSS_METRICS = frozenset({"drop_rate", "return_rate", "unroutable_rate", "failure_ratio"})
 
-class RootCauseIndex:
-    """An index of open and recently resolved alerts, used to find the root cause of an alert.
 
-    Load the alerts with `select_related("rule")`.
+class Cause(NamedTuple):
+    """A fault that explains a problem, if the problem began between `lead_ms` before and `within_ms` after the fault.
+
+    `topic` identifies the fault. It still explains the problem for `linger_ms` after it is resolved.
     """
 
-    def __init__(self, alerts: Iterable[Alert] = ()) -> None:
-        self._wide: list[Alert] = []
-        self._by_queue: dict[tuple[int, int], list[Alert]] = {}
-        for alert in alerts:
-            if alert.kind == Kind.QUEUE:
-                self._by_queue.setdefault((alert.broker_id, alert.slot), []).append(alert)
-            else:
-                self._wide.append(alert)
+    topic: str
+    within_ms: float = math.inf
+    linger_ms: int = SLACK_MS
+    lead_ms: float = SLACK_MS
 
-    def find_root_cause_alert(self, alert: Alert, now_ms: int) -> Alert | None:
-        """Return the alert that is the root cause of the given alert, or None."""
-        own = (cause for cause in self._wide if cause.broker_id == alert.broker_id and cause.pk != alert.pk)
-        wide_cause = next(
-            (cause for cause in own if _is_broker_wide_cause(cause, alert.rule, alert.began_ms, now_ms)), None
-        )
-        if wide_cause is not None or alert.kind != Kind.QUEUE:
-            return wide_cause
-        same = self._by_queue.get((alert.broker_id, alert.slot), ())
-        return next((cause for cause in same if _is_caused_by_alert_on_same_queue(cause, alert, now_ms)), None)
+    def explains(self, effect_ms: int, began_ms: int, ended_ms: int | None, now_ms: int) -> bool:
+        """Return whether a fault from `began_ms` to `ended_ms` explains a problem that began at `effect_ms`."""
+        if ended_ms is not None and (effect_ms > ended_ms or now_ms - ended_ms > self.linger_ms):
+            return False
+        return -self.lead_ms <= effect_ms - began_ms <= self.within_ms
 
 
-class BrokerWideCauses:
-    """The broker and node alerts that could be the root cause of other alerts on the same broker."""
-
-    def __init__(self, causes: list[Alert], now_ms: int) -> None:
-        self._causes, self._now_ms = causes, now_ms
-
-    @classmethod
-    def load(cls, broker_id: int, now_ms: int) -> BrokerWideCauses | None:
-        """Load the broker and node alerts that could be root causes, or return None if there are none."""
-        rows = Alert.objects.filter(
-            build_root_cause_filter(now_ms), broker_id=broker_id, kind__in=[Kind.BROKER, Kind.NODE]
-        )
-        causes = list(rows.select_related("rule"))
-        return cls(causes, now_ms) if causes else None
-
-    def find_rule_of_root_cause_alert(self, alert_id: int, rule: Rule, began_ms: int) -> Rule | None:
-        """Find the alert that caused the given alert, and return its rule. Return None if there is none."""
-        others = (cause for cause in self._causes if cause.pk != alert_id)
-        return next(
-            (cause.rule for cause in others if _is_broker_wide_cause(cause, rule, began_ms, self._now_ms)), None
-        )
+def get_topic(fault: ProblemIdentity, check: Code | None, rule: Rule | None) -> str:
+    """Return the topic of a failed health check or an alert, or "" if it can't explain other problems."""
+    if rule and rule.kind == Kind.QUEUE:
+        return _get_queue_topic(fault, rule, rule.measure) if rule.measure in OF_A_QUEUE[:-1] else ""
+    if (rule and rule.self_service) or check is Code.LATE:
+        return ""
+    if check in {Code.MEMORY_ALARM, Code.DISK_ALARM} or (rule and rule.measure in {"memory_alarm", "disk_alarm"}):
+        return ALARM
+    if fault.code == Code.NODE_DOWN:
+        return f"node:{fault.name}"
+    if fault.code == CONSUMER_TIMEOUT:
+        return f"timeout:{fault.vhost}/{fault.name}"
+    return UNREACHABLE if fault.code == Code.UNREACHABLE else ""
 
 
-def build_root_cause_filter(now_ms: int) -> Q:
-    """Return a query filter for the alerts that could currently be the root cause of other alerts."""
-    kinds = Q(kind=Kind.QUEUE.value, rule__measure__in=OF_A_QUEUE[:-1])
-    for kind, measure in (_OF_A_BROKER, _OF_A_NODE):
-        kinds |= Q(kind=kind.value, rule__measure=measure, rule__self_service=False)
-    lasting = Q(state__in=OPEN) | Q(fired_ms__isnull=False, ended_ms__gte=now_ms - QUEUE_SLACK_MS)
-    return kinds & lasting
+def iter_possible_causes(
+    fault: ProblemIdentity, check: Code | None, rule: Rule | None, nodes: Iterable[str]
+) -> Iterator[Cause]:
+    """Yield the faults that could explain a failed health check or an alert. Its object depends on `nodes`."""
+    # Two rules on the same outage, such as a warning and a later critical one, both notify.
+    if fault.code != Code.UNREACHABLE:
+        yield Cause(UNREACHABLE)
+    yield from (Cause(f"node:{node}") for node in nodes)
+    if fault.code == BACKLOG:
+        yield Cause(f"timeout:{fault.vhost}/{fault.name}", within_ms=SLACK_MS)
+    if fault.code == Code.PROBE_FAILED or fault.code.endswith(("publish_rate.below", "confirm_rate.below")):
+        yield Cause(ALARM)
+    elif check in {Code.STALLED, Code.STUCK_CONSUMER}:
+        # An alarm also blocks the acks of a consumer that publishes.
+        yield Cause(ALARM, within_ms=SLACK_MS, lead_ms=0)
+    if rule and rule.kind == Kind.QUEUE and rule.measure in OF_A_QUEUE:
+        for metric in OF_A_QUEUE[: OF_A_QUEUE.index(rule.measure)]:
+            yield Cause(_get_queue_topic(fault, rule, metric), linger_ms=QUEUE_SLACK_MS)
 
 
-def _is_broker_wide_cause(cause: Alert, rule: Rule, began_ms: int, now_ms: int) -> bool:
-    if not _is_cause_active(cause, now_ms, SLACK_MS) or began_ms < cause.began_ms - SLACK_MS:
-        return False
-    if cause.kind == Kind.BROKER:
-        # Two rules on the same condition, such as a warning and a later critical one, both notify.
-        return (rule.kind, rule.measure) != _OF_A_BROKER
-    return rule.kind not in {Kind.BROKER, Kind.NODE} and began_ms <= cause.began_ms + FOLLOWS_MS
+def is_message_loss(fault: ProblemIdentity, rule: Rule | None) -> bool:
+    """Return whether messages may be lost. No cause suppresses such a notification."""
+    return fault.code in _LOSS_CODES or (rule is not None and rule.measure in _LOSS_METRICS)
 
 
-def _is_caused_by_alert_on_same_queue(cause: Alert, alert: Alert, now_ms: int) -> bool:
-    """Return whether `alert` is a consequence of `cause`, another alert on the same queue.
+def find_suppressed_alerts(broker_ids: Iterable[int]) -> dict[int, str]:
+    """Return the title of the cause, by alert ID, for the alerts whose channels all got their cause instead.
 
-    Alerts that notify different recipients are always treated as unrelated.
+    An alert that was sent or can still escalate is left out, because someone must be able to acknowledge it.
     """
-    ranks, severities = OF_A_QUEUE, AlertSeverity.values
-    if alert.rule.measure not in ranks or ranks.index(cause.rule.measure) >= ranks.index(alert.rule.measure):
-        return False
-    if _get_rule_recipients(cause.rule) != _get_rule_recipients(alert.rule) or severities.index(
-        cause.severity
-    ) < severities.index(alert.severity):
-        return False
-    if cause.ended_ms is not None and alert.began_ms > cause.ended_ms:
-        return False
-    return _is_cause_active(cause, now_ms, QUEUE_SLACK_MS) and alert.began_ms >= cause.began_ms - SLACK_MS
+    rows = Recipient.objects.filter(broker_id__in=list(broker_ids), closed_ms=None, hold=Hold.SUPPRESSED)
+    others = Recipient.objects.filter(alert=OuterRef("alert")).exclude(hold=Hold.SUPPRESSED)
+    return {pk: cause for pk, cause in rows.filter(~Exists(others)).values_list("alert", "cause") if pk}
 
 
-def _get_rule_recipients(rule: Rule) -> tuple[object, ...]:
-    return rule.notify, rule.notify_owners, rule.escalate_to, rule.self_service
-
-
-def _is_cause_active(cause: Alert, now_ms: int, slack_ms: int) -> bool:
-    if cause.ended_ms is not None and now_ms - cause.ended_ms > slack_ms:
-        return False
-    # A pending alert counts as a cause for only two minutes, since it may never fire.
-    return cause.state != AlertPhase.PENDING or now_ms - cause.began_ms <= SLACK_MS
+def _get_queue_topic(fault: ProblemIdentity, rule: Rule, metric: str) -> str:
+    # An operator's rule must not suppress an administrator's rule.
+    return f"{metric}:{fault.key}:{rule.self_service:d}"

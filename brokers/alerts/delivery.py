@@ -22,7 +22,7 @@ from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.channels.services import decrypt_settings, requeue_undelivered_alerts
 from brokers.alerts.message import Message, deserialize_notification
-from brokers.alerts.models import OPEN, Alert, Attempt, Channel, Notification
+from brokers.alerts.models import AlertPhase, Attempt, Channel, Notification, Recipient
 from brokers.clock import DAY_MS
 from brokers.leases import Lease
 
@@ -127,17 +127,16 @@ def get_due_notifications() -> QuerySet[Notification]:
 
     This order keeps a failing notification from blocking the others.
 
-    A notification is not ready while an earlier one for the same channel, rule and broker is pending. This ensures that
+    A notification is not ready while an earlier one for the same channel and group is pending. This ensures that
     "resolved" never arrives before "firing".
     """
     now = clock.now_ms()
     before = Notification.objects.filter(
         channel=OuterRef("channel"),
-        rule=OuterRef("rule"),
-        broker=OuterRef("broker"),
+        group=OuterRef("group"),
         pk__lt=OuterRef("pk"),
         outcome=Outcome.DUE,
-    )
+    ).exclude(group="")
     rows = Notification.objects.filter(
         leases.build_available_lease_filter(now, LEASE_MS), next_try_ms__lte=now, channel__enabled=True
     )
@@ -224,18 +223,17 @@ def _drop_outdated_alerts(notification: Notification, message: Message) -> tuple
 
     Return the updated message and whether it still needs to be sent.
     """
-    alerts = Alert.objects.filter(
-        rule=notification.rule_id, broker=notification.broker_id, team_id=notification.team_id, state__in=OPEN
+    rows = Recipient.objects.filter(channel=notification.channel_id, closed_ms=None).exclude(
+        alert__state=AlertPhase.ENDED
     )
     if notification.kind == Notification.Kind.RESOLVED:
         if set(message.recipients) & set(message.incidents):
             return message, True  # these incidents are resolved, even if new alerts have fired since
-        return message, not alerts.filter(told_ms__gt=notification.created_ms).exists()
+        return message, not rows.filter(group=notification.group, sent_ms__gt=notification.created_ms).exists()
     if notification.kind != Notification.Kind.FIRING:
         return message, True
-    sent_with = {"escalated_ms" if message.escalated else "told_ms": notification.created_ms}
-    firing = set(alerts.filter(**sent_with).values_list("pk", flat=True))
-    objects = tuple(subject for subject in message.objects if subject.alert in firing)
+    firing = {alert or key for alert, key in rows.filter(notification=notification).values_list("alert", "problem_key")}
+    objects = tuple(subject for subject in message.objects if (subject.alert or subject.problem) in firing)
     return msgspec.structs.replace(message, objects=objects, count=len(firing)), bool(firing)
 
 

@@ -11,8 +11,8 @@ MOST_OBJECTS = 100
 class AlertedObject(msgspec.Struct, frozen=True, omit_defaults=True):
     """A queue, node or other object that a notification is about. Times are Unix milliseconds."""
 
-    # The alert's ID.
-    alert: int
+    # The alert's ID, or None for a problem that Warren detected without a rule.
+    alert: int | None
     kind: str
     name: str
     # A one-line description of the problem.
@@ -26,6 +26,8 @@ class AlertedObject(msgspec.Struct, frozen=True, omit_defaults=True):
     # The owner's name, and the queue's or the owner's runbook URL.
     team: str = ""
     runbook: str = ""
+    # The problem's key.
+    problem: str = ""
 
 
 class Message(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -36,7 +38,7 @@ class Message(msgspec.Struct, frozen=True, omit_defaults=True):
     - `count`: the number of affected objects, such as queues or nodes.
     - `recipients`: limits a retry to the recipients that missed the notification. If empty, all recipients get it.
     - `incidents`: the incidents to open or close in a service such as PagerDuty.
-    - `still`: the number of other alerts from the same rule that are still firing.
+    - `still`: the number of other alerts or problems in the same group that are still firing.
     """
 
     status: str
@@ -58,12 +60,16 @@ class Message(msgspec.Struct, frozen=True, omit_defaults=True):
     runbook: str = ""
     # Sent to the escalation channels because nobody acknowledged the alerts.
     escalated: bool = False
+    # What to do about the detected fault. In the text, it replaces the generic note of a built-in rule.
+    advice: str = ""
+    has_generic_note: bool = False
 
     @property
     def text(self) -> str:
         """The text below the title."""
         owner, runbook = self.team and f"Owner: {self.team}", self.runbook and f"Runbook: {self.runbook}"
-        footer = [line for line in (self.note, owner, runbook, self.link) if line]
+        note = "" if self.is_resolved or (self.advice and self.has_generic_note) else self.note
+        footer = [line for line in (self.advice, note, owner, runbook, self.link) if line]
         return "\n".join([*self.lines, *([""] if footer else []), *footer])
 
     @property

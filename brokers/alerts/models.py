@@ -109,16 +109,6 @@ class Alert(models.Model):
     peak = models.FloatField(null=True)
     # Why the alert ended, if not by recovering: `gone`, `rule`, `changed` or `broker`.
     ended_by = models.CharField(max_length=10, blank=True, default="")
-    # When the firing and resolved notifications were created, or null if they were not.
-    told_ms = models.BigIntegerField(null=True)
-    end_told_ms = models.BigIntegerField(null=True)
-    # A silence on this alert has expired, so its recipients are notified again.
-    tell_again = models.BooleanField(default=False, db_default=False)
-    # The team that was notified, or 0. Not a foreign key: a deleted team's channels still get the resolution.
-    team_id = models.BigIntegerField(default=0, db_default=0)
-    # When the alert escalates unless it is acknowledged, and when it escalated.
-    escalate_at_ms = models.BigIntegerField(null=True)
-    escalated_ms = models.BigIntegerField(null=True)
     acknowledged_ms = models.BigIntegerField(null=True)
     acknowledged_by = models.CharField(max_length=150, blank=True, default="")
     comment = models.TextField(blank=True, default="")
@@ -136,19 +126,6 @@ class Alert(models.Model):
             models.Index(fields=["broker", "state"], name="alert_by_broker"),
             models.Index(fields=["fired_ms"], name="alert_by_time"),
             models.Index(fields=["broker", "object"], name="alert_by_object"),
-            # These indexes let dashboard.notifying find the alerts that need a notification.
-            models.Index(fields=["rule", "broker"], name="alert_untold", condition=Q(state="firing", told_ms=None)),
-            models.Index(fields=["rule", "broker"], name="alert_again", condition=Q(tell_again=True)),
-            models.Index(
-                fields=["escalate_at_ms"],
-                name="alert_escalating",
-                condition=Q(state="firing", escalate_at_ms__isnull=False),
-            ),
-            models.Index(
-                fields=["rule", "broker"],
-                name="alert_end_untold",
-                condition=Q(told_ms__isnull=False, end_told_ms=None),
-            ),
         ]
 
 
@@ -223,6 +200,8 @@ class Channel(models.Model):
     enabled = models.BooleanField(default=True)
     # Receives other channels' failure reports, and alerts from rules that name no channel.
     fallback = models.BooleanField(default=False)
+    # Also receives the problems that Warren detects without a rule.
+    problems = models.BooleanField(default=False, db_default=False)
     # The minimum severity to send.
     least = models.CharField(max_length=10, choices=AlertSeverity.choices, default=AlertSeverity.NOTICE)
     changed_ms = models.BigIntegerField()
@@ -239,9 +218,9 @@ class Channel(models.Model):
 
 
 class Notification(models.Model):
-    """A message to be sent through one channel, covering one rule's alerts on one broker.
+    """A message to be sent through one channel, covering one group of alerts or problems.
 
-    The notification is saved in the same transaction as the alert changes that it reports, so it can't be lost. A
+    The notification is saved in the same transaction as its `Recipient` rows, so it can't be lost. A
     worker takes a lease on the row before sending it.
 
     `key` is an idempotency key, which lets receivers detect duplicates after a retry.
@@ -266,7 +245,8 @@ class Notification(models.Model):
     channel = models.ForeignKey(Channel, on_delete=models.CASCADE, related_name="notifications")
     rule = models.ForeignKey(Rule, on_delete=models.SET_NULL, null=True, related_name="notifications")
     broker = models.ForeignKey(Broker, on_delete=models.SET_NULL, null=True, related_name="notifications")
-    # As in `Alert`.
+    # As in `Recipient`. A channel gets the notifications of a group in order.
+    group = models.TextField(blank=True, default="", db_default="")
     team_id = models.BigIntegerField(default=0, db_default=0)
     kind = models.CharField(max_length=10, choices=Kind.choices)
     # A serialized `brokers.alerts.message.Message`.
@@ -283,6 +263,77 @@ class Notification(models.Model):
         indexes: ClassVar[list[models.Index]] = [
             models.Index(fields=["next_try_ms"], name="notification_due", condition=Q(next_try_ms__isnull=False)),
         ]
+
+
+class Hold(models.TextChoices):
+    """Why a recipient isn't being notified."""
+
+    SILENCED = "silenced"
+    ACKNOWLEDGED = "acknowledged"
+    NO_DATA = "no_data"  # the broker is paused or has no current data
+    PENDING = "pending"
+    RECOVERING = "recovering"
+    RECURRING = "recurring"
+    BATCHED = "batched"  # waiting for the group's next notification, or for that of a cause
+    SUPPRESSED = "suppressed"  # the channel got the cause
+    DUPLICATE = "duplicate"  # the channel got the same problem from another source
+    RETIRED = "retired"  # no longer routed to the channel, which still gets the resolution
+
+
+class Recipient(models.Model):
+    """Records that a channel should know about a problem, and whether it was notified.
+
+    The evidence is `alert`, or, if that is null, what Warren detected without a rule.
+    """
+
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="recipients")
+    channel = models.ForeignKey(Channel, on_delete=models.CASCADE, related_name="recipients")
+    alert = models.ForeignKey(Alert, on_delete=models.CASCADE, null=True, related_name="recipients")
+    problem_key = models.CharField(max_length=20, db_index=True)
+    kind = models.CharField(max_length=10)
+    vhost = models.TextField(blank=True, default="")
+    name = models.TextField(blank=True, default="")
+    # The channel is notified only if nobody acknowledges the problem.
+    escalation = models.BooleanField(default=False)
+    # These five don't change once sent, because receivers identify an alert by its title and severity.
+    title = models.TextField()
+    severity = models.CharField(max_length=10, choices=AlertSeverity.choices)
+    level = models.PositiveSmallIntegerField(default=0)
+    # The team that the channel belongs to, or 0. Not a foreign key: a deleted team still gets the resolution.
+    team_id = models.BigIntegerField(default=0)
+    # Rows with the same group and channel share their notifications.
+    group = models.TextField(blank=True, default="")
+    # Set if this problem can explain others. See `brokers.alerts.causes`.
+    topic = models.TextField(blank=True, default="")
+    began_ms = models.BigIntegerField()
+    # When the next notification is due, not counting reminders.
+    due_ms = models.BigIntegerField(null=True)
+    hold = models.CharField(max_length=12, choices=Hold.choices, blank=True, default="")
+    # The title of what the channel got instead.
+    cause = models.TextField(blank=True, default="")
+    # The latest notification, and when the first and the latest were queued.
+    notification = models.ForeignKey(Notification, on_delete=models.SET_NULL, null=True, related_name="recipients")
+    first_sent_ms = models.BigIntegerField(null=True)
+    sent_ms = models.BigIntegerField(null=True)
+    # The incidents that the notifications opened in a service such as PagerDuty.
+    incidents = models.JSONField(default=list, blank=True)
+    # When the problem ended, and when the resolution was queued.
+    ended_ms = models.BigIntegerField(null=True)
+    closed_ms = models.BigIntegerField(null=True, db_index=True)
+
+    class Meta:
+        constraints: ClassVar[list[models.BaseConstraint]] = [
+            models.UniqueConstraint(fields=["alert", "channel", "escalation"], name="one_alert_recipient"),
+            models.UniqueConstraint(
+                fields=["problem_key", "channel", "escalation", "level"],
+                condition=Q(alert=None, closed_ms=None),
+                name="one_problem_recipient",
+            ),
+        ]
+
+    @property
+    def evidence_id(self) -> int | str:
+        return self.alert_id or self.problem_key
 
 
 class Attempt(models.Model):

@@ -32,7 +32,7 @@ def save_rule(rule: Rule, by_whom: str) -> Rule:
         rule.error = ""
     rule.save()
     # Notified alerts keep their severity, because it is part of their identity in Alertmanager.
-    untold = Alert.objects.filter(rule=rule, state__in=OPEN, told_ms=None)
+    untold = Alert.objects.filter(rule=rule, state__in=OPEN).exclude(recipients__sent_ms__gt=0)
     untold.exclude(severity=rule.severity).update(severity=rule.severity)
     return rule
 

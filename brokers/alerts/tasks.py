@@ -8,7 +8,7 @@ from django.db.models import Q
 from brokers import clock
 from brokers.alerts.due_check import get_unresponsive_brokers
 from brokers.alerts.evaluate import evaluate_rules
-from brokers.alerts.models import OPEN, Alert, Notification
+from brokers.alerts.models import OPEN, Alert, Notification, Recipient
 from brokers.batch_delete import KEEPS_MS, delete_in_batches
 from brokers.clock import DAY_MS
 
@@ -30,6 +30,10 @@ def tidy() -> int:
     """Delete old alerts and notifications."""
     now = clock.now_ms()
     old = Q(fired_ms=None, ended_ms__lt=now - KEEPS_PENDING_MS) | Q(ended_ms__lt=now - KEEPS_MS)
-    return delete_in_batches(Alert.objects.exclude(state__in=OPEN).filter(old)) + delete_in_batches(
-        Notification.objects.exclude(outcome=Notification.Outcome.DUE).filter(created_ms__lt=now - KEEPS_MS)
+    return (
+        delete_in_batches(Recipient.objects.filter(closed_ms__lt=now - KEEPS_MS))
+        + delete_in_batches(Alert.objects.exclude(state__in=OPEN).filter(old))
+        + delete_in_batches(
+            Notification.objects.exclude(outcome=Notification.Outcome.DUE).filter(created_ms__lt=now - KEEPS_MS)
+        )
     )

@@ -1,4 +1,4 @@
-"""Chooses the channels that are notified about an alert, initially and on escalation."""
+"""Chooses the channels that are notified about a problem, initially and on escalation."""
 
 from __future__ import annotations
 
@@ -27,11 +27,6 @@ class NotificationRoute:
     def channels(self) -> list[Channel]:
         """The channels to notify now. Without a first channel, nobody would acknowledge, so the second don't wait."""
         return self.first or self.second
-
-    @property
-    def escalate_to(self) -> list[Channel]:
-        """The channels to notify later about an alert that fires now."""
-        return self.second if self.first else []
 
     @property
     def team_id(self) -> int:
@@ -66,3 +61,23 @@ def choose_notification_channels(rule: Rule, owner: Team | None, enabled: Sequen
     delay_ms = team.escalate_after_ms if team and team_escalation else rule.escalate_after_ms
     team = team if team_channels or team_escalation else None
     return NotificationRoute(team, first, second, delay_ms)
+
+
+class ProblemRouter:
+    """Chooses the channels for the problems that Warren detects without a rule."""
+
+    def __init__(self, enabled: Sequence[Channel], teams: Collection[Team]) -> None:
+        self._channels = [channel for channel in enabled if channel.problems]
+        self._catch_all = [channel for channel in self._channels if channel.fallback]
+        if not self._catch_all:
+            reserved = {name for team in teams for name in (*team.notify, *team.escalate_to)}
+            reserved.update(*Rule.objects.values_list("escalate_to", flat=True))
+            self._catch_all = [one for one in self._channels if one.name not in reserved or len(enabled) == 1]
+
+    def choose_channels(self, severity: str, owner: Team | None) -> NotificationRoute:
+        """Choose the owner's channels, or else the fallback channels, or else the channels that no team uses."""
+        has_channel = owner is not None and any(channel.name in owner.notify for channel in self._channels)
+        names = [] if has_channel else [channel.name for channel in self._catch_all]
+        return choose_notification_channels(
+            Rule(severity=severity, notify=names, notify_owners=True), owner, self._channels
+        )

@@ -41,6 +41,12 @@ def save_channel(
         return channel
 
 
+def enable_problem_notifications(actor: Actor) -> None:
+    """Let every channel receive the problems that Warren detects without a rule."""
+    for channel in Channel.objects.filter(problems=False):
+        save_channel(actor, channel.name, channel.kind, None, {"problems": True}, channel)
+
+
 def delete_channel(actor: Actor, channel: Channel) -> None:
     """Delete a channel and its queued notifications. Raises ActionRefusedError if a rule or team still uses the
     channel.

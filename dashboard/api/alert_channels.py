@@ -50,7 +50,7 @@ def list_channels(request: HttpRequest, query: Query[PageQuery]) -> dict[str, An
 def add_channel(request: HttpRequest, response: HttpResponse, body: NewChannel) -> Status[ChannelItem]:
     """Add a notification channel. To check that it works, call the channel's `/test` endpoint."""
     reject_unknown_params(request)
-    columns = {"enabled": body.enabled, "fallback": body.fallback, "least": str(body.least)}
+    columns = body.model_dump(exclude_none=True, exclude={"name", "kind", "settings"}, mode="json")
     try:
         channel = acting.save_channel(get_api_actor(request), body.name, body.kind, body.settings, columns)
     except FormError as error:

@@ -120,8 +120,9 @@ class ChannelItem(Schema):
     settings: dict[str, Any] = Field(description="Stored secrets are returned as null.")
     enabled: bool
     fallback: bool = Field(
-        description="The channel is notified for rules that have no channel, and when other channels fail."
+        description="The channel is notified for rules and problems that have no channel, and when other channels fail."
     )
+    problems: bool = Field(description="The channel also gets the problems that Warren detects without a rule.")
     least: AlertSeverity = Field(description="The minimum severity to notify.")
     last_at: Moment | None = Field(description="The time of the last delivery attempt.")
     last_error: str = Field(description="The error from the last attempt. Empty if the notification was delivered.")
@@ -136,6 +137,7 @@ class NewChannel(StrictSchema):
     settings: dict[str, Any]
     enabled: bool = True
     fallback: bool = False
+    problems: bool | None = Field(None, description="Defaults to true, unless it is false for all existing channels.")
     least: AlertSeverity = AlertSeverity.NOTICE
 
 
@@ -146,6 +148,7 @@ class ChannelChange(StrictSchema):
     settings: dict[str, Any] | None = None
     enabled: bool | None = None
     fallback: bool | None = None
+    problems: bool | None = None
     least: AlertSeverity | None = None
 
 
@@ -247,6 +250,7 @@ def serialize_channel(channel: Channel, settings: dict[str, Any]) -> ChannelItem
         settings=settings,
         enabled=channel.enabled,
         fallback=channel.fallback,
+        problems=channel.problems,
         least=AlertSeverity(channel.least),
         last_at=format_timestamp(channel.last_ms),
         last_error=channel.last_error,

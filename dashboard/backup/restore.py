@@ -21,7 +21,8 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.migrations.executor import MigrationExecutor
 
 from brokers import clock
-from brokers.alerts.models import OPEN, Alert, Channel, Notification
+from brokers.alerts.channels.services import requeue_undelivered_alerts
+from brokers.alerts.models import Channel, Notification
 from brokers.clock import HOUR_MS
 from brokers.jobs.models import Job, JobRequest, JobState
 from brokers.registry.credentials import get_fernet
@@ -116,9 +117,10 @@ def restore_backup_from_file(path: Path, *, replace: bool) -> RestoreOutcome:
 
 def _discard_overdue_notifications() -> None:
     old = Notification.objects.filter(outcome=Notification.Outcome.DUE, created_ms__lt=clock.now_ms() - _OLD_NEWS_MS)
-    firing = Alert.objects.filter(state__in=OPEN, told_ms__in=old.values("created_ms"))
-    firing.update(told_ms=None)
+    channel_ids = set(old.values_list("channel_id", flat=True))
     old.update(outcome=Notification.Outcome.GIVEN_UP, next_try_ms=None)
+    for channel_id in channel_ids:
+        requeue_undelivered_alerts(channel_id)
 
 
 def move_to_postgresql(url: str, *, replace: bool) -> MoveOutcome:

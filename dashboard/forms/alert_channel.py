@@ -9,14 +9,14 @@ from django.http import QueryDict
 
 from brokers.alerts.channels.base import ChannelKind, DeliveryError
 from brokers.alerts.channels.form import Field, FormError, list_form_fields
-from brokers.alerts.channels.services import get_redacted_settings
+from brokers.alerts.channels.services import get_redacted_settings, has_problem_notifications
 from brokers.alerts.models import AlertSeverity, Channel
 from dashboard.accounts.audit import Actor
 from dashboard.actions import alert_channels as acting
 from dashboard.forms import fields
 from dashboard.forms.base import Form
 
-_LEAST = {"notice": "All alerts", "warning": "Warning and critical alerts", "critical": "Critical alerts only"}
+_LEAST = {"notice": "All severities", "warning": "Warning and critical", "critical": "Critical only"}
 
 
 class ChannelForm(Form):
@@ -28,9 +28,13 @@ class ChannelForm(Form):
 
     name = fields.Name("Name", mono=False, attrs={"maxlength": 200})
     least = fields.OpenChoice("Send", choices=_LEAST)
+    problems = fields.Checkbox(
+        "Send detected problems",
+        "Notify about the problems that Warren detects without a rule, such as failing consumers or a down node.",
+    )
     fallback = fields.Checkbox(
         "Use as a fallback channel",
-        "If a rule has no notification channel, its alerts go to this channel. Warren also notifies you here if "
+        "Problems and alerts that have no team or rule channel go here. Warren also notifies you here if "
         "another notification channel fails.",
     )
     enabled = fields.Checkbox("Enabled")
@@ -42,6 +46,7 @@ class ChannelForm(Form):
         if channel is None:
             # The first channel becomes the fallback for rules without a channel.
             self.initial = {"least": AlertSeverity.NOTICE, "enabled": True, "fallback": not Channel.objects.exists()}
+            self.initial["problems"] = has_problem_notifications()
         else:
             self.initial = {name: getattr(channel, name) for name in self.fields}
             # If the encryption key is lost, the settings must be entered again.
@@ -58,7 +63,7 @@ class ChannelForm(Form):
         """Save the channel, and return whether that succeeded. On failure, the errors are added to the form."""
         data = self.cleaned_data
         settings = {name: data[field] for name, field in self.settings.items()}
-        columns = {name: data[name] for name in ("enabled", "fallback")}
+        columns = {name: data[name] for name in ("enabled", "fallback", "problems")}
         columns["least"] = data["least"] or AlertSeverity.NOTICE
         try:
             acting.save_channel(actor, data["name"], self.kind.name, settings, columns, self.channel)

@@ -1,1 +1,1 @@
-"""Decides when and where to notify about alerts. `brokers.alerts.delivery` sends the messages."""
+"""Decides when and where to notify about problems. `brokers.alerts.delivery` sends the messages."""

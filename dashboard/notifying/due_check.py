@@ -5,72 +5,58 @@ The Celery beat process runs them every second. This module imports little, to k
 
 from __future__ import annotations
 
-from typing import Any
-
 from django.conf import settings
-from django.db.models import Exists, Max, OuterRef, Q, QuerySet
+from django.db.models import Exists, OuterRef, Q, QuerySet
 
-from brokers.alerts.models import OPEN, Alert, AlertPhase, AlertSeverity, Channel, Notification, Silence
+from brokers.alerts.models import (
+    Alert,
+    AlertPhase,
+    AlertSeverity,
+    Channel,
+    Hold,
+    Notification,
+    Recipient,
+    Silence,
+)
 from brokers.clock import HOUR_MS
 
 # A channel that fails for this long is reported through other channels, at most once per this interval.
 FAILS_MS = 300_000
-# The alerts that share a notification.
-GROUP = ("rule_id", "broker_id", "team_id")
+# An alert without a channel never gets a recipient, so it counts as new for only this long.
+_NEW_MS = 30_000
 
 
 def has_pending_notifications(now: int) -> bool:
-    """Return whether any notification may be due. Raises DatabaseError."""
-    return (
-        get_alerts_awaiting_notification().exists()
-        or get_alerts_to_renotify().exists()
-        or get_alerts_to_escalate(now).exists()
-        or get_alerts_announced_as_firing().exclude(state__in=OPEN).exists()
-        or get_ended_silences(now).exists()
-        or get_alert_groups_needing_reminder(now).exists()
-        or get_failing_channels(now).exists()
-    )
+    """Return whether any notification may be due. Raises DatabaseError.
 
-
-def get_alerts_awaiting_notification() -> QuerySet[Alert]:
-    """Return the firing, unacknowledged alerts for which no notification has been sent yet."""
-    return Alert.objects.filter(state=AlertPhase.FIRING, told_ms=None, acknowledged_ms=None, broker__paused=False)
-
-
-def get_alerts_to_renotify() -> QuerySet[Alert]:
-    """Return the firing alerts that need another notification, for example because a silence has ended."""
-    return Alert.objects.filter(state=AlertPhase.FIRING, tell_again=True, acknowledged_ms=None, broker__paused=False)
-
-
-def get_alerts_to_escalate(now: int) -> QuerySet[Alert]:
-    """Return the unacknowledged alerts whose escalation delay has passed."""
-    due = Alert.objects.filter(state=AlertPhase.FIRING, escalate_at_ms__lte=now, told_ms__isnull=False)
-    return due.filter(acknowledged_ms=None, tell_again=False, broker__paused=False)
-
-
-def get_alerts_announced_as_firing() -> QuerySet[Alert]:
-    """Return the alerts that were announced as firing but not yet as resolved."""
-    return Alert.objects.filter(told_ms__isnull=False, end_told_ms=None)
-
-
-def get_alert_groups_needing_reminder(now: int) -> QuerySet[Any, Any]:
-    """Return the groups of firing alerts that need a reminder.
-
-    A reminder is due WARREN_REMIND_HOURS hours after the group's last notification. Groups with a notification still
-    awaiting delivery are skipped.
+    Recipients that are on hold, and newly detected problems, are checked whenever problems are tracked.
     """
-    if settings.WARREN_REMIND_HOURS <= 0:
-        return Alert.objects.none()
-    before_ms = now - settings.WARREN_REMIND_HOURS * HOUR_MS
-    firing = get_alerts_announced_as_firing().filter(
-        state=AlertPhase.FIRING, acknowledged_ms=None, broker__paused=False, tell_again=False
+    rows = get_open_recipients()
+    reminder = (
+        Q(sent_ms__lte=get_reminder_cutoff_ms(now), escalation=False)
+        & ~Q(severity=AlertSeverity.NOTICE)
+        & ~Q(notification__outcome=Notification.Outcome.DUE)
     )
-    waits = Notification.objects.filter(
-        rule=OuterRef("rule"), broker=OuterRef("broker"), team_id=OuterRef("team_id"), outcome=Notification.Outcome.DUE
+    new = Alert.objects.filter(state=AlertPhase.FIRING, fired_ms__gte=now - _NEW_MS, acknowledged_ms=None)
+    other_fallbacks = Channel.objects.filter(enabled=True, fallback=True).exclude(pk=OuterRef("pk"))
+    routed = Recipient.objects.filter(alert=OuterRef("pk")).exclude(hold=Hold.PENDING)
+    return (
+        new.filter(~Exists(routed), broker__paused=False).exists()
+        or rows.filter(Q(due_ms__lte=now) | reminder, hold="", alert__acknowledged_ms=None).exists()
+        or rows.filter(alert__state=AlertPhase.ENDED, ended_ms=None).exists()
+        or get_ended_silences(now).exists()
+        or get_failing_channels(now).filter(Exists(other_fallbacks)).exists()
     )
-    loud = firing.exclude(severity=AlertSeverity.NOTICE).filter(~Exists(waits))
-    groups = loud.order_by().values("rule_id", "broker_id", "team_id")
-    return groups.annotate(last_ms=Max("told_ms")).filter(last_ms__lte=before_ms)
+
+
+def get_open_recipients() -> QuerySet[Recipient]:
+    """Return the recipients that are waiting for a notification or for its resolution."""
+    return Recipient.objects.filter(closed_ms=None)
+
+
+def get_reminder_cutoff_ms(now: int) -> int:
+    """Return the time up to which a notification is old enough for a reminder, or 0 if reminders are disabled."""
+    return int(now - settings.WARREN_REMIND_HOURS * HOUR_MS) if settings.WARREN_REMIND_HOURS > 0 else 0
 
 
 def get_ended_silences(now: int) -> QuerySet[Silence]:
@@ -84,9 +70,7 @@ def get_failing_channels(now: int) -> QuerySet[Channel]:
     After one warning, a channel is returned again only if it fails to deliver a new alert and no other channel delivers
     that alert either.
     """
-    elsewhere = Notification.objects.filter(
-        rule=OuterRef("rule"), broker=OuterRef("broker"), team_id=OuterRef("team_id"), created_ms=OuterRef("created_ms")
-    ).exclude(
+    elsewhere = Notification.objects.filter(group=OuterRef("group"), created_ms=OuterRef("created_ms")).exclude(
         Q(channel=OuterRef("channel"))
         | Q(outcome=Notification.Outcome.GIVEN_UP)
         # A notification waiting on another failing channel hasn't reached anyone either.

@@ -1,85 +1,160 @@
-"""Builds the notification messages for a group of alerts."""
+"""The layout that all notifications share, and the messages about resolutions and failing channels."""
 
 from __future__ import annotations
 
 import datetime as dt
-import math
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 
 from django.conf import settings
 from django.urls import reverse
 from msgspec.structs import replace
 
-from brokers.alerts.compiled_rule import STALENESS
 from brokers.alerts.message import MOST_OBJECTS, AlertedObject, Message
-from brokers.alerts.models import Alert, AlertSeverity, Channel, Notification
-from brokers.collect.models import PollState
+from brokers.alerts.models import Alert, AlertSeverity, Channel, Notification, Recipient
+from brokers.alerts.occurrences import get_problem_identity_for_alert
 from brokers.rabbitmq.errors import truncate_as_single_line
-from brokers.series.latest_snapshot import get_latest_snapshot
 from brokers.series.metrics import Kind
-from brokers.teams.ownership import Owners
 from dashboard import formats
 from dashboard.queries.alerts import words
-from dashboard.queries.alerts.current_values import get_current_value
-from dashboard.queries.alerts.problem_urls import get_alerts_url
 
 MOST_LINES = 10
-_PLURALS = {Kind.QUEUE: "queues", Kind.VHOST: "vhosts", Kind.EXCHANGE: "exchanges", Kind.NODE: "nodes"}
+_PLURALS = {"queue": "queues", "vhost": "vhosts", "exchange": "exchanges", "node": "nodes", "client": "clients"}
 
 
-def build_firing_message(alerts: Sequence[Alert], now_ms: int, owners: Owners, *, escalated: bool = False) -> Message:
-    """Return the notification message for a group of firing alerts, listing the worst first."""
+@dataclass(frozen=True, slots=True)
+class Subjects:
+    """What a message is about: a rule or problem `title`, and the first `objects` of `count`, worst first."""
+
+    title: str
+    broker: str
+    objects: Sequence[AlertedObject]
+    count: int
+    severity: str
+    path: str
+    note: str = ""
+    is_incident: bool = False
+
+    def format_count(self, count: int) -> str:
+        kinds = {one.kind for one in self.objects}
+        kind = kinds.pop() if len(kinds) == 1 else "problem"
+        return f"{count:,} {kind if count == 1 else _PLURALS.get(kind, 'problems')}"
+
+
+def load_alerts(ids: Sequence[int]) -> list[Alert]:
+    """Load alerts of one rule and broker. They share one instance of each, which avoids a query per alert."""
+    alerts = sorted(Alert.objects.in_bulk(set(ids)).values(), key=lambda alert: alert.pk)
+    if ids and not alerts:
+        raise Alert.DoesNotExist
+    for alert in alerts:
+        alert.rule, alert.broker = alerts[0].rule, alerts[0].broker
+    return alerts
+
+
+def describe_alerts(alerts: Sequence[Alert], describe: Callable[[Alert], str], path: str) -> Subjects:
+    """Describe alerts of one rule and broker, those farthest past the threshold first."""
     first = alerts[0]
-    ordered = sorted(alerts, key=_build_alert_sort_key(first))
-    is_told = all(alert.told_ms is not None for alert in alerts)
-    prefix = "Escalated" if escalated else "Still firing" if is_told else _get_worst_severity(alerts).label
-    title = f"{prefix}: {first.rule.name} ({_describe_affected_objects(ordered)})"
-    # Each message opens its own incident, because pagers don't page again for an incident that is already open.
-    parts = "warren", first.rule_id, first.broker_id, now_ms, first.team_id, escalated and "escalated"
-    incidents = ("-".join(str(part) for part in parts if part),)
-    more = _build_detail_lines_by_alert_id(alerts)
-
-    def format_line(alert: Alert) -> str:
-        since = f"since {formats.format_time_of_day(_get_problem_start_ms(alert), dt.UTC, now_ms)} UTC"
-        return f"{words.describe_firing_alert(alert, now_ms)} ({'; '.join(filter(None, (since, more.get(alert.pk))))})"
-
-    message = _add_owners_to_message(
-        _build_message(Notification.Kind.FIRING, title, ordered, now_ms, format_line, incidents), ordered, owners
-    )
-    if not escalated:
-        return message
-    unacknowledged = "Nobody has acknowledged " + ("this alert." if len(alerts) == 1 else "these alerts.")
-    return replace(message, escalated=True, lines=(unacknowledged, *message.lines))
-
-
-def _add_owners_to_message(message: Message, alerts: Sequence[Alert], owners: Owners) -> Message:
-    """Add the owning team and the runbook of each affected object to a notification."""
-    owned = [owners.get_object_ownership(alert.broker, alert.kind, alert.vhost, alert.object) for alert in alerts]
-    teams, runbooks = [one.team.name if one.team else "" for one in owned], [one.runbook for one in owned]
-    team = owned[0].team if len(set(teams)) == 1 else None
-    return replace(
-        message,
-        team=team.name if team else "",
-        runbook=runbooks[0] if len(set(runbooks)) == 1 else team.runbook if team else "",
-        objects=tuple(
-            replace(subject, team=name, runbook=runbook)
-            for subject, name, runbook in zip(message.objects, teams, runbooks, strict=False)
-        ),
+    objects = [
+        AlertedObject(
+            alert=alert.pk,
+            problem=get_problem_identity_for_alert(alert).key,
+            kind=alert.kind,
+            vhost=alert.vhost,
+            name=alert.object,
+            line=describe(alert),
+            value=alert.value,
+            fired_ms=alert.fired_ms,
+            ended_ms=alert.ended_ms,
+            severity=alert.severity,
+        )
+        for alert in sorted(alerts, key=_build_alert_sort_key(first))[:MOST_OBJECTS]
+    ]
+    return Subjects(
+        first.rule.name, first.broker.name, objects, len(alerts), _get_worst_severity(alerts), path, first.rule.note
     )
 
 
-def build_resolved_message(
-    alerts: Sequence[Alert], now_ms: int, incidents: Sequence[str] = (), still: int = 0
+def describe_problems(
+    rows: Sequence[Recipient], describe: Callable[[Recipient], str], title: str, broker: str, path: str
+) -> Subjects:
+    """Describe problems that Warren detected without a rule."""
+    objects = [
+        AlertedObject(
+            alert=None,
+            problem=row.problem_key,
+            kind=row.kind,
+            vhost=row.vhost,
+            name=broker if row.kind == Kind.BROKER else row.name,
+            line=f"{words.describe_object(broker, row.kind, row.vhost, row.name)}: {describe(row)}",
+            fired_ms=row.began_ms,
+            ended_ms=row.ended_ms,
+            severity=row.severity,
+        )
+        for row in rows[:MOST_OBJECTS]
+    ]
+    count, is_incident = len({row.problem_key for row in rows}), rows[0].group.startswith("incident:")
+    return Subjects(title, broker, objects, count, _get_worst_severity(rows), path, is_incident=is_incident)
+
+
+def describe_resolved_alerts(alerts: Sequence[Alert]) -> Subjects:
+    return describe_alerts(alerts, words.describe_resolved_alert, reverse("pages:alert_history"))
+
+
+def describe_resolved_problems(rows: Sequence[Recipient], ending: str = "") -> Subjects:
+    """Describe resolved problems. `ending` describes those that ended without being resolved."""
+    # A problem that got worse, or that escalated, has several rows.
+    began_ms = {row.problem_key: row.began_ms for row in sorted(rows, key=lambda row: -row.began_ms)}
+    distinct = list({(row.problem_key, row.severity): row for row in rows}.values())
+
+    def describe(row: Recipient) -> str:
+        if row.ended_ms is None:
+            return ending
+        return f"resolved after {formats.format_duration(max(0, row.ended_ms - began_ms[row.problem_key]) / 1000)}"
+
+    first = rows[0]
+    path = reverse("pages:broker_problems", args=[first.broker_id])
+    path += f"/{first.problem_key}" if len(began_ms) == 1 else "?status=resolved"
+    return describe_problems(
+        sorted(distinct, key=lambda row: not row.topic), describe, first.title, first.broker.name, path
+    )
+
+
+def build_resolved_message(subjects: Subjects, now_ms: int, incidents: Sequence[str], still: int) -> Message:
+    """Return a resolution that closes `incidents` in a pager, while `still` others of its group are firing."""
+    prefix, others = "Resolved", []
+    if still and subjects.is_incident:
+        prefix, others = "Partly resolved", [f"{still:,} {'problem is' if still == 1 else 'problems are'} still open."]
+    elif still:
+        others = [f"{subjects.format_count(still)} {'is' if still == 1 else 'are'} still firing."]
+    message = build_message(Notification.Kind.RESOLVED, prefix, subjects, others, now_ms)
+    return replace(message, incidents=tuple(incidents), still=still)
+
+
+def build_message(
+    kind: Notification.Kind, prefix: str, subjects: Subjects, more: Sequence[str], now_ms: int
 ) -> Message:
-    """Return the notification message for a group of resolved alerts, listing the worst alert first.
-
-    - `incidents`: the names of the incidents that the message closes in services such as PagerDuty.
-    - `still`: the number of alerts in the same group that are still firing.
-    """
-    ordered = sorted(alerts, key=_build_alert_sort_key(alerts[0]))
-    title = f"Resolved: {alerts[0].rule.name} ({_describe_affected_objects(ordered)})"
-    return _build_message(
-        Notification.Kind.RESOLVED, title, ordered, now_ms, words.describe_resolved_alert, incidents, still
+    """Return a message that lists the subjects, followed by the lines in `more`."""
+    first, lines = subjects.objects[0], list(dict.fromkeys(one.line for one in subjects.objects))
+    # An incident is named after its cause, which comes first.
+    if subjects.count == 1 or any(one.kind != first.kind for one in subjects.objects):
+        place = words.describe_object(subjects.broker, first.kind, first.vhost, first.name)
+    else:
+        place = f"{subjects.format_count(subjects.count)} on {formats.isolate_bidi_text(subjects.broker)}"
+    at = formats.format_time_of_day(now_ms, dt.UTC, now_ms)
+    return Message(
+        status=kind.value,
+        title=truncate_as_single_line(f"{prefix}: {subjects.title} ({place})", 300),
+        at_ms=now_ms,
+        lines=(*_truncate_lines(lines, subjects.count), *more, "", f"As of {at} UTC."),
+        count=subjects.count,
+        severity=subjects.severity,
+        rule=subjects.title,
+        broker=subjects.broker,
+        note=subjects.note,
+        link=f"{settings.PUBLIC_URL}{subjects.path}" if settings.PUBLIC_URL else "",
+        objects=tuple(
+            replace(one, severity="") if one.severity == subjects.severity else one for one in subjects.objects
+        ),
     )
 
 
@@ -102,77 +177,13 @@ def build_channel_failure_message(channel: Channel, waiting: Sequence[str], coun
     )
 
 
-def _build_message(
-    kind: Notification.Kind,
-    title: str,
-    alerts: Sequence[Alert],
-    now_ms: int,
-    line: Callable[[Alert], str],
-    incidents: Sequence[str],
-    still: int = 0,
-) -> Message:
-    first, named, worst = alerts[0], alerts[:MOST_OBJECTS], _get_worst_severity(alerts)
-    lines = [line(alert) for alert in named]
-    at = formats.format_time_of_day(now_ms, dt.UTC, now_ms)
-    others = [f"{_format_object_count(first, still)} {'is' if still == 1 else 'are'} still firing."] if still else []
-    return Message(
-        status=kind.value,
-        title=truncate_as_single_line(title, 300),
-        at_ms=now_ms,
-        lines=(*_truncate_lines(lines, len(alerts)), *others, "", f"As of {at} UTC."),
-        count=len(alerts),
-        severity=worst.value,
-        rule=first.rule.name,
-        broker=first.broker.name,
-        note=first.rule.note,
-        link=_build_notification_url(kind, alerts),
-        incidents=tuple(incidents),
-        still=still,
-        objects=tuple(
-            AlertedObject(
-                alert=alert.pk,
-                kind=alert.kind,
-                vhost=alert.vhost,
-                name=alert.object,
-                line=text,
-                value=alert.value,
-                fired_ms=alert.fired_ms,
-                ended_ms=alert.ended_ms,
-                severity="" if alert.severity == worst else alert.severity,
-            )
-            for alert, text in zip(named, lines, strict=True)
-        ),
-    )
-
-
-def _get_problem_start_ms(alert: Alert) -> int:
-    """Return when the problem behind an alert began.
-
-    For a stale data alert, this is when the broker stopped responding.
-    """
-    silent_ms = (alert.rule.above or 0) * 1000 if alert.rule.measure == STALENESS else 0
-    return int(alert.began_ms - silent_ms)
-
-
 def _truncate_lines(lines: Sequence[str], count: int) -> list[str]:
     more = count - MOST_LINES
     return [*lines[:MOST_LINES], *([f"and {more:,} more"] if more > 0 else [])]
 
 
-def _describe_affected_objects(alerts: Sequence[Alert]) -> str:
-    first = alerts[0]
-    if len(alerts) == 1:
-        return words.describe_alert_object(first)
-    return f"{_format_object_count(first, len(alerts))} on {formats.isolate_bidi_text(first.broker.name)}"
-
-
-def _format_object_count(first: Alert, count: int) -> str:
-    return f"{count:,} {first.kind if count == 1 else _PLURALS.get(Kind(first.kind), 'objects')}"
-
-
-def _get_worst_severity(alerts: Sequence[Alert]) -> AlertSeverity:
-    ranks = AlertSeverity.values
-    return AlertSeverity(max((alert.severity for alert in alerts), key=ranks.index))
+def _get_worst_severity(rows: Sequence[Alert | Recipient]) -> str:
+    return max({str(row.severity) for row in rows}, key=AlertSeverity.values.index)
 
 
 def _build_alert_sort_key(first: Alert) -> Callable[[Alert], float]:
@@ -184,61 +195,3 @@ def _build_alert_sort_key(first: Alert) -> Callable[[Alert], float]:
         return float("inf") if value is None else sign * value
 
     return get_sort_key
-
-
-def _build_notification_url(kind: Notification.Kind, alerts: Sequence[Alert]) -> str:
-    """Return the URL that a notification links to, or "" if Warren has no public URL.
-
-    For firing alerts, this is the page of the problem or the Problems list. For resolved alerts, it is the alert
-    history.
-    """
-    if not settings.PUBLIC_URL:
-        return ""
-    if kind == Notification.Kind.FIRING:
-        return f"{settings.PUBLIC_URL}{get_alerts_url(alerts)}"
-    return f"{settings.PUBLIC_URL}{reverse('pages:alert_history')}"
-
-
-def _build_detail_lines_by_alert_id(alerts: Sequence[Alert]) -> dict[int, str]:
-    """Return an extra line of detail for each alert in a notification, keyed by alert ID.
-
-    For a queue, the line gives the message and consumer counts. For a broker that is not responding, it gives the
-    error.
-    """
-    first = alerts[0]
-    if first.rule.measure == STALENESS:
-        state = PollState.objects.filter(broker=first.broker_id).first()
-        return (
-            {first.pk: truncate_as_single_line(state.error_sentence.rstrip("."), 300)}
-            if state and state.error_sentence
-            else {}
-        )
-    snapshot = get_latest_snapshot(first.broker_id) if first.kind == Kind.QUEUE else None
-    if snapshot is None:
-        return {}
-
-    def describe_queue(alert: Alert) -> str:
-        ready, consumers = (
-            get_current_value(snapshot, Kind.QUEUE, alert.slot, name) for name in ("ready", "consumers")
-        )
-        is_repeated = first.rule.measure == "consumer_state" and consumers == 0
-        parts = (
-            "" if first.rule.measure in {"ready", "total"} else _format_ready_message_count(ready),
-            "" if first.rule.dead_letters or is_repeated else _format_consumer_count(consumers),
-        )
-        return ", ".join(filter(None, parts))
-
-    # Larger groups are not listed individually.
-    return {alert.pk: describe_queue(alert) for alert in alerts} if len(alerts) <= MOST_OBJECTS else {}
-
-
-def _format_ready_message_count(count: float) -> str:
-    if math.isnan(count):
-        return ""
-    return "1 message ready" if count == 1 else f"{formats.format_count(count)} messages ready"
-
-
-def _format_consumer_count(count: float) -> str:
-    if math.isnan(count):
-        return ""
-    return "no consumers" if count == 0 else f"{formats.format_count(count)} consumer{'' if count == 1 else 's'}"

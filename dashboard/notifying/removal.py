@@ -1,10 +1,11 @@
-"""Announces firing alerts as resolved when their rule or broker is deleted.
+"""Announces open problems as resolved when their rule or broker is deleted.
 
 Otherwise, the incidents that they opened in external services would stay open forever.
 """
 
 from __future__ import annotations
 
+from collections import defaultdict
 from typing import Any
 
 from django.db.models import Q
@@ -23,40 +24,32 @@ def send_resolved_notifications_on_delete(instance: Rule | Broker, **_: Any) -> 
     # Import lazily: every Django process loads this module, but few delete anything.
     from brokers.alerts.delivery import LEASE_MS  # noqa: PLC0415
     from dashboard.notifying import messages  # noqa: PLC0415
-    from dashboard.notifying.due_check import GROUP, get_alerts_announced_as_firing  # noqa: PLC0415
-    from dashboard.notifying.groups import (  # noqa: PLC0415
-        enqueue_notifications,
-        get_channels_notified_of_alerts,
-        get_firing_notifications_for_alerts,
-        list_incidents_to_close,
-        load_alerts_for_rule_and_broker,
-    )
+    from dashboard.notifying.due_check import get_open_recipients  # noqa: PLC0415
+    from dashboard.notifying.outbox import enqueue_resolved_notification  # noqa: PLC0415
+    from dashboard.notifying.resolutions import build_resolution  # noqa: PLC0415
+    from dashboard.queries.alerts.words import ENDS  # noqa: PLC0415
 
-    now, is_rule = clock.now_ms(), isinstance(instance, Rule)
-    groups = get_alerts_announced_as_firing().filter(**{"rule" if is_rule else "broker": instance})
-    for rule_id, broker_id, team_id in list(groups.order_by().values_list(*GROUP).distinct()):
-        alerts = load_alerts_for_rule_and_broker(
-            get_alerts_announced_as_firing().filter(team_id=team_id), Rule.objects.get(pk=rule_id), broker_id
-        )
+    now, reason = clock.now_ms(), "rule" if isinstance(instance, Rule) else "broker"
+    notified = get_open_recipients().filter(Q(alert__rule=instance) if reason == "rule" else Q(broker=instance))
+    groups = defaultdict(list)
+    for row in notified.exclude(sent_ms=None).order_by("pk").prefetch_related("broker"):
+        groups[row.channel_id, row.group].append(row)
+    is_idle = leases.build_available_lease_filter(now, LEASE_MS)
+    for (channel_id, group), rows in groups.items():
+        alerts = messages.load_alerts([row.alert_id for row in rows if row.alert_id])
         for alert in alerts:
             if alert.state in OPEN:
-                alert.ended_ms, alert.ended_by = now, "rule" if is_rule else "broker"
-        # The resolution can't reference the deleted row, so nothing would keep it ordered after the firing
-        # notification. Channels that haven't received that notification therefore get neither.
-        waiting = get_firing_notifications_for_alerts(alerts).filter(
-            leases.build_available_lease_filter(now, LEASE_MS), outcome=Notification.Outcome.DUE
+                alert.ended_ms, alert.ended_by = now, reason
+        firing = Notification.objects.filter(
+            kind=Notification.Kind.FIRING,
+            channel_id=channel_id,
+            group=group,
+            created_ms__gte=min(row.first_sent_ms or 0 for row in rows),
         )
-        # A notification that is being sent right now may still arrive.
-        heard = (
-            get_firing_notifications_for_alerts(alerts)
-            .filter(Q(tries__gt=0) | ~leases.build_available_lease_filter(now, LEASE_MS))
-            .values("channel")
+        # A channel that can't have received anything gets neither notification. One that is being sent may arrive.
+        may_know = firing.filter(Q(tries__gt=0) | ~is_idle).exists()
+        firing.filter(is_idle, outcome=Notification.Outcome.DUE).update(
+            outcome=Notification.Outcome.GIVEN_UP, next_try_ms=None
         )
-        to = list(get_channels_notified_of_alerts(alerts).filter(pk__in=heard))
-        waiting.update(outcome=Notification.Outcome.GIVEN_UP, next_try_ms=None)
-        enqueue_notifications(
-            Notification.Kind.RESOLVED,
-            messages.build_resolved_message(alerts, now, list_incidents_to_close(alerts)),
-            to,
-            now,
-        )
+        if may_know:
+            enqueue_resolved_notification(build_resolution(rows, alerts, (), now, ENDS[reason]), rows)

@@ -12,11 +12,12 @@ from django.db import DatabaseError
 from brokers import clock
 from brokers.alerts.delivery import deliver
 from dashboard.notifying.compose import create_due_notifications
+from dashboard.queries.problems.open_problems import OpenProblems
 
 logger = logging.getLogger(__name__)
 
-# Suppressed alerts are rechecked on every run, so limit the task to this share of a core.
-_SHARE = 0.05
+# Every run loads all open problems, so limit the task to this share of a core.
+_SHARE, _LONGEST_REST_S = 0.05, 30
 _rests_until = 0.0
 
 
@@ -27,14 +28,20 @@ def notify() -> int:
     if clock.monotonic() < _rests_until:
         return 0
     began = time.thread_time()
+    written = create_and_deliver_notifications()
+    _rests_until = clock.monotonic() + min(_LONGEST_REST_S, (time.thread_time() - began) / _SHARE)
+    return written
+
+
+def create_and_deliver_notifications(problems: OpenProblems | None = None) -> int:
+    """Return the number of notifications created. Pass `problems` if all open problems were just loaded."""
     try:
-        written = create_due_notifications()
+        written = create_due_notifications(problems=problems)
     except DatabaseError as error:
         logger.warning("Could not create notifications: %s. Retrying automatically.", error)
         return 0
     except ObjectDoesNotExist:
         return 0  # A rule or broker was just deleted. The next run handles the rest.
-    _rests_until = clock.monotonic() + (time.thread_time() - began) / _SHARE
     if written:
         deliver()
     return written

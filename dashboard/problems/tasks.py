@@ -11,6 +11,7 @@ from brokers import clock
 from brokers.batch_delete import delete_in_batches
 from brokers.clock import DAY_MS
 from brokers.problems.models import Occurrence, Source
+from dashboard.notifying.tasks import create_and_deliver_notifications
 from dashboard.problems.advice import collect_configuration_advice
 from dashboard.problems.checks import list_due_checks, run_check
 from dashboard.problems.narrowing import find_access_problems
@@ -18,7 +19,7 @@ from dashboard.problems.tracking import record_new_and_resolved_problems
 
 KEEP_RESOLVED_MS = 30 * DAY_MS
 # Tracking takes at most this share of a core, but pauses no longer than `_LONGEST_REST_S`.
-TRACKING_SHARE, _LONGEST_REST_S = 0.005, 120
+TRACKING_SHARE, _LONGEST_REST_S = 0.01, 40
 _READERS = {Source.ADVICE.value: collect_configuration_advice, Source.PERMISSIONS.value: find_access_problems}
 _tracking, _checking = threading.Lock(), threading.Lock()
 _rests_until = 0.0
@@ -26,13 +27,13 @@ _rests_until = 0.0
 
 @shared_task(name="dashboard.problems.tasks.track", ignore_result=True)
 def track() -> None:
-    """Record the start and end of problems."""
+    """Record the start and end of problems, and notify about them."""
     global _rests_until  # noqa: PLW0603 - each process keeps its own pace
     if clock.monotonic() < _rests_until or not _tracking.acquire(blocking=False):
         return
     try:
         began = time.thread_time()
-        record_new_and_resolved_problems(clock.now_ms())
+        create_and_deliver_notifications(record_new_and_resolved_problems(clock.now_ms()))
         _rests_until = clock.monotonic() + min(_LONGEST_REST_S, (time.thread_time() - began) / TRACKING_SHARE)
     finally:
         _tracking.release()

@@ -11,7 +11,7 @@ from brokers.problems.models import CHECKED_SOURCES, Check, Occurrence, Source
 from brokers.registry.slots import BATCH
 from dashboard.accounts.rights import Rights, Role, Scope
 from dashboard.queries.metrics.facts import VisibleBrokerState
-from dashboard.queries.problems.open_problems import list_open_problems
+from dashboard.queries.problems.open_problems import OpenProblems, list_open_problems
 from dashboard.queries.problems.problem import RANKS, Problem
 
 EVERYTHING = Rights(scopes=frozenset({Scope(Role.ADMINISTRATOR)}))
@@ -22,8 +22,8 @@ _GAP_MS = 600_000
 _COLUMNS = "kind", "vhost", "name", "code", "pk", "severity", "missing_ms", "acknowledged_ms"
 
 
-def record_new_and_resolved_problems(now_ms: int) -> None:
-    """Record which problems have started or ended on each broker. Safe to run in several processes at once."""
+def record_new_and_resolved_problems(now_ms: int) -> OpenProblems:
+    """Record which problems have started or ended, and return the open ones. Safe to run concurrently."""
     problems = list_open_problems(EVERYTHING, None, None, now_ms)
     current: dict[int, dict[ProblemIdentity, Problem]] = {facts.id: {} for facts in problems.facts}
     for problem in problems.all:
@@ -44,6 +44,7 @@ def record_new_and_resolved_problems(now_ms: int) -> None:
     Check.objects.bulk_create(
         checks, update_conflicts=True, unique_fields=["broker", "source"], update_fields=["checked_ms"]
     )
+    return problems
 
 
 def _track_broker_problems(

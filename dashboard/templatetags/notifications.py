@@ -1,9 +1,12 @@
-"""A template tag that warns when notifications can't link back to Warren."""
+"""Template tags that point out gaps in the notification settings."""
 
 from __future__ import annotations
 
 from django import template
 from django.conf import settings
+
+from brokers.alerts.channels.services import has_problem_notifications
+from dashboard.accounts.rights import get_request_rights
 
 register = template.Library()
 
@@ -12,3 +15,10 @@ register = template.Library()
 def missing_link_warning() -> dict[str, object]:
     """Warn if Warren doesn't know its public URL."""
     return {"public_url": settings.PUBLIC_URL}
+
+
+@register.inclusion_tag("alerts/problem_opt_in.html", takes_context=True)
+def problem_opt_in(context: template.Context) -> dict[str, object]:
+    """Offer administrators to enable problem notifications, if no channel gets them."""
+    is_admin = get_request_rights(context["request"]).is_global_admin
+    return {"is_offered": is_admin and not has_problem_notifications()}

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from brokers.alerts.channels import services
-from brokers.alerts.models import Alert, AlertPhase, Channel, Notification, Rule
+from brokers.alerts.models import Alert, AlertPhase, Channel, Notification, Recipient, Rule
 from brokers.registry.models import Broker
 
 # A fixed time in the past, for tests that control the clock.
@@ -58,6 +58,19 @@ def make_webhook(name: str = "on-call", url: str = "http://127.0.0.1:9/", **fiel
     """Create a webhook channel. The default URL uses the discard port, which refuses connections."""
     settings: Mapping[str, Any] = {"url": url, **fields.pop("settings", {})}
     return services.create_channel(name, "webhook", settings, **fields)
+
+
+def make_recipient(alert: Alert, notification: Notification, **fields: Any) -> Recipient:
+    """Record that an alert was included in a notification."""
+    at_ms = notification.created_ms
+    defaults = {"began_ms": at_ms, "first_sent_ms": at_ms, "sent_ms": at_ms, "group": notification.group}
+    return Recipient.objects.create(
+        alert=alert,
+        notification=notification,
+        broker_id=alert.broker_id,
+        channel_id=notification.channel_id,
+        **defaults | fields,
+    )
 
 
 def list_notifications() -> list[tuple[str, str, int]]:

@@ -205,6 +205,7 @@ def test_incident_opened_by_an_earlier_version_is_closed(caught: CapturedRequest
     old = Notification.objects.get()
     del old.message["incidents"]
     old.save()
+    old.recipients.update(incidents=["Orders wait on shop"])  # see test_recipient_migration.py
     assert deliver_events(pager, caught, now - 28 * MINUTE) == [("trigger", "Orders wait on shop")]
     rename(rule, shop)
     end_alerts(*alerts, at_ms=now - MINUTE)

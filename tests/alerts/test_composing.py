@@ -17,14 +17,16 @@ from brokers.alerts.message import deserialize_notification
 from brokers.alerts.models import Alert, AlertPhase, Notification, Rule, Silence
 from brokers.alerts.rule_storage import save_rule
 from brokers.clock import now_ms
+from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
+from brokers.series.metrics import Kind
 from dashboard import formats
 from dashboard.notifying.compose import create_due_notifications
 from dashboard.notifying.due_check import has_pending_notifications
 from dashboard.queries.alerts.problem_urls import get_alerts_url
 from tests.alerts import histories
 from tests.alerts.rows import NOW, end_alerts, list_notifications, make_alerts, make_rule, make_webhook
-from tests.support.builders import make_broker
+from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 
 pytestmark = pytest.mark.django_db
 SECOND, MINUTE = 1000, 60_000
@@ -175,7 +177,7 @@ def test_alerts_are_routed_to_the_right_channels() -> None:
     create_due_notifications(NOW + MINUTE)
     assert [name for name, _, _ in list_notifications()] == ["team", "on-call", "team", "mail", "mail"]
     # The last alert matched no channel. It is sent as soon as a channel accepts it.
-    assert Alert.objects.get(told_ms=None).rule.notify == ["on-call"]
+    assert Alert.objects.get(recipients=None).rule.notify == ["on-call"]
 
 
 def test_silenced_alerts_are_sent_after_the_silence_ends(clock) -> None:
@@ -193,7 +195,7 @@ def test_silenced_alerts_are_sent_after_the_silence_ends(clock) -> None:
     assert Notification.objects.get().message["lines"][0].startswith("mails in shop on shop: consumer lag")
     create_due_notifications(NOW + 12 * MINUTE)
     assert "orders.paid" in Notification.objects.last().message["title"]
-    assert not Alert.objects.get(object="orders[1]").told_ms
+    assert not Alert.objects.get(object="orders[1]").recipients.get().sent_ms
     clock.freeze(NOW + 18 * MINUTE)
     silences.end_silence(one)
     create_due_notifications(NOW + 18 * MINUTE)
@@ -324,17 +326,18 @@ def test_unreachable_broker_suppresses_its_queue_alerts() -> None:
     assert Notification.objects.last().message["title"] == "Warning: Orders wait (q0 on shop)"
 
 
-def test_queue_alerts_right_after_a_node_failure_are_suppressed() -> None:
+def test_down_node_suppresses_only_the_alerts_of_its_own_queues() -> None:
     make_webhook(fallback=True)
     shop, down = make_broker("shop"), make_rule("Node down", kind="node", measure="running", below=1)
     make_alerts(down, shop, "rabbit@a", value=0, vhost="", began_ms=NOW)
     lag = make_rule("Orders wait")
-    make_alerts(lag, shop, "soon", began_ms=NOW + MINUTE, fired_ms=NOW + 2 * MINUTE)
-    make_alerts(lag, shop, "late", began_ms=NOW + 60 * MINUTE, fired_ms=NOW + 62 * MINUTE)
+    queues = [snapshot_queue("/", f"on-{node}", detail=QueueDetail(node=f"rabbit@{node}"), ready=0) for node in "ab"]
+    append_snapshot(shop, {Kind.QUEUE: queues}, at_ms=NOW)
+    make_alerts(lag, shop, "on-a", "on-b", began_ms=NOW + MINUTE, fired_ms=NOW + 2 * MINUTE)
     create_due_notifications(NOW + 63 * MINUTE)
     assert [one.message["lines"][0] for one in Notification.objects.order_by("pk")] == [
         "rabbit@a on shop: the node is down, for 1 h 03 min (since 19:33 UTC)",
-        "late on shop: consumer lag 13 min 14 s, above 2 min for 3 min (since 20:33 UTC)",
+        "on-b on shop: consumer lag 13 min 14 s, above 2 min for 1 h 02 min (since 19:34 UTC; 0 messages ready)",
     ]
 
 

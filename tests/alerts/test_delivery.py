@@ -197,11 +197,11 @@ def test_changing_the_url_triggers_an_immediate_retry(receiver: Receiver) -> Non
 
 @pytest.mark.django_db
 def test_resolved_notification_is_never_delivered_before_the_alert(clock: Clock, receiver: Receiver) -> None:
-    channel, rule, shop = make_webhook(url=receiver.url), make_rule(), make_broker()
-    notify(channel, "fires", rule=rule, broker=shop, tries=1)
+    channel = make_webhook(url=receiver.url)
+    notify(channel, "fires", group="orders", tries=1)
     Notification.objects.update(next_try_ms=NOW + MINUTE)
-    notify(channel, "resolved", rule=rule, broker=shop)
-    notify(channel, "other", rule=make_rule(), broker=shop)
+    notify(channel, "resolved", group="orders")
+    notify(channel, "other", group="mails")
     send_due_notifications(channel.pk)
     assert list_titles(receiver) == ["other"]
     clock.now_ms += MINUTE

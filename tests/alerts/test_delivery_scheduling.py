@@ -15,8 +15,8 @@ from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.channels.services import requeue_undelivered_alerts
 from brokers.alerts.delivery import FIRST_WAIT_MS, GIVEN_UP_AFTER_MS, get_due_notifications, send_due_notifications
 from brokers.alerts.message import AlertedObject, Message, serialize_notification
-from brokers.alerts.models import Alert, AlertPhase, Channel, Notification
-from tests.alerts.rows import NOW, make_alerts, make_rule, make_webhook
+from brokers.alerts.models import AlertPhase, Channel, Notification, Recipient
+from tests.alerts.rows import NOW, make_alerts, make_recipient, make_rule, make_webhook
 from tests.support.builders import make_broker
 
 DAY_AGO = NOW - GIVEN_UP_AFTER_MS
@@ -31,14 +31,14 @@ class Outbox:
 
     def add(self, content=(), **fields) -> Notification:
         message = serialize_notification(Message(fields.get("kind", "firing"), "Backlog", NOW, **dict(content)))
-        defaults = {"channel": self.channel, "kind": "firing", "created_ms": NOW, "next_try_ms": NOW, **self.source}
+        defaults = {"channel": self.channel, "kind": "firing", "created_ms": NOW, "next_try_ms": NOW, "group": "orders"}
         return Notification.objects.create(
             key=delivery.generate_notification_key(), message=message, **defaults | fields
         )
 
-    def fire(self, **fields) -> Alert:
-        fields = self.source | fields
-        return make_alerts(fields.pop("rule"), fields.pop("broker"), "orders", **fields)[0]
+    def fire(self, notification: Notification, state=AlertPhase.FIRING, **fields) -> Recipient:
+        [alert] = make_alerts(self.source["rule"], self.source["broker"], "orders", state=state)
+        return make_recipient(alert, notification, **fields)
 
     def deliver(self, error: Exception | None = None) -> list[Message]:
         self.send.reset_mock()
@@ -60,15 +60,11 @@ def get_schedule(notification: Notification) -> tuple[str, int, int | None]:
     return notification.outcome, notification.tries, notification.next_try_ms
 
 
-def list_unrelated_alert_fields() -> list[dict]:
-    return [{"rule": make_rule()}, {"broker": make_broker()}, {"team_id": 7}, {"state": AlertPhase.ENDED}]
-
-
-def test_notification_waits_only_for_its_own_channel_rule_and_broker(outbox):
+def test_notification_waits_only_for_its_own_channel_and_group(outbox):
     outbox.add(next_try_ms=NOW + 1)
     outbox.add(kind="resolved")
-    failed = outbox.add(rule=make_rule(), tries=1)
-    fresh = [outbox.add(broker=make_broker()), outbox.add(channel=make_webhook("other"))]
+    failed = outbox.add(group="mails", tries=1)
+    fresh = [outbox.add(group=""), outbox.add(group=""), outbox.add(channel=make_webhook("other"))]
     assert list(get_due_notifications()) == [*fresh, failed]
     Channel.objects.update(enabled=False)
     assert not get_due_notifications()
@@ -117,19 +113,24 @@ def test_recovery_retries_only_the_channels_own_unsent_notifications(outbox):
     assert Channel.objects.get(failure_told_ms=None, last_ms=NOW) == outbox.channel
 
 
-@pytest.mark.parametrize("sent_field", ["told_ms", "escalated_ms"])
-def test_resent_notification_lists_only_its_own_firing_alerts(outbox, sent_field):
-    others = [*list_unrelated_alert_fields(), {sent_field: NOW + 1}]
-    alerts = [outbox.fire(**{sent_field: NOW} | fields) for fields in ({}, *others)]
-    objects = tuple(AlertedObject(alert.pk, "queue", "orders", "") for alert in alerts)
-    outbox.add({"objects": objects, "count": len(objects), "escalated": sent_field == "escalated_ms"}, outcome="sent")
+def test_resent_notification_lists_only_its_own_firing_alerts(outbox):
+    repeat, later = outbox.add(outcome="sent"), outbox.add(outcome="sent", next_try_ms=None)
+    rows = [
+        outbox.fire(repeat),
+        outbox.fire(repeat, AlertPhase.ENDED),
+        outbox.fire(repeat, closed_ms=NOW),
+        outbox.fire(later),
+    ]
+    objects = tuple(AlertedObject(row.alert_id, "queue", "orders", "") for row in rows)
+    repeat.message = serialize_notification(Message("firing", "Backlog", NOW, objects=objects, count=len(objects)))
+    repeat.save()
     assert [(message.objects, message.count) for message in outbox.deliver()] == [(objects[:1], 1)]
 
 
 def test_resolution_is_not_retried_after_a_new_alert_unless_it_closes_an_incident(outbox):
     outbox.add({"recipients": ("ana",)}, kind="resolved", outcome="sent")
     assert len(outbox.deliver()) == 1
-    outbox.fire(told_ms=NOW + 1)
+    outbox.fire(outbox.add(outcome="sent", created_ms=NOW + 1, next_try_ms=None))
     for recipient in ("ana", "incident"):
         outbox.add({"recipients": (recipient,), "incidents": ("incident",)}, kind="resolved", outcome="sent")
     assert [message.recipients for message in outbox.deliver()] == [("incident",)]
@@ -145,51 +146,42 @@ def test_partly_delivered_channel_warning_is_retried_for_the_missing_recipients(
 
 
 def test_failed_repeat_of_a_firing_alert_is_never_given_up(outbox):
-    outbox.fire(told_ms=DAY_AGO)
     repeat = outbox.add(outcome="sent", created_ms=DAY_AGO, tries=50)
+    outbox.fire(repeat)
     outbox.deliver(DeliveryError("Down."))
     assert get_schedule(repeat) == ("sent", 50, NOW + FIRST_WAIT_MS)
 
 
-@pytest.mark.parametrize("sent_field", ["told_ms", "escalated_ms"])
-def test_only_alerts_that_reached_nobody_are_requeued(outbox, sent_field):
-    other = make_webhook("other")
-    lost = outbox.fire(tell_again=sent_field == "told_ms", **{sent_field: NOW})
-    for fields in (*list_unrelated_alert_fields(), {"end_told_ms": NOW}, {sent_field: NOW - 1}):
-        outbox.fire(**{sent_field: NOW} | fields)
-    outbox.add(outcome="given_up")
-    outbox.add(outcome="sent", kind="resolved")
-    outbox.add(outcome="given_up", created_ms=NOW - 1)
-    outbox.add(outcome="sent", created_ms=NOW - 1, channel=other)
-    requeued = Alert.objects.filter(**{sent_field: None})
-    requeue_undelivered_alerts(other.pk)
+def test_only_open_alerts_that_the_channel_missed_are_requeued(outbox):
+    failed = outbox.add(outcome="given_up")
+    lost, reminded = outbox.fire(failed), outbox.fire(failed, first_sent_ms=DAY_AGO)
+    outbox.fire(failed, AlertPhase.ENDED)
+    outbox.fire(failed, closed_ms=NOW)
+    outbox.fire(outbox.add(outcome="sent"))
+    requeued = Recipient.objects.filter(due_ms=NOW).order_by("pk")
+    requeue_undelivered_alerts(make_webhook("other").pk)
     requeue_undelivered_alerts(outbox.channel.pk, NOW - 1)
     assert not requeued.exists()
     requeue_undelivered_alerts(outbox.channel.pk, NOW)
-    assert requeued.get() == lost
-    assert not requeued.get().tell_again
-    assert requeued.get().escalate_at_ms == (NOW if sent_field == "escalated_ms" else None)
+    assert list(requeued.values_list("pk", "sent_ms")) == [(lost.pk, None), (reminded.pk, NOW)]
 
 
 def test_outage_requeues_an_alert_only_after_a_day(outbox):
-    old, _recent = (outbox.fire(told_ms=at_ms) for at_ms in (DAY_AGO, NOW))
-    outbox.add(created_ms=DAY_AGO)
-    outbox.add(outcome="given_up")
+    old = outbox.fire(outbox.add(created_ms=DAY_AGO))
+    outbox.fire(outbox.add(outcome="given_up"))
     outbox.deliver(DeliveryError("Down."))
-    assert Alert.objects.get(told_ms=None) == old
+    assert Recipient.objects.get(sent_ms=None) == old
 
 
 def test_channel_warning_or_repeat_does_not_requeue_a_rejected_alert(outbox):
-    rejected = outbox.fire(told_ms=NOW - 1)
-    outbox.add(outcome="given_up", created_ms=NOW - 1, next_try_ms=None)
-    outbox.fire(told_ms=NOW)
-    outbox.add(outcome="sent")
+    rejected = outbox.fire(outbox.add(outcome="given_up", created_ms=NOW - 1, next_try_ms=None))
+    outbox.fire(outbox.add(outcome="sent"))
     outbox.add(kind="channel")
     assert len(outbox.deliver()) == 2
-    assert not Alert.objects.filter(told_ms=None).exists()
+    assert not Recipient.objects.filter(sent_ms=None).exists()
     outbox.add()
     outbox.deliver()
-    assert Alert.objects.get(told_ms=None) == rejected
+    assert Recipient.objects.get(sent_ms=None) == rejected
 
 
 def test_outage_of_another_channel_does_not_shorten_the_backoff(outbox):

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from brokers.alerts.channels import services
-from brokers.alerts.models import Alert, Channel, Notification
+from brokers.alerts.models import Channel, Notification, Recipient
 from dashboard.notifying.compose import create_due_notifications
 from tests.alerts.rows import NOW, end_alerts, make_alerts, make_rule, make_webhook
 from tests.support.builders import make_broker
@@ -94,7 +94,7 @@ def test_fallback_channel_replaces_a_disabled_channel() -> None:
     pager, _ = make_webhook("pager"), make_webhook("mail", fallback=True)
     make_alerts(make_rule(notify=["pager"]), make_broker("shop"), "q")
     create_due_notifications(NOW + MINUTE)
-    Alert.objects.update(tell_again=True)
+    Recipient.objects.update(due_ms=0)
     services.update_channel(pager, enabled=False)
     assert create_due_notifications(NOW + 2 * MINUTE) == 1
     assert Notification.objects.last().channel.name == "mail"

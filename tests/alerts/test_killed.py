@@ -53,5 +53,5 @@ def test_each_alert_is_delivered_despite_killed_processes(settings: Any, tmp_pat
     keys = {one.headers["Idempotency-Key"]: one.json["rule"] for one in receiver.requests}
     assert sorted(keys.values()) == names
     assert by_killed > 0
-    assert not Alert.objects.filter(told_ms=None).exists()
+    assert not Alert.objects.filter(recipients__sent_ms=None).exists()
     assert not Notification.objects.exclude(outcome=Notification.Outcome.SENT).exists()

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from brokers.alerts.models import Alert, Notification
+from brokers.alerts.models import Alert, Notification, Recipient
 from brokers.clock import now_ms
 from brokers.jobs.models import Job, JobState
 from brokers.messages.models import InboxLetter
@@ -20,6 +20,7 @@ from dashboard.backup import rows
 from dashboard.backup.backup_writer import write_backup_file, write_backup_stream
 from dashboard.backup.databases import build_read_only_sqlite_settings, open_temporary_connection
 from dashboard.backup.restore import move_to_postgresql, restore_backup_from_file, restore_backup_from_stream
+from tests.alerts.rows import make_recipient
 from tests.backup.conftest import use_database
 from tests.backup.filling import dump_tables
 from tests.support.postgres import Postgres
@@ -105,14 +106,17 @@ def test_firing_alerts_are_resent_after_a_restore(filled: str, empty: str, tmp_p
     with use_database(filled):
         Notification.objects.update(outcome=Notification.Outcome.DUE, created_ms=hours_ago, next_try_ms=hours_ago)
         Notification.objects.filter(pk=1).update(created_ms=now_ms())
-        Alert.objects.update(state="ended", told_ms=hours_ago)
+        Alert.objects.update(state="ended")
+        Recipient.objects.all().delete()
+        for alert in Alert.objects.all():
+            make_recipient(alert, Notification.objects.get(pk=2))
         Alert.objects.filter(pk=1).update(state="firing")
         write_backup_file(tmp_path / "backup")
     with use_database(empty):
         restore_backup_from_file(tmp_path / "backup", replace=False)
         due = Notification.objects.filter(outcome=Notification.Outcome.DUE)
         assert list(due.values_list("pk", flat=True)) == [1]
-        assert list(Alert.objects.filter(told_ms=None).values_list("pk", flat=True)) == [1]
+        assert list(Alert.objects.filter(recipients__sent_ms=None).values_list("pk", flat=True)) == [1]
 
 
 @pytest.mark.slow

@@ -9,13 +9,16 @@ import pytest
 from django.test import Client
 
 from brokers.alerts.evaluate import evaluate_rules
-from brokers.alerts.models import Alert, AlertPhase, Silence
+from brokers.alerts.models import Alert, AlertPhase, Channel, Silence
 from brokers.alerts.silences import is_alert_matched_by_silence
 from brokers.clock import now_ms
+from brokers.problems.faults import ProblemIdentity
+from brokers.registry.details import QueueDetail
 from dashboard.accounts.models import AuditEntry, Role
-from dashboard.notifying.due_check import get_alerts_awaiting_notification, get_alerts_to_escalate
+from dashboard.notifying.compose import create_due_notifications
+from dashboard.queries.alerts.problem_urls import get_problem_url
 from dashboard.queries.problems.filters import LISTED_SINGLY
-from tests.alerts.rows import make_rule
+from tests.alerts.rows import make_rule, make_webhook
 from tests.problems.support import (
     fire_alert,
     get_problem_statuses,
@@ -35,6 +38,15 @@ def mara() -> Client:
     return signed_in(make_user("mara", Role.OPERATOR))
 
 
+def notify(minutes: int = 1) -> list[Alert]:
+    """Return the alerts that are sent after some minutes."""
+    if not Channel.objects.exists():
+        make_webhook(fallback=True)
+    at_ms = now_ms() + minutes * 60_000
+    create_due_notifications(at_ms)
+    return list(Alert.objects.filter(recipients__sent_ms=at_ms))
+
+
 def find_acknowledge_form(client: Client) -> tuple[str, dict[str, str]]:
     """Return the URL and the fields of the list's first Acknowledge button."""
     form = re.search(r'action="([^"]+/acknowledge[^"]*)">(.*?)</form>', client.get("/problems").text)
@@ -46,7 +58,7 @@ def test_acknowledging_a_problem_stops_its_notifications(mara: Client) -> None:
     broker = store_poll(queue_without_consumers("a", "orders"))
     alert = fire_alert(make_rule("Slow"), broker, "a", "orders")
     assert mara.post(*find_acknowledge_form(mara)).url == "/problems"
-    assert not get_alerts_awaiting_notification().exists()
+    assert not notify()
     assert "1 warning. 1 of 1 acknowledged." in Page.open(mara, "/problems").text
     assert 'Open <span class="n"><span data-live="page.open">1<' in mara.get("/problems").text
     [row] = list_problem_rows()
@@ -55,7 +67,7 @@ def test_acknowledging_a_problem_stops_its_notifications(mara: Client) -> None:
     signed_in(make_user("leo", Role.OPERATOR)).post(f"{row.url}/acknowledge")
     assert re.search("Acknowledged by mara at .*“Rolling back”", Page.open(mara, row.url).text)
     mara.post(f"{row.url}/unacknowledge")
-    assert list(get_alerts_awaiting_notification()) == [alert]
+    assert notify() == [alert]
     assert get_problem_statuses() == {"Slow on orders": "unacknowledged"}
     assert AuditEntry.objects.filter(action__startswith="problem.", subject="orders", outcome="done").count() == 3
 
@@ -72,7 +84,7 @@ def test_more_severe_alert_needs_a_new_acknowledgment(mara: Client) -> None:
         store_poll(queue_without_consumers("a", "orders", ready), broker=broker)
         evaluate_rules(broker.pk)
         assert get_problem_statuses() == expected
-    assert [alert.rule.name for alert in get_alerts_awaiting_notification()] == ["Very long"]
+    assert [alert.rule.name for alert in notify()] == ["Very long"]
 
 
 def test_alert_that_fires_again_is_no_longer_acknowledged(mara: Client) -> None:
@@ -84,7 +96,7 @@ def test_alert_that_fires_again_is_no_longer_acknowledged(mara: Client) -> None:
     mara.post(*find_acknowledge_form(mara))
     Alert.objects.update(state=AlertPhase.ENDED, ended_ms=now_ms())
     evaluate_rules(broker.pk)
-    assert get_alerts_awaiting_notification().count() == 1
+    assert len(notify()) == 1
     assert get_problem_statuses() == {"Long on orders": "unacknowledged"}
 
 
@@ -93,34 +105,41 @@ def test_acknowledging_ignores_critical_alerts_fired_after_page_load(mara: Clien
     form = find_acknowledge_form(mara)
     critical = fire_alert(make_rule("Very slow", severity="critical"), broker, "a", "orders")
     mara.post(*form)
-    assert list(get_alerts_awaiting_notification()) == [critical]
+    assert notify() == [critical]
     assert get_problem_statuses() == {"Very slow on orders": "unacknowledged"}
 
 
 def test_acknowledging_a_problem_leaves_suppressed_alerts_unacknowledged(mara: Client) -> None:
-    broker = store_poll(queue_without_consumers("a", "orders"), snapshot_queue("a", "mail", ready=1, consumers=1))
+    detail = QueueDetail(type="classic", node="rabbit@one")
+    broker = store_poll(
+        snapshot_queue("a", "orders", detail=detail, ready=5, unacked=0, consumers=0),
+        snapshot_queue("a", "mail", detail=detail, ready=1, consumers=1),
+    )
     fire_alert(make_rule("Node down", kind="node", measure="running", below=1), broker, "", "rabbit@one")
     slow = make_rule("Slow")
     for name in ("orders", "mail"):
         fire_alert(slow, broker, "a", name)
-    mara.post(*find_acknowledge_form(mara))
+    assert [alert.rule.name for alert in notify()] == ["Node down"]
+    mara.post(f"{get_problem_url(ProblemIdentity(broker.pk, 'queue', 'a', 'orders', 'backlog'))}/acknowledge")
     assert get_problem_statuses() == {
         "No consumers on orders": "acknowledged",
         "Node down on rabbit@one": "unacknowledged",
         "Slow on mail": "suppressed",
     }
-    assert get_alerts_awaiting_notification().filter(rule=slow).count() == 2
-    assert "Suppressed by the alert “Node down”." in Page.open(mara, "/problems", status="suppressed").text
+    assert Alert.objects.filter(rule=slow, acknowledged_ms=None).count() == 2
+    assert "Suppressed by “Node down”." in Page.open(mara, "/problems", status="suppressed").text
 
 
 def test_acknowledging_a_suppressed_alert_stops_its_escalation(mara: Client) -> None:
     broker = store_poll(snapshot_queue("a", "mail", ready=1, consumers=1))
-    fire_alert(make_rule("Slow", severity="critical"), broker, "a", "mail", told_ms=now_ms(), escalate_at_ms=0)
+    alert = fire_alert(make_rule("Slow", severity="critical", escalate_to=["on-call"]), broker, "a", "mail")
+    assert notify() == [alert]
     url = list_problem_rows()[0].url
     fire_alert(make_rule("Node down", kind="node", measure="running", below=1), broker, "", "rabbit@one")
-    assert get_alerts_to_escalate(now_ms()).exists()
     mara.post(f"{url}/acknowledge")
-    assert not get_alerts_to_escalate(now_ms()).exists()
+    assert alert not in notify(20)
+    mara.post(f"{url}/unacknowledge")
+    assert notify(21) == [alert]
 
 
 def test_silencing_a_problem_does_not_silence_more_severe_alerts(mara: Client) -> None:

@@ -18,6 +18,10 @@ pytestmark = [pytest.mark.slow, pytest.mark.parametrize("engine", ENGINES)]
 
 # Values that a migration drops or rewrites on purpose, by migration.
 MIGRATED = {
+    "alerts.0011_remove_alert_notification_state": {
+        f"/tables/alerts_alert/{name}"
+        for name in ("told_ms", "end_told_ms", "tell_again", "team_id", "escalate_at_ms", "escalated_ms")
+    },
     "collect.0004_pace": {"/tables/collect_pollstate/rates_ms"},
     "letters.0011_group_notes_to_history": {"/tables/letters_failuregroup/title", "/tables/letters_failuregroup/note"},
     "letters.0012_remove_group_note_and_count": {"/tables/letters_failuregroup/count"},
@@ -27,7 +31,10 @@ MIGRATED = {
 CHANGED_BY_RESTORE = frozenset(
     {
         *(f"/tables/jobs_job/{name}" for name in ("state", "asked", "claim", "claimed_until_ms", "sentence")),
-        "/tables/alerts_alert/told_ms",
+        *(
+            f"/tables/alerts_recipient/{name}"
+            for name in ("due_ms", "sent_ms", "first_sent_ms", "notification_id", "incidents")
+        ),
         "/tables/alerts_notification/outcome",
         "/tables/alerts_notification/next_try_ms",
         "/tables/letters_inboxletter/note",

@@ -3,6 +3,6 @@
 import os
 
 
-def scale_examples(full: int) -> int:
-    """Return a quarter of `full`, or all of it with WARREN_TEST_ALL_EXAMPLES=1."""
-    return full if os.environ.get("WARREN_TEST_ALL_EXAMPLES") == "1" else max(1, full // 4)
+def scale_examples(full: int, quick: int = 0) -> int:
+    """Return `quick`, or else a quarter of `full`. Return `full` with WARREN_TEST_ALL_EXAMPLES=1."""
+    return full if os.environ.get("WARREN_TEST_ALL_EXAMPLES") == "1" else quick or max(1, full // 4)

@@ -7,13 +7,13 @@ from collections.abc import Mapping, Sequence
 import msgspec
 from cryptography.fernet import InvalidToken
 from django.db import IntegrityError, transaction
-from django.db.models import Exists, F, OuterRef, QuerySet
+from django.db.models import F
 
 from brokers import clock
 from brokers.alerts.channels.base import ChannelKind, DeliveryError, Settings
 from brokers.alerts.channels.form import FormError, parse_settings, redact_settings
 from brokers.alerts.channels.kinds import KINDS
-from brokers.alerts.models import OPEN, Alert, AlertSeverity, Channel, Notification, Rule
+from brokers.alerts.models import AlertPhase, AlertSeverity, Channel, Notification, Recipient, Rule
 from brokers.registry.credentials import get_fernet
 
 _NAME_MOST = 200
@@ -28,7 +28,9 @@ def create_channel(
     """
     if kind not in KINDS:
         raise FormError({"kind": f"Enter one of {', '.join(KINDS)}."})
-    return _save_channel(Channel(kind=kind), {"name": name, **columns}, settings, by_whom)
+    return _save_channel(
+        Channel(kind=kind, problems=has_problem_notifications()), {"name": name, **columns}, settings, by_whom
+    )
 
 
 def update_channel(
@@ -90,38 +92,32 @@ def delete_channel(channel: Channel) -> None:
     channel.delete()
 
 
-def requeue_undelivered_alerts(channel_id: int, told_by_ms: int | None = None) -> None:
-    """Schedule new notifications and escalations for the open alerts that this channel failed to deliver.
+def requeue_undelivered_alerts(channel_id: int, sent_by_ms: int | None = None) -> None:
+    """Schedule new notifications for the open problems that this channel failed to deliver.
 
-    An alert is skipped if another channel has delivered it or is still trying. If `told_by_ms` is given, only failed
-    notifications created up to that time are considered.
+    If `sent_by_ms` is given, only notifications created up to that time are considered.
     """
-    _find_undelivered_alerts(channel_id, "escalated_ms", told_by_ms).update(
-        escalate_at_ms=F("escalated_ms"), escalated_ms=None
-    )
-    _find_undelivered_alerts(channel_id, "told_ms", told_by_ms).update(told_ms=None, tell_again=False)
-
-
-def _find_undelivered_alerts(channel_id: int, sent_field: str, sent_by_ms: int | None) -> QuerySet[Alert]:
-    """Return the open alerts whose notification reached nobody. `sent_field` holds that notification's time."""
-    about = Notification.objects.filter(
-        kind=Notification.Kind.FIRING,
-        rule=OuterRef("rule"),
-        broker=OuterRef("broker"),
-        team_id=OuterRef("team_id"),
-        created_ms=OuterRef(sent_field),
-    )
-    delivered_or_due = about.exclude(outcome=Notification.Outcome.GIVEN_UP)
-    alerts = Alert.objects.filter(state__in=OPEN, end_told_ms=None, **{f"{sent_field}__isnull": False})
+    rows = Recipient.objects.filter(
+        channel=channel_id, closed_ms=None, ended_ms=None, notification__outcome=Notification.Outcome.GIVEN_UP
+    ).exclude(alert__state=AlertPhase.ENDED)
     if sent_by_ms is not None:
-        alerts = alerts.filter(**{f"{sent_field}__lte": sent_by_ms})
-    return alerts.filter(Exists(about.filter(channel=channel_id)), ~Exists(delivered_or_due))
+        rows = rows.filter(sent_ms__lte=sent_by_ms)
+    again = {"due_ms": F("sent_ms"), "notification": None}
+    rows.filter(first_sent_ms=F("sent_ms")).update(**again, sent_ms=None, first_sent_ms=None, incidents=[])
+    # The rest missed only a reminder, so they still need the resolution.
+    rows.update(**again)
+
+
+def has_problem_notifications() -> bool:
+    """Return False if the installation has channels, but none of them gets the problems that Warren detects."""
+    settings = set(Channel.objects.values_list("problems", flat=True))
+    return settings != {False}
 
 
 def _abandon_pending_notifications(channel: Channel) -> None:
     """Cancel a disabled channel's pending notifications, because they would become outdated.
 
-    Open alerts that nobody has been notified about are then sent through other channels.
+    Open problems are then routed to the remaining channels.
     """
     waiting = Notification.objects.filter(channel=channel, outcome=Notification.Outcome.DUE)
     waiting.update(outcome=Notification.Outcome.GIVEN_UP, next_try_ms=None)

@@ -12,7 +12,7 @@ from typing import Any
 
 from django.db.models import Case, Count, F, Max, Min, Q, When
 
-from brokers.alerts.models import AlertPhase, Change, Notification, Rule
+from brokers.alerts.models import AlertPhase, Change, Notification, Recipient, Rule
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard import formats
@@ -44,9 +44,8 @@ class _ChangeGroup:
     kind: Kind = Kind.QUEUE
     began_ms: int = 0
     ended_ms: int = 0
-    told_ms: int | None = None
     ended_by: str = ""
-    team_ids: set[int] = field(default_factory=set)
+    vhosts: set[str] = field(default_factory=set)
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,7 +146,7 @@ def _query_alert_state_changes(
 ) -> list[dict[str, Any]]:
     """Return rows that count the alerts that fired or resolved together, newest first.
 
-    Alerts are grouped by time, rule, broker, vhost and team.
+    Alerts are grouped by time, rule, broker and vhost.
     """
     rows = Change.objects.filter(
         at_ms__lt=before_ms,
@@ -158,13 +157,12 @@ def _query_alert_state_changes(
     groups = (
         rows.annotate(place=_CHANGED_PLACE)
         .filter(Q(place__in=["", vhost.replace("\0", "\ufffd")]) if vhost else Q())
-        .values("at_ms", "alert__rule_id", "alert__broker_id", "after", "alert__kind", "place", "alert__team_id")
+        .values("at_ms", "alert__rule_id", "alert__broker_id", "after", "alert__kind", "place")
         .annotate(
             count=Count("pk"),
             name=Min("alert__object"),
             began_ms=Min("alert__began_ms"),
             ended_ms=Max("alert__ended_ms"),
-            told_ms=Max("alert__told_ms"),
             ended_by=Max("alert__ended_by"),
         )
         .order_by("-at_ms", "alert__rule_id", "alert__broker_id", "after")[:most]
@@ -178,24 +176,21 @@ def _add_change_to_group(group: _ChangeGroup, row: Mapping[str, Any]) -> None:
         group.began_ms, group.ended_ms = row["began_ms"], row["ended_ms"] or row["at_ms"]
         group.ended_by = row["ended_by"]
     group.count += row["count"]
-    group.team_ids.add(row["alert__team_id"])
-    group.told_ms = max(group.told_ms or 0, row["told_ms"] or 0) or None
+    group.vhosts.add(row["place"])
 
 
-def _load_notified_channels(groups: Sequence[_ChangeGroup]) -> dict[tuple[int | None, int | None, int, int], list[str]]:
+def _load_notified_channels(groups: Sequence[_ChangeGroup]) -> dict[tuple[int, int, int, str], list[str]]:
     """Return the names of the channels that were notified when these alerts fired.
 
-    The keys are (rule ID, broker ID, notification time, team ID) tuples.
+    The keys are (rule ID, broker ID, firing time, vhost) tuples.
     """
-    moments = {group.told_ms for group in groups if group.told_ms and group.after == AlertPhase.FIRING}
-    rows = Notification.objects.filter(
-        kind=Notification.Kind.FIRING, created_ms__in=moments, outcome=Notification.Outcome.SENT
-    )
-    channels: dict[tuple[int | None, int | None, int, int], list[str]] = {}
-    for rule_id, broker_id, at_ms, team_id, name in rows.order_by("channel__name").values_list(
-        "rule_id", "broker_id", "created_ms", "team_id", "channel__name"
-    ):
-        channels.setdefault((rule_id, broker_id, at_ms, team_id), []).append(name)
+    rows = Recipient.objects.filter(
+        alert__changes__at_ms__in={group.at_ms for group in groups if group.after == AlertPhase.FIRING},
+        notification__outcome=Notification.Outcome.SENT,
+    ).values_list("alert__rule_id", "broker_id", "alert__changes__at_ms", "vhost", "channel__name")
+    channels: dict[tuple[int, int, int, str], list[str]] = {}
+    for rule_id, broker_id, at_ms, vhost, name in rows.distinct():
+        channels.setdefault((rule_id, broker_id, at_ms, vhost), []).append(name)
     return channels
 
 
@@ -203,7 +198,7 @@ def _build_event(
     group: _ChangeGroup,
     rule: Rule,
     broker: Broker,
-    notified: Mapping[tuple[int | None, int | None, int, int], Iterable[str]],
+    notified: Mapping[tuple[int, int, int, str], Iterable[str]],
     zone: dt.tzinfo,
 ) -> AlertHistoryEvent:
     fires = group.after == AlertPhase.FIRING
@@ -216,7 +211,7 @@ def _build_event(
         what = format_display_name(group.name)
         url = build_queue_url(broker.pk, group.vhost, group.name) if group.kind is Kind.QUEUE else ""
     if fires:
-        keys = [(group.rule_id, group.broker_id, group.told_ms or 0, team_id) for team_id in group.team_ids]
+        keys = [(group.rule_id, group.broker_id, group.at_ms, vhost) for vhost in group.vhosts]
         names = sorted({name for key in keys for name in notified.get(key, ())})
         says = f"Notified {', '.join(names)}" if names else ""
     else:

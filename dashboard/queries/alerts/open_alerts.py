@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from brokers.alerts import silences
-from brokers.alerts.causes import RootCauseIndex, build_root_cause_filter
+from brokers.alerts.causes import find_suppressed_alerts
 from brokers.alerts.models import Alert, Rule, Silence
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights
@@ -27,19 +27,15 @@ class OpenAlertStatus(StrEnum):
     PENDING = "pending"
     ACKNOWLEDGED = "acknowledged"
     SILENCED = "silenced"
-    HELD_BACK = "held"  # suppressed because the alert that caused it is also firing
+    HELD_BACK = "held"  # suppressed because its channels were notified about its cause
 
 
 @dataclass(frozen=True, slots=True)
 class OpenAlert:
-    """An open alert and its status.
-
-    If the alert is suppressed, `cause` holds its root-cause alert, or `silence` holds the silence that matches it.
-    """
+    """An open alert and its status. `silence` is the silence that matches the alert, if any."""
 
     alert: Alert
     standing: OpenAlertStatus
-    cause: Alert | None = None
     silence: Silence | None = None
 
 
@@ -51,10 +47,9 @@ def list_firing_alerts(rights: Rights, brokers: Mapping[int, Broker], now_ms: in
     if not visible:
         return []
     quiet = list(silences.get_active_silences(now_ms))
-    possible = attach_rules_and_brokers(of_brokers.filter(build_root_cause_filter(now_ms)), brokers)
     # A root cause that the user can't see doesn't suppress alerts for that user.
-    causes = RootCauseIndex(cause for cause in possible if can_view_alert(rights, cause))
-    return [_classify_alert(alert, quiet, causes, now_ms) for alert in visible]
+    causes = find_suppressed_alerts(pk for pk in brokers if rights.can_see_whole_broker(pk))
+    return [_classify_alert(alert, quiet, causes) for alert in visible]
 
 
 def attach_rules_and_brokers(rows: Iterable[Alert], brokers: Mapping[int, Broker]) -> list[Alert]:
@@ -72,11 +67,10 @@ def attach_rules_and_brokers(rows: Iterable[Alert], brokers: Mapping[int, Broker
     return linked
 
 
-def _classify_alert(alert: Alert, quiet: Sequence[Silence], causes: RootCauseIndex, now_ms: int) -> OpenAlert:
+def _classify_alert(alert: Alert, quiet: Sequence[Silence], causes: Mapping[int, str]) -> OpenAlert:
     if alert.acknowledged_ms is not None:
         return OpenAlert(alert, OpenAlertStatus.ACKNOWLEDGED)
     silence = silences.find_silence_for_alert(alert, quiet) if quiet else None
     if silence is not None:
         return OpenAlert(alert, OpenAlertStatus.SILENCED, silence=silence)
-    cause = causes.find_root_cause_alert(alert, now_ms)
-    return OpenAlert(alert, OpenAlertStatus.HELD_BACK if cause else OpenAlertStatus.LOUD, cause=cause)
+    return OpenAlert(alert, OpenAlertStatus.HELD_BACK if alert.pk in causes else OpenAlertStatus.LOUD)

@@ -48,17 +48,21 @@ _NAME_MOST = 200
 
 
 def describe_alert_object(alert: Alert) -> str:
-    """Describe the object that an alert is about, in the form `QUEUE in VHOST on BROKER`.
+    return describe_object(alert.broker.name, alert.kind, alert.vhost, alert.object)
+
+
+def describe_object(broker: str, kind: str, vhost: str, name: str) -> str:
+    """Describe the object that a problem is about, in the form `QUEUE in VHOST on BROKER`.
 
     The default vhost `/` is omitted.
     """
-    broker = formats.isolate_bidi_text(alert.broker.name)
-    if alert.kind == Kind.BROKER:
+    broker = formats.isolate_bidi_text(broker)
+    if kind == Kind.BROKER:
         return broker
-    name = _truncate_name(alert.object) or "the default exchange"
-    if alert.kind == Kind.VHOST:
+    name = _truncate_name(name) or "the default exchange"
+    if kind == Kind.VHOST:
         return f"vhost {name} on {broker}"
-    vhost = f" in {_truncate_name(alert.vhost)}" if alert.vhost not in {"", "/"} else ""
+    vhost = f" in {_truncate_name(vhost)}" if vhost not in {"", "/"} else ""
     return f"{name}{vhost} on {broker}"
 
 

@@ -2,30 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from django.urls import reverse
 
-from brokers.alerts.models import Alert, Notification
+from brokers.alerts.models import Alert
 from brokers.alerts.occurrences import get_problem_identity_for_alert
 from brokers.problems.models import CHECKED_SOURCES
-from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.queries.alerts.rule_access import RuleAccess
 from dashboard.queries.alerts.rule_descriptions import describe_condition_with_duration
 from dashboard.queries.problems.chart import ProblemChart, build_problem_chart, compute_chart_window
+from dashboard.queries.problems.notified import describe_notifications
 from dashboard.queries.problems.problem import ProblemStatus
 from dashboard.queries.problems.rows import ProblemRow
+from dashboard.queries.problems.wording import get_advice, load_occurrence
 from dashboard.queries.timeline import Category, Event, TimelineTarget, list_changes_in_preceding_hour, read_timeline
-from dashboard.queries.wording import join_as_english_list
 
 _CHANGES = frozenset({Category.CONFIGURATION, Category.MESSAGES, Category.NOTES})
 _MOST_FLAGS, _MOST_SINCE = 20, 4
-_OUTCOMES = {
-    Notification.Outcome.DUE.value: "Still trying to notify {channels} since {time}.",
-    Notification.Outcome.GIVEN_UP.value: "Could not notify {channels} at {time}.",
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +47,7 @@ class ProblemDetails:
     before: tuple[Event, ...] | None
     since: tuple[Event, ...]
     notifications: tuple[str, ...]
+    advice: str
     rules: tuple[AlertRuleSummary, ...]
 
 
@@ -68,7 +65,8 @@ def build_problem_details(rights: Rights, row: ProblemRow, now_ms: int) -> Probl
         chart=build_problem_chart(problem, window, changes, now_ms) if has_chart else None,
         before=None if row.since_before else list_changes_in_preceding_hour(rights, target, start_ms),
         since=tuple(event for event in changes if event.at_ms > start_ms)[:_MOST_SINCE],
-        notifications=tuple(dict.fromkeys(_describe_notifications(row, alerts))) if not is_checked else (),
+        notifications=describe_notifications(problem, [alert.pk for alert in alerts], now_ms),
+        advice="" if row.ended_ms else get_advice(problem, load_occurrence(problem)),
         rules=_summarize_alert_rules(rights, alerts),
     )
 
@@ -86,39 +84,6 @@ def _load_alerts(rights: Rights, row: ProblemRow) -> list[Alert]:
         fired_ms__range=(row.since_ms or 0, row.ended_ms or 0),
     )
     return [alert for alert in during if get_problem_identity_for_alert(alert) == fault]
-
-
-def _describe_notifications(row: ProblemRow, alerts: Sequence[Alert]) -> Iterator[str]:
-    for alert in alerts:
-        yield from _describe_notification_results(alert, alert.told_ms, "Notified {channels} at {time}.")
-        yield from _describe_notification_results(alert, alert.escalated_ms, "Escalated to {channels} at {time}.")
-    if row.problem.status is not ProblemStatus.OPEN:
-        return
-    if due := [alert.escalate_at_ms for alert in alerts if alert.escalate_at_ms and not alert.acknowledged_ms]:
-        yield f"Warren will escalate this problem at {formats.format_time_of_day(min(due))} if nobody acknowledges it."
-    if not alerts:
-        yield "Nobody was notified, because this problem hasn’t triggered an alert."
-    elif not row.muted and not any(alert.told_ms for alert in alerts):
-        yield "Nobody has been notified yet."
-
-
-def _describe_notification_results(alert: Alert, at_ms: int | None, sent: str) -> Iterator[str]:
-    if at_ms is None:
-        return
-    rows = Notification.objects.filter(
-        kind=Notification.Kind.FIRING,
-        rule=alert.rule_id,
-        broker=alert.broker_id,
-        team_id=alert.team_id,
-        created_ms=at_ms,
-    )
-    by_outcome: dict[str, list[str]] = {}
-    for outcome, channel in rows.order_by("channel__name").values_list("outcome", "channel__name"):
-        by_outcome.setdefault(outcome, []).append(f"“{channel}”")
-    for outcome, channels in by_outcome.items():
-        yield _OUTCOMES.get(outcome, sent).format(
-            channels=join_as_english_list(channels), time=formats.format_time_of_day(at_ms)
-        )
 
 
 def _summarize_alert_rules(rights: Rights, alerts: Sequence[Alert]) -> tuple[AlertRuleSummary, ...]:

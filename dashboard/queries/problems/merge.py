@@ -10,6 +10,7 @@ from brokers.problems.faults import ProblemIdentity
 from brokers.problems.models import CHECKED_SOURCES, Occurrence, Source
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights
+from dashboard.queries.problems.incidents import assign_incidents
 from dashboard.queries.problems.problem import RANKS, SEVERITIES, AlertReport, HealthReport, Problem, ProblemStatus
 from dashboard.queries.problems.sources import (
     ProblemSelection,
@@ -39,7 +40,7 @@ def merge_problems_from_all_sources(
             broker.pk, [fault for fault in problems if not fault.vhost]
         ).items():
             problems[fault].stored = stored
-    for fault, alert in iter_open_alerts(rights, broker.pk, selection, now_ms):
+    for fault, alert in iter_open_alerts(rights, broker.pk, selection):
         if fault not in problems:
             problems[fault] = Problem(fault, broker)
         problems[fault].alerts.append(alert)
@@ -51,7 +52,9 @@ def merge_problems_from_all_sources(
     index = BrokerSilences(silences, broker.name) if silences else None
     for fault, problem in problems.items():
         _set_severity_and_status(problem, index.find_silences_for_problem(fault) if index else ())
-    return list(problems.values())
+    merged = list(problems.values())
+    assign_incidents(broker.pk, merged, now_ms)
+    return merged
 
 
 def _select_worst_report_per_problem(
@@ -66,17 +69,16 @@ def _select_worst_report_per_problem(
 
 
 def _set_severity_and_status(problem: Problem, silences: Sequence[Silence]) -> None:
-    health, stored = problem.health, problem.stored
+    report = problem.report
     alerts, status = _determine_status_from_alerts(problem, silences) if problem.alerts else ((), None)
     alert = min(alerts, key=_alert_sort_key) if alerts else None
     problem.notifying = alerts if status is ProblemStatus.OPEN else ()
-    if health and (alert is None or status is not ProblemStatus.OPEN or RANKS[health.severity] < RANKS[alert.severity]):
-        problem.severity, problem.title = health.severity, health.title
+    if report and (alert is None or status is not ProblemStatus.OPEN or RANKS[report.severity] < RANKS[alert.severity]):
+        problem.severity, problem.title = SEVERITIES[report.severity], report.title
+        problem.source = Source.HEALTH if isinstance(report, HealthReport) else report.source
     elif alert and status:
         problem.severity, problem.title = SEVERITIES[alert.severity], alert.rule.name
         problem.source, problem.alert, problem.status = Source.ALERT, alert, status
-    elif stored:
-        problem.severity, problem.title, problem.source = SEVERITIES[stored.severity], stored.title, stored.source
     covering = (
         one for one in silences if one.rule_id is None and is_severity_covered_by_silence(one, problem.severity)
     )
@@ -103,7 +105,7 @@ def _determine_status_from_alerts(
     unsilenced = [alert for alert in firing if alert.rule.pk not in silenced_rules]
     if not unsilenced:
         return firing, ProblemStatus.SILENCED
-    unexplained = [alert for alert in unsilenced if alert.cause is None or alert.acknowledged_ms]
+    unexplained = [alert for alert in unsilenced if not alert.cause or alert.acknowledged_ms]
     return (unexplained, ProblemStatus.OPEN) if unexplained else (unsilenced, ProblemStatus.SUPPRESSED)
 
 

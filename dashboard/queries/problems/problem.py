@@ -17,7 +17,7 @@ from brokers.health.checks import get_severity_rank
 from brokers.health.problem import Code, Severity
 from brokers.health.queues import QueueGroup
 from brokers.problems.faults import ProblemIdentity
-from brokers.problems.models import Source
+from brokers.problems.models import CHECKED_SOURCES, Source
 from brokers.registry.models import Broker
 from brokers.teams.models import Team
 from dashboard.accounts.rights import Rights, Role
@@ -32,7 +32,7 @@ class ProblemStatus(models.TextChoices):
     ACKNOWLEDGED = "acknowledged", "Acknowledged"
     # A rule's condition holds, but not yet for long enough to fire.
     PENDING = "pending", "Pending"
-    # A firing alert on a node or broker explains the problem's alerts, or the broker has no current data.
+    # The channels of the problem's alerts got their cause instead, or the broker has no current data.
     SUPPRESSED = "suppressed", "Suppressed"
     SILENCED = "silenced", "Silenced"
     RESOLVED = "resolved", "Resolved"
@@ -56,7 +56,7 @@ class HealthReport(NamedTuple):
 class AlertReport(NamedTuple):
     """An open alert about a problem.
 
-    If this alert is a consequence of another alert, `cause` is the rule of that other alert.
+    If all of the alert's channels were notified about its cause instead, `cause` is the title of that cause.
     """
 
     id: int
@@ -67,7 +67,7 @@ class AlertReport(NamedTuple):
     began_ms: int
     fired_ms: int | None
     acknowledged_ms: int | None
-    cause: Rule | None
+    cause: str
 
     @property
     def is_pending(self) -> bool:
@@ -86,6 +86,7 @@ class StoredProblem(NamedTuple):
     started_before: bool
     acknowledged_severity: str
     ended_ms: int | None
+    queues: Sequence[Sequence[str]] = ()
 
 
 class Incident(NamedTuple):
@@ -121,6 +122,26 @@ class Problem:
     since_before: bool = False
     team: Team | None = None
     incident: Incident | None = None
+
+    @property
+    def report(self) -> HealthReport | StoredProblem | None:
+        """What a health check or a background check found, as opposed to an alert rule."""
+        return self.health or (self.stored if self.stored and self.stored.source in CHECKED_SOURCES else None)
+
+    @property
+    def detection(self) -> HealthReport | StoredProblem | None:
+        """The `report`, if it needs action and therefore notifies."""
+        report = self.report
+        if report is None or RANKS[report.severity] > RANKS[Severity.WARNING] or self.is_recommendation:
+            return None
+        return None if self.failed_health_check is Code.ADDED_TWICE else report
+
+    @property
+    def queues(self) -> Sequence[tuple[str, str]]:
+        """The vhost and name of each queue that a problem of an exchange, a client or a user affects."""
+        if self.health and self.health.notice:
+            return self.health.notice.queues
+        return [(vhost, name) for vhost, name in self.stored.queues] if self.stored else ()
 
     @property
     def is_recommendation(self) -> bool:

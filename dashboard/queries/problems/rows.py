@@ -294,7 +294,7 @@ def _describe_muted_alerts(problems: Iterable[Problem], now_ms: int) -> dict[int
             f"This alert resolved by itself {mute.times} times in {WITHIN_MS // DAY_MS} days, so it is muted. "
             f"Warren will notify if the alert is still firing at {formats.format_time_of_day(mute.until_ms)}."
         )
-        for alert in Alert.objects.filter(pk__in=ids, told_ms=None).select_related("rule")
+        for alert in Alert.objects.filter(pk__in=ids).exclude(recipients__sent_ms__gt=0).select_related("rule")
         if (mute := recurrences.find_mute_for_alert(alert))
     }
 

@@ -12,7 +12,7 @@ from django.db.models import Q, QuerySet
 
 from brokers import clock
 from brokers.access.accepted_risks import KEY, AcceptedRisk
-from brokers.alerts.causes import BrokerWideCauses
+from brokers.alerts.causes import find_suppressed_alerts
 from brokers.alerts.models import OPEN, Alert, Rule
 from brokers.alerts.occurrences import build_problem_identity, get_problem_code_for_rule
 from brokers.health import problem as health
@@ -105,29 +105,26 @@ def _iter_queue_health_reports(
 
 
 def iter_open_alerts(
-    rights: Rights, broker_id: int, selection: ProblemSelection, now_ms: int
+    rights: Rights, broker_id: int, selection: ProblemSelection
 ) -> Iterator[tuple[ProblemIdentity, AlertReport]]:
     """Yield the firing and pending alerts."""
     alerts = Alert.objects.filter(broker_id=broker_id, state__in=OPEN)
     if selection.kind:
         alerts = alerts.filter(kind=selection.kind, **({"object": selection.name} if selection.name else {}))
-    rows = list(alerts.values_list(*_ALERT_COLUMNS, "acknowledged_ms", "told_ms"))
+    rows = list(alerts.values_list(*_ALERT_COLUMNS, "acknowledged_ms"))
     if not rows:
         return
     rules = Rule.objects.in_bulk({row[4] for row in rows})
     codes = {rule_id: get_problem_code_for_rule(rule) for rule_id, rule in rules.items()}
     sees = _make_vhost_role_checker(rights, broker_id, Role.VIEWER)
     # An alert is not suppressed by a cause that the user can't see.
-    causes = BrokerWideCauses.load(broker_id, now_ms) if rights.can_see_whole_broker(broker_id) else None
-    for kind, vhost, name, alert_id, rule_id, slot, state, severity, began_ms, fired_ms, acked_ms, told_ms in rows:
+    causes = find_suppressed_alerts([broker_id]) if rights.can_see_whole_broker(broker_id) else {}
+    for kind, vhost, name, alert_id, rule_id, slot, state, severity, began_ms, fired_ms, acked_ms in rows:
         if (rule := rules.get(rule_id)) is None:  # deleted just now
             continue
         fault = build_problem_identity(broker_id, kind, vhost, name, codes[rule_id])
         if sees(fault.vhost) and selection.includes(fault):
-            # An alert that was notified can escalate, so it must stay open for someone to acknowledge it.
-            cause = (
-                causes.find_rule_of_root_cause_alert(alert_id, rule, began_ms) if causes and told_ms is None else None
-            )
+            cause = causes.get(alert_id, "")
             yield fault, AlertReport(alert_id, rule, slot, state, severity, began_ms, fired_ms, acked_ms, cause)
 
 

@@ -14,29 +14,53 @@ from dashboard import formats
 from dashboard.queries.alerts.current_values import get_current_value, get_metric_name_to_display
 from dashboard.queries.alerts.firing import format_alert_value
 from dashboard.queries.alerts.rule_descriptions import describe_condition_with_duration
+from dashboard.queries.attention.advice import ADVICE
 from dashboard.queries.attention.queues import describe_queue_problem
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.problems.problem import AlertReport, Problem, ProblemStatus
 from dashboard.queries.queues.urls import build_dead_letters_url, build_exchange_url, build_queue_url
 from dashboard.queries.wording import format_quantity
 
+# A health check's text doesn't say which threshold an alert on these metrics has crossed.
+_THRESHOLD_METRICS = frozenset({"ready", "total", "growth", "time_lag", "drain_time", "failure_ratio"})
+
 
 def describe_problem(facts: VisibleBrokerState, problem: Problem, occurrence: Occurrence | None) -> tuple[str, str]:
     """Return a problem's title and detail text, taken from its most severe health check or alert."""
-    health, alert = problem.health, problem.alert
-    if health is None and alert is None and problem.status is ProblemStatus.SUPPRESSED:
+    alert = problem.alert
+    if problem.health is None and alert is None and problem.status is ProblemStatus.SUPPRESSED:
         return problem.title, "Warren has no current data from the broker, so this problem may still be open."
-    if health is None:
-        return problem.title, _describe_alert(
-            facts, problem, alert
-        ) if alert else occurrence.detail if occurrence else ""
-    if health.notice or facts.snapshot is None:
-        title, detail = health.title, health.notice.detail if health.notice else ""
-    else:
-        title, detail = describe_queue_problem(facts.snapshot, health.check, health.slot, health.group)
+    if alert and problem.report is None:
+        return problem.title, _describe_alert(facts, problem, alert)
+    title, detail = describe_detection(facts, problem, occurrence)
     if alert is None:
         return title, detail
-    return problem.title, detail if title.casefold() in problem.title.casefold() else f"{title}. {detail}"
+    detail = detail if title.casefold() in problem.title.casefold() else f"{title}. {detail}"
+    if alert.rule.measure in _THRESHOLD_METRICS:
+        detail += f" {_describe_alert(facts, problem, alert)}"
+    return problem.title, detail
+
+
+def describe_detection(facts: VisibleBrokerState, problem: Problem, occurrence: Occurrence | None) -> tuple[str, str]:
+    """Return the title and detail text of what Warren detected, regardless of any alerts."""
+    health = problem.health
+    if health is None:
+        return (problem.report or problem).title, occurrence.detail if occurrence else ""
+    if health.notice or facts.snapshot is None:
+        return health.title, health.notice.detail if health.notice else ""
+    return describe_queue_problem(facts.snapshot, health.check, health.slot, health.group)
+
+
+def load_occurrence(problem: Problem) -> Occurrence | None:
+    """Load the stored text of a problem that a background check found."""
+    return Occurrence.objects.filter(pk=problem.stored.id).first() if problem.stored and not problem.health else None
+
+
+def get_advice(problem: Problem, occurrence: Occurrence | None) -> str:
+    """Return what to do about the fault that Warren detected, or ""."""
+    if health := problem.health:
+        return (health.notice.advice if health.notice else "") or ADVICE.get(health.check, "")
+    return occurrence.advice if occurrence else ""
 
 
 def _describe_alert(facts: VisibleBrokerState, problem: Problem, alert: AlertReport) -> str:
@@ -47,7 +71,7 @@ def _describe_alert(facts: VisibleBrokerState, problem: Problem, alert: AlertRep
     if facts.has_fresh_data and not math.isnan(value) and (text := format_alert_value(rule, value)):
         parts.append(f"{format_quantity(value, 'message')} ready." if rule.states else f"Current value: {text}.")
     if problem.status is ProblemStatus.SUPPRESSED and alert.cause:
-        parts.append(f"Suppressed by the alert “{alert.cause.name}”.")
+        parts.append(f"Suppressed by “{alert.cause}”.")
     return " ".join(parts)
 
 

@@ -1,0 +1,84 @@
+"""Queues notifications, in the same transaction that marks their recipients, so that none is lost or sent twice."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+
+from django.db import transaction
+
+from brokers.alerts.delivery import generate_notification_key
+from brokers.alerts.message import Message, serialize_notification
+from brokers.alerts.models import Channel, Notification, Recipient, Rule
+from brokers.registry.slots import BATCH
+
+
+class _ConcurrentUpdateError(Exception):
+    """Another process has just notified the same recipients. The next run tries again."""
+
+
+def enqueue_notification(message: Message, channel_id: int, **about: object) -> Notification:
+    """Queue a message for a channel. `about` holds the notification's group, broker, rule and team, if any."""
+    return Notification.objects.create(
+        key=generate_notification_key(),
+        channel_id=channel_id,
+        kind=message.status,
+        message=serialize_notification(message),
+        created_ms=message.at_ms,
+        next_try_ms=message.at_ms,
+        **about,
+    )
+
+
+def enqueue_firing_notification(message: Message, rows: Sequence[Recipient], group: str, rule: Rule | None) -> int:
+    """Queue a message for the channel of `rows`, and return the number of notifications queued."""
+    first, alike = rows[0], defaultdict(list)
+    for row in rows:
+        alike[row.sent_ms, row.first_sent_ms, tuple(row.incidents)].append(row)
+    try:
+        with transaction.atomic():
+            if not _lock_enabled_channel(first.channel_id):
+                return 0
+            notification = enqueue_notification(
+                message, first.channel_id, group=group, broker_id=first.broker_id, rule=rule, team_id=first.team_id
+            )
+            sent = {"notification_id": notification.pk, "sent_ms": message.at_ms, "group": group, "title": message.rule}
+            sent |= {"due_ms": None, "hold": "", "cause": ""}
+            for (sent_ms, first_sent_ms, incidents), own in alike.items():
+                history = {
+                    "first_sent_ms": first_sent_ms or message.at_ms,
+                    "incidents": [*incidents, *message.incidents],
+                }
+                _update_all(own, sent | history, sent_ms=sent_ms)
+    except _ConcurrentUpdateError:
+        return 0
+    for row in rows:
+        for name, value in sent.items():
+            setattr(row, name, value)
+    return 1
+
+
+def enqueue_resolved_notification(message: Message, rows: Sequence[Recipient], **about: object) -> int:
+    """Close `rows`, queue a message if their channel is enabled, and return the number of notifications queued."""
+    first = rows[0]
+    try:
+        with transaction.atomic():
+            is_enabled = _lock_enabled_channel(first.channel_id)
+            _update_all(rows, {"closed_ms": message.at_ms})
+            if is_enabled:
+                enqueue_notification(message, first.channel_id, group=first.group, team_id=first.team_id, **about)
+    except _ConcurrentUpdateError:
+        return 0
+    return int(is_enabled)
+
+
+def _lock_enabled_channel(channel_id: int) -> bool:
+    """A channel that was just disabled would never send the message."""
+    return Channel.objects.select_for_update().filter(pk=channel_id, enabled=True).first() is not None
+
+
+def _update_all(rows: Sequence[Recipient], values: Mapping[str, object], **unchanged: object) -> None:
+    for first in range(0, len(rows), BATCH):
+        ids = [row.pk for row in rows[first : first + BATCH]]
+        if Recipient.objects.filter(pk__in=ids, closed_ms=None, **unchanged).update(**values) != len(ids):
+            raise _ConcurrentUpdateError

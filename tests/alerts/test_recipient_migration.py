@@ -1,0 +1,78 @@
+"""Alerts that are open during an upgrade are not sent again, escalate on time, and close their incidents."""
+
+from __future__ import annotations
+
+import pytest
+from django.core.management import call_command
+from django.db import connection
+from django.db.migrations.executor import MigrationExecutor
+
+from brokers.alerts.models import Alert, Channel, Notification
+from dashboard.notifying.compose import create_due_notifications
+from tests.alerts.rows import NOW, end_alerts, list_notifications
+from tests.backup.conftest import use_database
+
+MINUTE = 60_000
+
+
+def store_notified_alerts(apps) -> None:
+    def create(model: str, **fields):
+        return apps.get_model("alerts", model).objects.create(**fields)
+
+    broker = apps.get_model("registry", "Broker").objects.create(name="shop")
+    chat, pager = (create("Channel", name=name, kind="webhook", changed_ms=NOW) for name in ("chat", "pager"))
+    common = {"kind": "queue", "severity": "critical"}
+    rule = create(
+        "Rule", name="Long", measure="ready", above=1, notify=["chat"], escalate_to=["pager"], changed_ms=NOW, **common
+    )
+    for slot, (at_ms, fields) in enumerate(
+        ((NOW - 20 * MINUTE, {"escalated_ms": NOW - 5 * MINUTE}), (NOW, {"escalate_at_ms": NOW + 15 * MINUTE}))
+    ):
+        times = {"began_ms": at_ms, "fired_ms": at_ms, "told_ms": at_ms}
+        create(
+            "Alert",
+            rule=rule,
+            broker=broker,
+            slot=slot,
+            vhost="/",
+            object=f"q{slot}",
+            state="firing",
+            value=5,
+            **common | times | fields,
+        )
+    for channel, minutes, message in (
+        (chat, -20, {}),
+        (pager, -5, {"incidents": ["paged"], "escalated": True}),
+        (chat, 0, {"incidents": ["second"]}),
+    ):
+        about = {"rule": rule, "broker": broker, "message": {"rule": "Long", "broker": "shop", **message}}
+        create(
+            "Notification",
+            key=minutes,
+            channel=channel,
+            kind="firing",
+            outcome="sent",
+            created_ms=NOW + minutes * MINUTE,
+            **about,
+        )
+
+
+@pytest.mark.slow
+def test_open_alerts_continue_after_the_upgrade(tmp_path, django_db_blocker):
+    with django_db_blocker.unblock(), use_database(f"{tmp_path}/old.sqlite3"):
+        executor = MigrationExecutor(connection)
+        store_notified_alerts(
+            executor.migrate([*executor.loader.graph.leaf_nodes("registry"), ("alerts", "0008_silence_kind")]).apps
+        )
+        call_command("migrate", verbosity=0)
+        assert not Channel.objects.filter(problems=True).exists()
+        assert [create_due_notifications(NOW + minute * MINUTE) for minute in (14, 15)] == [0, 1]
+        assert list_notifications()[-1] == ("pager", "firing", 1)
+        [escalation] = Notification.objects.latest("pk").message["incidents"]
+        end_alerts(*Alert.objects.all(), at_ms=NOW + 16 * MINUTE)
+        create_due_notifications(NOW + 16 * MINUTE)
+        resolved = Notification.objects.filter(kind="resolved")
+        assert {one.channel.name: set(one.message["incidents"]) for one in resolved} == {
+            "chat": {"Long on shop", "second"},
+            "pager": {"paged", escalation},
+        }

@@ -1,0 +1,182 @@
+"""Problems notify their owners without a rule."""
+
+from __future__ import annotations
+
+import pytest
+
+from brokers.alerts.channels.alertmanager.transport import build_alerts
+from brokers.alerts.models import Channel
+from brokers.alerts.silences import create_silence
+from brokers.problems.faults import ProblemIdentity
+from brokers.problems.models import Occurrence, Source
+from brokers.teams.models import Team
+from dashboard.accounts.models import AuditEntry
+from dashboard.accounts.rights import Role
+from dashboard.annotations.models import Annotation
+from dashboard.notifying.compose import create_due_notifications
+from dashboard.queries.alerts.problem_urls import get_problem_url
+from tests.alerts.rows import make_rule, make_webhook
+from tests.problems.cluster import Cluster, create_teams
+from tests.support.builders import make_user
+from tests.support.pages import Page, signed_in
+
+NO_CONSUMERS = "Warning: No consumers (pay.a on shop)"
+
+
+@pytest.fixture
+def cluster(db, clock) -> Cluster:
+    cluster = Cluster(clock)
+    cluster.faults["pay.a"] = "stopped"
+    return cluster
+
+
+@pytest.fixture
+def admin(db):
+    return signed_in(make_user("ada", Role.ADMINISTRATOR))
+
+
+def get_url(cluster: Cluster) -> str:
+    return get_problem_url(ProblemIdentity(cluster.broker.pk, "queue", "/", "pay.a", "backlog"))
+
+
+def test_one_channel_gets_the_evidence_the_deploy_and_advice(cluster, clock):
+    make_webhook()
+    Annotation.objects.create(
+        at_ms=clock.now_ms, text="pay-worker v42", kind="deploy", broker=cluster.broker, vhost="/"
+    )
+    assert cluster.run(120) == {}
+    [firing] = cluster.run(30)["on-call"]
+    assert firing.title == NO_CONSUMERS
+    for part in ("50 messages waiting", "30 s before", "pay-worker v42", "Start the application"):
+        assert part in firing.text
+    cluster.faults.clear()
+    [resolved] = cluster.run(90)["on-call"]
+    assert (resolved.title, resolved.incidents) == ("Resolved: No consumers (pay.a on shop)", firing.incidents)
+    assert "Start the application" not in resolved.text
+    assert [one["labels"] for one in build_alerts(resolved, 0)] == [one["labels"] for one in build_alerts(firing, 0)]
+
+
+def test_restarts_do_not_notify(cluster):
+    make_webhook()
+    for fault in ("stopped", "ok") * 2:
+        cluster.faults["pay.a"] = fault
+        assert cluster.run(90) == {}
+
+
+def test_worse_fault_notifies_again_and_nothing_is_called_resolved(cluster):
+    create_teams()
+    for fault, title in (
+        ("slow", "Warning: Falling behind"),
+        ("stopped", "Warning: No consumers"),
+        ("losing", "Critical: Full and losing messages"),
+    ):
+        cluster.faults["pay.a"] = fault
+        assert cluster.run_for_titles(180, 60) == {"pay": [f"{title} (pay.a on shop)"]}
+    cluster.faults.clear()
+    assert [one.status for one in cluster.run(120, 60)["pay"]] == ["resolved"] * 3
+
+
+def test_down_node_is_one_notification_per_affected_team(db, clock):
+    create_teams()
+    cluster = Cluster(clock, ("pay.a", "pay.refunds.a", "ship.b", "other.a"))
+    cluster.faults["a"] = "down"
+    received = cluster.run(150)
+    assert {name: [one.title for one in own] for name, own in received.items()} == {
+        name: ["Critical: Node down (rabbit@a on shop)"] for name in ("ops", "pay")
+    }
+    assert "Affected queues: pay.a, pay.refunds.a." in received["pay"][0].text
+    assert "other.a" not in received["pay"][0].text
+    cluster.faults["ship.b"] = "losing"
+    assert cluster.run_for_titles(120) == {"ship": ["Critical: Full and losing messages (ship.b on shop)"]}
+
+
+def test_alarm_reaches_every_team_and_explains_a_later_stall(cluster, admin):
+    create_teams()
+    cluster.faults = {"b": "alarm"}
+    received = cluster.run(60)
+    assert received.keys() == {"ops", "pay", "ship"}
+    assert "used, limit" in received["pay"][0].text
+    cluster.faults["pay.a"] = "stalled"
+    assert cluster.run(180, 60) == {}
+    assert "Not sent to “pay”, which already got “Memory alarm”." in Page.open(admin, get_url(cluster)).text
+    del cluster.faults["b"]
+    assert cluster.run_for_titles(240, 60)["pay"][-1] == "Warning: Stalled (pay.a on shop)"
+
+
+def test_application_leaving_is_one_notification(cluster):
+    create_teams()
+    cluster.run(60)
+    cluster.faults["pay.b"] = "stopped"
+    assert cluster.run_for_titles(240, 60) == {
+        "pay": ["Warning: No consumers: pay-worker stopped consuming (2 queues on shop)"]
+    }
+
+
+def test_built_in_rule_does_not_repeat_a_problem_but_a_threshold_notifies(cluster):
+    create_teams()
+    common = {"for_ms": 240_000, "notify_owners": True}
+    make_rule("Backlog without consumers", measure="consumer_state", states=["stopped"], **common)
+    make_rule("Long", measure="ready", above=10, note="Call Ada.", **common)
+    first, second = cluster.run(420, 60)["pay"]
+    assert (first.title, second.rule) == (NO_CONSUMERS, "Long")
+    for part in ("Detected on pay.a: No consumers", "Start the application", "Call Ada."):
+        assert part in second.text
+
+
+def test_problem_of_a_user_goes_to_the_owner_of_its_queues_and_escalates(cluster, clock):
+    make_webhook("pager")
+    create_teams(escalate_to=["pager"], escalate_after_ms=120_000)
+    cluster.faults.clear()
+    for code, title in (("permissions.refused_after_change", "Access refused"), ("permissions.1f", "Full permissions")):
+        fault = ProblemIdentity(cluster.broker.pk, "user", "/", "billing", code)
+        fields = {"severity": "critical", "started_ms": clock.now_ms, "queues": [["/", "pay.b"]]}
+        Occurrence.from_identity(fault, source=Source.PERMISSIONS, title=title, **fields).save()
+    assert cluster.run_for_titles(60) == {"pay": ["Critical: Access refused (billing on shop)"]}
+    assert cluster.run_for_titles(180, 60) == {"pager": ["Escalated: Access refused (billing on shop)"]}
+
+
+def test_unowned_problem_goes_to_a_teams_channel_only_if_there_is_no_other_channel(cluster, admin):
+    create_teams()
+    Team.objects.update(queues=[])
+    Channel.objects.filter(name="ops").delete()
+    assert cluster.run(180, 60) == {}
+    assert "no owner or fallback channel accepts this problem" in Page.open(admin, get_url(cluster)).text
+    Channel.objects.filter(name="pay").delete()
+    assert cluster.run_for_titles(180, 60) == {"ship": [NO_CONSUMERS]}
+
+
+def test_existing_installation_opts_in_with_one_click(cluster, admin):
+    make_webhook("old", problems=False, fallback=True)
+    assert not make_webhook("added").problems
+    assert cluster.run(180, 60) == {}
+    assert "problem notifications are disabled" in Page.open(admin, get_url(cluster)).text
+    assert "Enable problem notifications" in Page.open(admin, "/settings/notifications").text
+    assert signed_in(make_user("leo", Role.OPERATOR)).post("/settings/notifications/problems").status_code == 403
+    assert "Enable problem" not in admin.post("/settings/notifications/problems", follow=True).text
+    assert AuditEntry.objects.filter(action="channel.change", outcome="done").count() == 2
+    assert cluster.run_for_titles(180, 60) == {"old": [NO_CONSUMERS]}
+    assert "Notified “old” at" in Page.open(admin, get_url(cluster)).text
+
+
+def test_silence_and_acknowledgment_hold_notifications_and_reminders(cluster, clock, admin):
+    make_webhook()
+    create_silence(reason="Deploy", ends_ms=clock.now_ms + 200_000, by_whom="ada")
+    assert cluster.run(180, 60) == {}
+    assert "Not sent to “on-call”, because the problem is silenced." in Page.open(admin, get_url(cluster)).text
+    assert cluster.run_for_titles(30) == {"on-call": [NO_CONSUMERS]}
+    clock.advance(4 * 3600)
+    assert cluster.run_for_titles(30) == {"on-call": ["Still firing: No consumers (pay.a on shop)"]}
+    admin.post(f"{get_url(cluster)}/acknowledge")
+    clock.advance(4 * 3600)
+    assert cluster.run(30) == {}
+
+
+def test_problem_is_not_resolved_without_data_but_is_closed_with_its_broker(cluster, clock):
+    make_webhook()
+    assert cluster.run(180, 60)
+    for _ in range(3):
+        clock.advance(600)
+        assert create_due_notifications() == 0
+    cluster.broker.delete()
+    message = Channel.objects.get().notifications.get(kind="resolved").message
+    assert message["lines"][0] == "pay.a on shop: the broker is no longer monitored"

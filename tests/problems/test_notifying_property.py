@@ -1,0 +1,103 @@
+"""Suppression and grouping never leave a recipient of a critical problem uninformed."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+
+import pytest
+from django.db import transaction
+from hypothesis import HealthCheck, example, given, settings
+from hypothesis import strategies as st
+
+from brokers.alerts.silences import create_silence
+from brokers.by_broker import clear_broker_caches
+from tests.alerts.rows import make_rule
+from tests.problems.cluster import QUEUES, Cluster, create_teams
+from tests.support.examples import scale_examples
+
+RULES = {
+    "Node down": {"kind": "node", "measure": "running", "below": 1},
+    "Memory alarm": {"kind": "node", "measure": "memory_alarm", "above": 0},
+    "Queue loses messages": {"measure": "losing_messages", "above": 0},
+    "Consumers stalled": {"measure": "consumer_state", "states": ["stalled"]},
+    "Long queue": {"measure": "ready", "above": 10},
+}
+CHANNELS = ("ops", "pay", "ship")
+FAULTS = st.fixed_dictionaries(
+    {name: st.sampled_from(["losing", "stalled", "stopped", "ok"]) for name in QUEUES}
+    | {name: st.sampled_from(["down", "alarm", "ok"]) for name in "ab"}
+)
+
+
+def get_owner(queue: str) -> str:
+    return queue[:-2] if queue[:-2] in CHANNELS else "ops"
+
+
+def list_recipients(problem) -> set[str]:
+    """The routing that the manual describes, for the critical evidence of a problem."""
+    name, is_node = problem.fault.name, problem.fault.kind == "node"
+    channels = set()
+    if problem.health and problem.health.severity == "critical":
+        channels |= set(CHANNELS) if is_node else {get_owner(name)}
+    for alert in problem.alerts:
+        if alert.state == "firing" and alert.severity == "critical":
+            channels |= set(alert.rule.notify or ["ops" if is_node else get_owner(name)])
+    return channels
+
+
+def list_acceptable_keys(problem, problems) -> set[str]:
+    """The problem itself and, unless messages are being lost, what can cause it."""
+    name, accepted = problem.fault.name, {problem.fault.key}
+    if problem.fault.kind == "queue" and problem.fault.code != "losing_messages":
+        for other in problems:
+            is_own_node = other.fault.code == "node_down" and other.fault.name == f"rabbit@{name[-1]}"
+            blocks_acks = other.fault.code == "memory" and problem.failed_health_check == "stalled"
+            if is_own_node or blocks_acks or (other.fault.name == name and problem.fault.code == "backlog"):
+                accepted.add(other.fault.key)
+    return accepted
+
+
+@pytest.mark.django_db
+@settings(max_examples=scale_examples(200, quick=4), suppress_health_check=list(HealthCheck), deadline=None)
+@example(
+    [({"a": "down"}, 180), ({"a": "down", "pay.b": "losing", "pay.a": "stopped"}, 0)],
+    {"Node down": (["ops"], "critical")},
+    {"rabbit@b"},
+)
+@example([({"a": "down", "pay.a": "stopped"}, 0)], {"Long queue": (["ship"], "critical")}, {"rabbit@a"})
+@given(
+    phases=st.lists(st.tuples(FAULTS, st.sampled_from([0, 60, 180])), min_size=1, max_size=3),
+    rules=st.dictionaries(
+        st.sampled_from(list(RULES)),
+        st.tuples(st.lists(st.sampled_from(CHANNELS), max_size=1), st.sampled_from(["critical", "warning"])),
+    ),
+    silenced=st.sets(st.sampled_from([*QUEUES, "rabbit@a", "rabbit@b"]), max_size=2),
+)
+def test_each_recipient_of_a_critical_problem_gets_it_or_its_cause(clock, phases, rules, silenced):
+    with transaction.atomic():
+        create_teams()
+        cluster, known = Cluster(clock), defaultdict(set)
+        clear_broker_caches(cluster.broker.pk)
+        for name, (notify, severity) in rules.items():
+            make_rule(
+                name, notify=notify, notify_owners=not notify, severity=severity, changed_ms=clock.now_ms, **RULES[name]
+            )
+        for name in silenced:
+            create_silence(reason="Known", ends_ms=clock.now_ms + 3_600_000, by_whom="ada", object_=name)
+        # The last faults outlast every delay: recovery, a cause that has just ended, and batching.
+        for faults, seconds in [*phases, (phases[-1][0], 480)]:
+            cluster.faults = faults
+            for channel, messages in cluster.run(seconds, 60).items():
+                for message in messages:
+                    reported = {
+                        (one.problem, one.alert, one.severity or message.severity, message.rule)
+                        for one in message.objects
+                    }
+                    assert message.is_resolved or not reported & known[channel], "sent twice"
+                    assert not silenced & {one.name for one in message.objects}
+                    known[channel] = known[channel] - reported if message.is_resolved else known[channel] | reported
+        for problem in cluster.problems.all:
+            for channel in () if problem.fault.name in silenced else list_recipients(problem):
+                told = {key for key, _, severity, _ in known[channel] if severity == "critical"}
+                assert told & list_acceptable_keys(problem, cluster.problems.all), (channel, problem.fault)
+        transaction.set_rollback(True)
