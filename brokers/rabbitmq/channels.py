@@ -28,6 +28,11 @@ def get_current_rate(details: Rate | list[Any] | None) -> float | None:
     return details.rate if isinstance(details, Rate) else None
 
 
+def get_average_rate(*details: Rate | list[Any] | None) -> float:
+    """Return the sum of the average rates. RabbitMQ reports no rate for an inactive channel, which counts as 0."""
+    return sum(max(0, one.avg_rate or 0) for one in details if isinstance(one, Rate))
+
+
 class ChannelStats(ApiStruct, frozen=True, kw_only=True):
     """A channel's message counters and rates."""
 
@@ -39,6 +44,8 @@ class ChannelStats(ApiStruct, frozen=True, kw_only=True):
     get_empty: Count | None = None
     return_unroutable: Count | None = None
     drop_unroutable: Count | None = None
+    return_unroutable_details: Rate | list[Any] | None = None
+    drop_unroutable_details: Rate | list[Any] | None = None
     ack_details: Rate | list[Any] | None = None
     deliver_get_details: Rate | list[Any] | None = None
 
@@ -119,6 +126,9 @@ class ConnectionInfo(ApiStruct, frozen=True, kw_only=True):
     peer_port: int | str | None = None
     # Unix milliseconds.
     connected_at: int | None = None
+    channels: Count | None = None
+    # The negotiated channel limit. 0 means unlimited.
+    channel_max: Count | None = None
     # The heartbeat interval in seconds.
     timeout: int | None = None
     recv_oct: Count | None = None

@@ -12,6 +12,8 @@ from brokers.rabbitmq.channels import ChannelInfo, ConnectionInfo, get_current_r
 
 # The prefix of the protocols for which RabbitMQ counts messages per channel.
 _COUNTED = "AMQP 0"
+# A client with a channel limit this low is expected to use all of its channels.
+_POOL_CHANNELS = 16
 
 
 class ClientState(StrEnum):
@@ -44,6 +46,8 @@ class ClientConnection:
     tls: str = ""
     since_ms: int | None = None
     channels: float = math.nan
+    # 0 if there is no limit, or if the limit is unknown.
+    channel_max: int = 0
     published: float = math.nan
     delivered: float = math.nan
     unacked: float = math.nan
@@ -55,9 +59,18 @@ class ClientConnection:
         return 0 < self.room <= self.unacked
 
     @property
+    def is_near_channel_limit(self) -> bool:
+        return is_near_channel_limit(self.channels, self.channel_max)
+
+    @property
     def is_idle(self) -> bool:
         """Whether the connection has no publishes, deliveries or unacked messages."""
         return self.published == self.delivered == self.unacked == 0
+
+
+def is_near_channel_limit(channels: float, channel_max: float, share: float = 0.9) -> bool:
+    """Return whether a connection is about to run out of channels."""
+    return channel_max > _POOL_CHANNELS and channels >= share * channel_max
 
 
 def summarize_connections(
@@ -97,6 +110,7 @@ def _summarize_connection(connection: ConnectionInfo, channels: Sequence[Channel
         protocol=protocol,
         tls=_format_tls_version(connection),
         since_ms=connection.connected_at,
+        channel_max=int(connection.channel_max or 0),
         **sums,
     )
 

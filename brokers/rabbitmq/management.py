@@ -52,7 +52,7 @@ QUEUE_COLUMNS = (
     "message_stats.deliver,message_stats.deliver_no_ack,message_stats.get,message_stats.get_no_ack"
 )
 _CONSUMER_COLUMNS = (
-    "queue,consumer_tag,prefetch_count,ack_required,active,activity_status,"
+    "queue,consumer_tag,prefetch_count,ack_required,active,activity_status,consumer_timeout,"
     "channel_details.name,channel_details.connection_name,channel_details.user,channel_details.peer_host"
 )
 _CHANNEL_COLUMNS = (
@@ -63,7 +63,8 @@ _CHANNEL_COLUMNS = (
 )
 
 _CLIENT_COLUMNS = (
-    "name,user_provided_name,vhost,user,node,state,protocol,ssl,ssl_protocol,peer_host,peer_port,connected_at"
+    "name,user_provided_name,vhost,user,node,state,protocol,ssl,ssl_protocol,peer_host,peer_port,connected_at,"
+    "channels,channel_max"
 )
 _CLIENT_CHANNEL_COLUMNS = (
     "connection_details.name,prefetch_count,consumer_count,messages_unacknowledged,"
@@ -175,6 +176,10 @@ class Management:
         """Return the bindings, including those of the default exchange."""
         return self._fetch_list(["bindings", *_get_vhost_segments(vhost)], Binding, vhost=vhost)
 
+    def list_exchange_bindings(self, vhost: str, name: str) -> list[Binding]:
+        """Return the bindings from an exchange to queues and other exchanges."""
+        return self._fetch_list(["exchanges", vhost, name, "bindings", "source"], Binding, vhost=vhost)
+
     def list_policies(self, vhost: str | None = None) -> list[Policy]:
         return self._fetch_list(["policies", *_get_vhost_segments(vhost)], Policy, vhost=vhost)
 
@@ -226,6 +231,14 @@ class Management:
         The monitoring tag is required to see other users' channels.
         """
         return self._fetch_list(["channels"], ChannelInfo, {"columns": _CHANNEL_COLUMNS})
+
+    def list_channel_activity(self, vhost: str) -> list[ChannelInfo]:
+        """Return a vhost's channels with their average message rates over the last 45 seconds."""
+        counters = ("publish", "deliver_get", "drop_unroutable", "return_unroutable")
+        stats = ",".join(f"message_stats.{name},message_stats.{name}_details.avg_rate" for name in counters)
+        columns = f"user,consumer_count,connection_details.name,{stats}"
+        query = {"columns": columns, "msg_rates_age": "45", "msg_rates_incr": "5"}
+        return self._fetch_list(["vhosts", vhost, "channels"], ChannelInfo, query, vhost=vhost)
 
     def fetch_channel(self, name: str) -> ChannelInfo:
         """Return a channel, including its average message rates over the last minute. Raises NotFoundError.

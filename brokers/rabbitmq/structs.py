@@ -239,6 +239,8 @@ class Consumer(ApiStruct, frozen=True, kw_only=True):
     ack_required: bool | None = None
     active: bool | None = None
     activity_status: str | None = None
+    # In milliseconds, or text if disabled. RabbitMQ 3.10 doesn't report it.
+    consumer_timeout: int | str | None = None
     exclusive: bool | None = None
     prefetch_count: int | None = None
     arguments: MaybeDict = None

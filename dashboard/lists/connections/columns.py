@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
 from brokers.rabbitmq.clients import ClientState
@@ -24,6 +25,8 @@ def render_state_cell(line: ConnectionRowData) -> Cell:
     If the row has several connections, the cell also shows how many are in that state.
     """
     if not line.worst_state_severity:
+        if any(member.is_near_channel_limit for member in line.members):
+            return Cell(text="Near channel limit", state="warning")
         return Cell(text="Idle" if all(member.is_idle for member in line.members) else "Running", state="ok")
     icon, word = _STATES[line.worst_state_severity]
     number = sum(
@@ -53,6 +56,14 @@ def _render_connection_unacked_cell(line: ConnectionRowData) -> Cell:
     if math.isnan(unacked := line.get_metric("unacked")):
         return Cell(text=formats.UNKNOWN, unknown=line.explain_why_metric_is_unknown("unacked"))
     return render_unacked_cell(unacked, line.get_metric("room"), full=any(member.is_full for member in line.members))
+
+
+def _render_channels_cell(line: ConnectionRowData) -> Cell:
+    """Render the number of channels, with the limit if a single connection uses at least half of them."""
+    channels, limit = line.get_metric("channels"), line.first_connection.channel_max
+    if not line.has_multiple_connections and 0 < limit <= 2 * channels:
+        return Cell(text=f"{formats.format_count(channels)} of {formats.format_count(limit)}")
+    return cell_builders.build_count_cell(channels, line.explain_why_metric_is_unknown("channels"))
 
 
 def _build_two_line_cell_renderer(name: str, under: str, *, words: tuple[str, str], empty: str = "") -> Any:
@@ -156,7 +167,9 @@ COLUMNS: tuple[Column[ConnectionRows, ConnectionRowData], ...] = (
         css="p2",
     ),
     _build_connection_attribute_column("tls", str, "TLS version. Empty without TLS."),
-    _build_number_column("channels", "Channels", "Open channels", "p3", rate=False),
+    replace(
+        _build_number_column("channels", "Channels", "Open channels", "p3", rate=False), cell=_render_channels_cell
+    ),
     _build_number_column("published", "Publish", "Messages published per second", "m0"),
     _build_number_column("delivered", "Deliver", "Messages delivered per second", "m0"),
     Column(

@@ -62,7 +62,12 @@ def build_connection_tiles(connection: ClientConnection) -> tuple[Tile, ...]:
         else f"Prefetch limit {formats.format_count(connection.room)}"
     )
     return (
-        Tile("Channels", formats.format_count(connection.channels)),
+        Tile(
+            "Channels",
+            formats.format_count(connection.channels),
+            f"of {connection.channel_max:,}" if connection.channel_max else "",
+            "Near the channel limit" if connection.is_near_channel_limit else "",
+        ),
         Tile("Publish rate", formats.format_rate(connection.published), "/s"),
         Tile("Delivery rate", formats.format_rate(connection.delivered), "/s"),
         Tile("Unacked", formats.format_count(connection.unacked), detail=limit if connection.room else "No consumers"),
