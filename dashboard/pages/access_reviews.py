@@ -31,6 +31,7 @@ from dashboard.forms.base import Form
 from dashboard.forms.reviews import DecisionForm, RemainingDecisionsForm, StartReviewForm
 from dashboard.in_place import get_dialog_parent_url
 from dashboard.queries.access.visible_permissions import list_external_auth_backends
+from dashboard.queries.reviews.report import list_refusals_after_changes
 from dashboard.queries.reviews.report_tables import TABLES
 from dashboard.queries.reviews.rows import (
     build_permission_rows,
@@ -46,7 +47,7 @@ from dashboard.queries.reviews.visible import (
     list_review_entries,
     list_visible_reviews,
 )
-from dashboard.queries.wording import format_quantity
+from dashboard.queries.wording import format_quantity, format_truncated_list
 
 _PAGE_SIZE = 50
 _dialog = require_http_methods(["GET", "POST"])
@@ -245,8 +246,15 @@ def _confirm_review_action(
         else:
             messages.success(request, f"Review {name}d.")
             return redirect(success_url)
+    refused = sorted({one.user for one in list_refusals_after_changes(review)}) if name == "close" else []
     return _render_form(
-        request, name, form, broker=review.broker, review=review, obstacle=explain_why_not_closable(review)
+        request,
+        name,
+        form,
+        broker=review.broker,
+        review=review,
+        obstacle=explain_why_not_closable(review),
+        refused_users=format_truncated_list([f"“{user}”" for user in refused[:5]], len(refused)),
     )
 
 

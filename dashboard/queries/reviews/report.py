@@ -16,6 +16,7 @@ from django.db.models import Q
 from brokers import clock
 from brokers.access.history import get_record_key
 from brokers.access.models import AccessChange, AccessSeen
+from brokers.access.plans.regressions import find_clients_broken_by_steps, find_recent_steps_that_reduced_access
 from brokers.access.records import Change
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.reviews.models import Review
@@ -83,10 +84,22 @@ class ReportChange(msgspec.Struct, frozen=True):
     plan: int | None
 
 
+class ReportRefusal(msgspec.Struct, frozen=True):
+    """Access that RabbitMQ refused because of a permission change that is still in effect."""
+
+    user: str
+    vhost: str
+    kind: str
+    name: str
+    last_ms: int
+    plan: int
+
+
 class Report(msgspec.Struct, frozen=True):
     """The complete report of an access review.
 
     `findings` lists the open permission problems. It is None in a draft if the broker's permissions were unavailable.
+    `refusals` is None in a report that was saved without checking for them.
     """
 
     review: int
@@ -109,6 +122,7 @@ class Report(msgspec.Struct, frozen=True):
     history_since_ms: int | None
     changes: list[ReportChange]
     omitted_changes: int
+    refusals: list[ReportRefusal] | None = None
 
 
 def build_report(review: Review, findings: Sequence[AccessFinding] | None, backends: tuple[str, ...]) -> Report:
@@ -162,7 +176,20 @@ def build_report(review: Review, findings: Sequence[AccessFinding] | None, backe
         history_since_ms=AccessSeen.objects.filter(broker=review.broker).values_list("first_ms", flat=True).first(),
         changes=changes,
         omitted_changes=omitted,
+        refusals=list_refusals_after_changes(review),
     )
+
+
+def list_refusals_after_changes(review: Review) -> list[ReportRefusal]:
+    """Return the refusals in a review's scope that recent permission changes have caused."""
+    now_ms = clock.now_ms()
+    steps = find_recent_steps_that_reduced_access(review.broker, now_ms)
+    in_scope = [step for step in steps if review.vhost in {"", step.vhost}]
+    return [
+        ReportRefusal(one.user, one.vhost, one.kind, one.name, one.last_ms, regression.step.plan_id)
+        for regression in find_clients_broken_by_steps(review.broker, in_scope, now_ms)
+        for one in regression.refusals
+    ]
 
 
 def encode_report(report: Report) -> str:

@@ -66,6 +66,9 @@ def _iter_finding_rows(report: Report) -> Rows:
         yield "unknown", "", "", "", "Warren couldn’t read the findings from the broker."
     for finding in report.findings or ():
         yield finding.severity, finding.title, finding.user, finding.vhost, finding.text
+    for one in report.refusals or ():
+        text = f"RabbitMQ refused access to {one.kind} “{one.name}” at {_format_time(one.last_ms)} (plan {one.plan})."
+        yield "critical", "Access refused after a permission change", one.user, one.vhost, text
 
 
 def _iter_risk_rows(report: Report) -> Rows:
