@@ -32,6 +32,18 @@ _VHOST_REFUSED: Final = re.compile(
 )
 _HTTP_LOGIN: Final = re.compile(r"HTTP access denied: user '(?P<user>.{0,255}?)' - invalid credentials")
 _METHOD: Final = re.compile(r"operation ([a-z_]+\.[a-z_]+) caused a channel exception")
+# A consumer timeout is logged twice. On 3.10, neither message names the queue.
+_TIMEOUTS: Final = (
+    re.compile(
+        r"and queue '(?P<queue>.{0,255}?)' in vhost '(?P<vhost>.{0,255}?)' has timed out waiting for "
+        r".{0,120}?used: (?P<ms>\d{1,12}) ms"
+    ),
+    re.compile(
+        r"vhost: '(?P<vhost>.{0,255}?)', user: '(?P<user>.{0,255}?)'\), channel \d+:(?s:.{0,200}?)"
+        r"precondition_failed: delivery acknowledgement on channel \d+ timed out\. "
+        r"Timeout value used: (?P<ms>\d{1,12}) ms"
+    ),
+)
 _LOG_LENGTH: Final = 4096
 
 
@@ -57,6 +69,15 @@ class LoggedRefusal(NamedTuple):
     kind: str
     name: str
     operation: str
+
+
+class LoggedTimeout(NamedTuple):
+    """A consumer timeout from the broker's log. Either `user` or `queue` is empty."""
+
+    user: str
+    vhost: str
+    queue: str
+    timeout_ms: int
 
 
 def decode_event(properties: bytes) -> Event:
@@ -121,6 +142,17 @@ def parse_access_refused_log_message(body: bytes) -> LoggedRefusal | None:
         return LoggedRefusal(match["user"], match["vhost"], match["kind"] or "topic", name, method[1] if method else "")
     if match := _VHOST_REFUSED.search(text):
         return LoggedRefusal(match["user"], match["vhost"], "vhost", match["vhost"], "connection.open")
+    return None
+
+
+def parse_consumer_timeout(body: bytes) -> LoggedTimeout | None:
+    """Return the consumer timeout that a log message reports, if any."""
+    if b"timed out" not in body:
+        return None
+    for pattern in _TIMEOUTS:
+        if match := pattern.search(body[:_LOG_LENGTH].decode(errors="replace")):
+            fields = match.groupdict()
+            return LoggedTimeout(fields.get("user", ""), fields["vhost"], fields.get("queue", ""), int(fields["ms"]))
     return None
 
 

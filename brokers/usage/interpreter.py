@@ -52,12 +52,16 @@ class EventInterpreter:
             handler(self, routing_key, event, at_ms)
 
     def handle_log_message(self, body: bytes, at_ms: int) -> None:
-        """Process a broker log message, recording it if it reports refused access or a failed sign-in."""
+        """Record a broker log message if it reports refused access, a consumer timeout or a failed sign-in."""
         if refusal := events.parse_access_refused_log_message(body):
             user, vhost, kind, name, operation = refusal
             self.batch.add(
                 ActivityKey(user, vhost, UsageOperation.REFUSED, kind, name, detail=operation), at_ms, count=1
             )
+        elif timeout := events.parse_consumer_timeout(body):
+            user, vhost, name, timeout_ms = timeout
+            key = ActivityKey(user, vhost, UsageOperation.TIMED_OUT, name=name, detail=str(timeout_ms))
+            self.batch.add(key, at_ms, count=1)
         elif user_name := events.parse_failed_http_sign_in(body):
             self.batch.add(ActivityKey(user_name, "", UsageOperation.FAILED_SIGN_IN, name="HTTP"), at_ms, count=1)
 

@@ -39,6 +39,8 @@ class UsageOperation(StrEnum):
     SIGN_IN = "sign_in"
     FAILED_SIGN_IN = "failed_sign_in"
     REFUSED = "refused"
+    # A consumer timeout. The log names either the user or the queue, and `detail` is the timeout in milliseconds.
+    TIMED_OUT = "timed_out"
 
     # The user did something, but the object is unknown.
     UNKNOWN_PUBLISH = "unknown_publish"
@@ -63,5 +65,5 @@ PERMISSION_OF: Final[dict[str, str]] = {
     UsageOperation.FORWARD_FROM: "read",
 }
 LISTENER_SOURCES: Final = (UsageSource.EVENTS, UsageSource.CHANNELS, UsageSource.LOG)
-FAILURES: Final = (UsageOperation.FAILED_SIGN_IN, UsageOperation.REFUSED)
+FAILURES: Final = (UsageOperation.FAILED_SIGN_IN, UsageOperation.REFUSED, UsageOperation.TIMED_OUT)
 AMQP_091: Final = "AMQP 0-9-1"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import cache
 from typing import Any, Final
 
 from brokers.rabbitmq.secrets import hide_secrets
@@ -13,6 +14,7 @@ from dashboard.timeline.state import POLICY_KINDS, Consumers, Settings, State, V
 LAST_CONSUMER_LEFT: Final = "consumers.gone"
 CONSUMERS_LEFT: Final = "consumers.fewer"
 CONSUMERS_RETURNED: Final = "consumers.back"
+CONSUMER_TIMEOUT: Final = "consumers.timeout"
 NEW_CLIENT_VERSION: Final = "consumers.version"
 _LISTED_SETTINGS: Final = 6
 _VALUE_LENGTH: Final = 80
@@ -92,6 +94,7 @@ def _format_value(value: Any) -> str:
 
 
 def _compare_objects(vhost: str, before: VhostState, after: VhostState) -> Iterator[DetectedChange]:
+    get_bound_objects = cache(lambda: _map_bound_objects(before))
     for kind in sorted(before.objects.keys() & after.objects.keys()):
         old_objects, new_objects = before.objects[kind], after.objects[kind]
         is_policy = kind in POLICY_KINDS
@@ -99,17 +102,25 @@ def _compare_objects(vhost: str, before: VhostState, after: VhostState) -> Itera
             old, new = old_objects.get(name), new_objects.get(name)
             if old == new or (old and new and _has_missing_settings(old, new)):
                 continue
-            unbound = (before.bindings or ()) if kind == "exchange" and new is None else ()
             yield DetectedChange(
                 vhost,
                 action=f"{kind}.{'delete' if new is None else 'set' if is_policy else 'declare'}",
                 title=format_change_title(kind, name, old, new),
                 objects=((kind, name),),
                 detail=describe_difference(old, new),
-                related=tuple(binding[1:3] for binding in unbound if binding[0] == name),
+                related=tuple(get_bound_objects().get((kind, name), ())) if new is None else (),
                 before=old if is_policy else None,
                 after=new if is_policy else None,
             )
+
+
+def _map_bound_objects(state: VhostState) -> dict[tuple[str, str], list[tuple[str, str]]]:
+    """Return the (kind, name) at the other end of each object's bindings."""
+    bound: dict[tuple[str, str], list[tuple[str, str]]] = {}
+    for source, kind, destination, *_ in state.bindings or ():
+        bound.setdefault(("exchange", source), []).append((kind, destination))
+        bound.setdefault((kind, destination), []).append(("exchange", source))
+    return bound
 
 
 def _has_missing_settings(*readings: Settings) -> bool:

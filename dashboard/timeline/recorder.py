@@ -74,6 +74,14 @@ def record_changes(broker: Broker, definitions: BrokerDefinitions, began_ms: int
         record_change_authors(broker.pk, now_ms)
 
 
+def record_consumer_timeout(broker: Broker, vhost: str, queue: str, title: str, detail: str, at_ms: int) -> None:
+    """Add a consumer timeout to the timeline, unless it is already there."""
+    action = compare.CONSUMER_TIMEOUT
+    if not AffectedObject.objects.filter(broker=broker, at_ms=at_ms, action=action, vhost=vhost, name=queue).exists():
+        with transaction.atomic():
+            _store_change(broker, DetectedChange(vhost, action, title, (("queue", queue),), detail), at_ms, at_ms)
+
+
 def _restore_queues_missed_by_pagination(broker: Broker, before: State, after: State) -> None:
     """Add queues to the new state, `after`, if they still exist but were skipped by the broker's paginated listing.
 

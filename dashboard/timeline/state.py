@@ -25,17 +25,29 @@ _TEMPORARY_NAMES: Final = (
     "warren.usage.",
     "warren-look-",
 )
+_MAX_SUBSCRIBERS: Final = 3
 _encoder = msgspec.json.Encoder(order="deterministic")
+
+
+class Subscriber(msgspec.Struct, array_like=True, frozen=True, order=True):
+    """A connection that consumes with manual acks. `timeout_ms` is 0 unless RabbitMQ reports a consumer timeout."""
+
+    client: str
+    user: str
+    connection: str
+    timeout_ms: int
 
 
 class Consumers(msgspec.Struct, array_like=True):
     """A queue's consumers.
 
     `clients` lists the (product, version) of each client that most recently consumed from the queue.
+    `subscribers` has the first few of their connections, so that a consumer can be named after it has timed out.
     """
 
     count: int = 0
     clients: list[tuple[str, str]] = []
+    subscribers: list[Subscriber] = []
 
 
 class VhostState(msgspec.Struct):
@@ -154,6 +166,11 @@ def _add_consumers(vhosts: State, definitions: BrokerDefinitions, previous: Stat
             continue
         consumers = found[vhost].setdefault(queue, Consumers())
         consumers.count += 1
+        if consumer.ack_required:
+            user, connection = consumer.channel.user or "", consumer.channel.connection_name or ""
+            timeout_ms = consumer.consumer_timeout if isinstance(consumer.consumer_timeout, int) else 0
+            subscriber = Subscriber((client.name if client else "") or user, user, connection, timeout_ms)
+            consumers.subscribers = sorted({*consumers.subscribers, subscriber})[:_MAX_SUBSCRIBERS]
         if client is not None and client.version:
             consumers.clients = sorted({*consumers.clients, (client.product, client.version)})
     for name, vhost_state in vhosts.items():
@@ -162,4 +179,5 @@ def _add_consumers(vhosts: State, definitions: BrokerDefinitions, previous: Stat
             if queue in vhost_state.objects["queue"]:
                 consumers = found[name].setdefault(queue, Consumers())
                 consumers.clients = consumers.clients or old.clients
+                consumers.subscribers = consumers.subscribers or old.subscribers
         vhost_state.consumers = found[name]

@@ -25,6 +25,7 @@ _APPEARANCE: Final = {
     "definitions": ("Import", "copy"),
     "connection": ("Connection closed", "conn"),
     "consumers.version": ("New client", "conn"),
+    "consumers.timeout": ("Consumer timeout", "conn"),
     "consumers.back": ("Consumers returned", "conn"),
     "consumers": ("Consumers left", "conn"),
     "load": ("Load test", "pulse"),

@@ -44,7 +44,11 @@ def read_observed_changes(selection: EventSelection) -> Iterator[Event]:
         named = AffectedObject.objects.filter(selection.build_search_filter("name")).values("change")
         rows = rows.filter(selection.build_search_filter("title", "detail", "author") | Q(pk__in=named))
     changes = list(rows.order_by(*selection.get_ordering("at_ms"))[: selection.limit])
-    affected = AffectedObject.objects.filter(change__in=changes).values("change")
+    affected = (
+        AffectedObject.objects.filter(change__in=changes)
+        .exclude(action="queue.delete", kind="exchange")
+        .values("change")
+    )
     names = dict(affected.annotate(count=Count("pk"), first=Min("name")).filter(count=1).values_list("change", "first"))
     for change in changes:
         label, icon = get_label_and_icon(change.action)
