@@ -61,6 +61,7 @@ _SCHEDULE = {
     "forward the audit log": ("dashboard.audit_log.forwarding.forward_entries", 1.0, 4),
     "track problems": ("dashboard.problems.tasks.track", 15.0, 14),
     "check advice and permissions": ("dashboard.problems.tasks.check", 15.0, 14),
+    "check clients": ("dashboard.problems.tasks.check_urgent", 15.0, 14),
     "delete resolved problems": ("dashboard.problems.tasks.delete_resolved", 3600.0, 600),
     "heartbeat": ("dashboard.notifying.heartbeat.beat", 60.0, 50),
     "recheck single sign-on members": ("dashboard.sso.tasks.recheck_members", 60.0, 50),

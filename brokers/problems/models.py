@@ -22,7 +22,24 @@ class Source(models.TextChoices):
 
 
 # These sources need requests to the broker, so a background check stores their results.
-CHECKED_SOURCES = (Source.ADVICE, Source.PERMISSIONS)
+CHECKED_SOURCES = (Source.ADVICE, Source.PERMISSIONS, Source.CLIENTS)
+
+
+class CheckType(models.TextChoices):
+    """A background check."""
+
+    HEALTH = "health", "health check"
+    ADVICE = "advice", "advice check"
+    PERMISSIONS = "permissions", "permission check"
+    NARROWING = "narrowing", "refused access check"
+    UNROUTABLE = "unroutable", "unroutable message check"
+    LEAKS = "leaks", "leak check"
+    TIMEOUTS = "timeouts", "consumer timeout check"
+
+
+# Routine checks produce recommendations. Urgent checks find problems that notify, and never wait for a routine check.
+ROUTINE_CHECKS = (CheckType.ADVICE, CheckType.PERMISSIONS)
+URGENT_CHECKS = (CheckType.NARROWING, CheckType.UNROUTABLE, CheckType.LEAKS, CheckType.TIMEOUTS)
 
 
 class Occurrence(models.Model):
@@ -80,7 +97,7 @@ class Check(models.Model):
     """The next run time and latest result of a background check that looks for problems on a broker."""
 
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="problem_checks")
-    source = models.CharField(max_length=12, choices=Source.choices)
+    source = models.CharField(max_length=12, choices=CheckType.choices)
     due_ms = models.BigIntegerField(default=0)
     # The start of the last run, and of the last run that succeeded.
     began_ms = models.BigIntegerField(default=0)
@@ -90,6 +107,8 @@ class Check(models.Model):
     error = models.TextField(blank=True, default="")
     # The number of results over the storage limit.
     omitted = models.PositiveIntegerField(default=0)
+    # What the check remembers for its next run, which may be in another process.
+    state = models.BinaryField(null=True)
 
     class Meta:
         constraints: ClassVar[list[models.BaseConstraint]] = [

@@ -24,7 +24,6 @@ class Advice(StrEnum):
     MIRRORED = "mirrored"  # the policy `name` uses classic queue mirroring, which 4.0 removed
     TRANSIENT = "transient"  # queues that are neither durable nor exclusive, which 4.3 refuses
     # These come from `live_advice.py`.
-    DROPPED = "dropped"  # the client `name` lost `figure` unroutable messages
     UNLIMITED_PREFETCH = "unlimited_prefetch"  # the client `name` holds `figure` messages
     EVAPORATES = "evaporates"  # `figure` dead letters will expire
     UNBOUNDED = "unbounded"  # `figure` messages are ready, without a consumer or a limit

@@ -30,8 +30,6 @@ class Client:
     # Messages per second by exchange. The key is None if the broker doesn't report the exchange.
     publishes: dict[str | None, float] = field(default_factory=dict)
     queues: set[str] = field(default_factory=set)
-    # Unroutable messages that were dropped on the client's open channels that don't use confirms.
-    dropped: int = 0
     # The highest unacked count among the channels that have a consumer without a prefetch limit.
     unlimited_unacked: int = 0
 
@@ -75,8 +73,6 @@ def group_connections_into_clients(
 
 def _add_channel_stats_to_client(client: Client, channel: ChannelInfo) -> None:
     client.channels += 1
-    if channel.confirm is False and not channel.transactional:
-        client.dropped += channel.stats.drop_unroutable or 0
     by_exchange = [(entry.exchange.name, entry.stats) for entry in channel.publishes or ()]
     for exchange, stats in by_exchange or ((None, channel.stats),):
         if stats.publish:

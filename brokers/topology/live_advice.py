@@ -51,8 +51,6 @@ def get_advice_from_live_metrics(topology: Topology, evidence: LiveMetrics) -> t
 
 def _iter_client_advice(evidence: LiveMetrics) -> Iterator[AdviceItem]:
     for client in evidence.clients:
-        if client.dropped:
-            yield AdviceItem(Advice.DROPPED, (), client.name, figure=client.dropped)
         if client.unlimited_unacked >= _MANY_UNACKED:
             yield AdviceItem(Advice.UNLIMITED_PREFETCH, (), client.name, figure=client.unlimited_unacked)
 

@@ -32,7 +32,6 @@ _MINUTES = 5
 _KINDS = {
     Advice.IDLE_POLICY: "policy",
     Advice.MIRRORED: "policy",
-    Advice.DROPPED: "client",
     Advice.UNLIMITED_PREFETCH: "client",
     Advice.TRANSIENT: "vhost",
     Advice.CONNECTION_CHURN: "broker",

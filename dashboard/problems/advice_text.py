@@ -6,9 +6,8 @@ from brokers.topology.advice import Advice, AdviceItem
 from dashboard import formats
 from dashboard.lists.dead_letters.descriptions import describe_routing_problem
 from dashboard.queries.topology.words import join_names
-from dashboard.queries.wording import format_quantity
 
-# Severity, title and reason.
+# Severity, title and reason. Advice can be minutes old, so it has no message counts.
 _WORDS = {
     Advice.LOST: ("warning", "Dead letters are being lost", "{fault}"),
     Advice.ENDLESS: (
@@ -19,19 +18,11 @@ _WORDS = {
             "forever unless the consumers count the attempts."
         ),
     ),
-    Advice.DROPPED: (
-        "warning",
-        "Client is silently losing messages",
-        (
-            "This client publishes without confirms, and RabbitMQ dropped {count} of its messages as unroutable. "
-            "Use publisher confirms and the mandatory flag, or set an alternate exchange."
-        ),
-    ),
     Advice.UNLIMITED_PREFETCH: (
         "warning",
         "No prefetch limit",
         (
-            "One of this client’s channels has {count} unacked messages, which use memory and are unavailable to other "
+            "One of this client’s channels has 1,000 or more unacked messages, which are unavailable to other "
             "consumers. Set a prefetch count such as 100 in the client (basic.qos)."
         ),
     ),
@@ -39,7 +30,7 @@ _WORDS = {
         "warning",
         "Queue can grow without a limit",
         (
-            "The queue has {messages} and no consumers, length limit or TTL. If the disk fills up, RabbitMQ "
+            "The queue has a large backlog and no consumers, length limit or TTL. If the disk fills up, RabbitMQ "
             "blocks all publishers. With a length limit and reject-publish, only this queue rejects new messages."
         ),
     ),
@@ -47,20 +38,20 @@ _WORDS = {
         "warning",
         "Clients are opening a connection per message",
         (
-            "In the last 5 minutes, clients opened about {count} connections per second and published about as many "
+            "For at least 5 minutes, clients opened about {count} connections per second and published about as many "
             "messages. Opening a connection is expensive, so reuse connections."
         ),
     ),
     Advice.EVAPORATES: (
         "notice",
         "Dead letters will expire",
-        "{fault} The queue has {messages}. To keep the messages, remove the TTL. You can also replay or archive them.",
+        "{fault} To keep the messages, remove the TTL. You can also replay or archive them.",
     ),
     Advice.UNREPLICATED: (
         "notice",
         "Queue is not replicated",
         (
-            "This classic queue has {messages}, which are unavailable while its node is down. Consider "
+            "This classic queue has a backlog, which is unavailable while its node is down. Consider "
             "migrating to a quorum queue."
         ),
     ),
@@ -96,7 +87,6 @@ def describe_advice(advised: AdviceItem) -> tuple[str, str, str]:
         "says": advised.says,
         "count": formats.format_count(advised.figure),
         "fault": describe_routing_problem(advised.fault, "") if advised.fault else "",
-        "messages": format_quantity(advised.figure, "message"),
         "others": join_names(queues[1:] or queues),
         "queues": f"{formats.format_count(len(queues))} queue{'' if len(queues) == 1 else 's'}: {join_names(queues)}",
     }

@@ -4,24 +4,38 @@ from __future__ import annotations
 
 import threading
 import time
+from collections.abc import Sequence
 
 from celery import shared_task
 
 from brokers import clock
 from brokers.batch_delete import delete_in_batches
 from brokers.clock import DAY_MS
-from brokers.problems.models import Occurrence, Source
+from brokers.problems.models import ROUTINE_CHECKS, URGENT_CHECKS, CheckType, Occurrence
 from dashboard.notifying.tasks import create_and_deliver_notifications
 from dashboard.problems.advice import collect_configuration_advice
 from dashboard.problems.checks import list_due_checks, run_check
+from dashboard.problems.clients.leaks import find_leaks
+from dashboard.problems.clients.timeouts import find_consumer_timeouts
+from dashboard.problems.clients.unroutable import find_unroutable_messages
 from dashboard.problems.narrowing import find_access_problems
+from dashboard.problems.permissions import find_permission_problems
 from dashboard.problems.tracking import record_new_and_resolved_problems
 
 KEEP_RESOLVED_MS = 30 * DAY_MS
 # Tracking takes at most this share of a core, but pauses no longer than `_LONGEST_REST_S`.
 TRACKING_SHARE, _LONGEST_REST_S = 0.01, 40
-_READERS = {Source.ADVICE.value: collect_configuration_advice, Source.PERMISSIONS.value: find_access_problems}
-_tracking, _checking = threading.Lock(), threading.Lock()
+_READERS = {
+    CheckType.ADVICE: collect_configuration_advice,
+    CheckType.PERMISSIONS: find_permission_problems,
+    CheckType.NARROWING: find_access_problems,
+    CheckType.UNROUTABLE: find_unroutable_messages,
+    CheckType.LEAKS: find_leaks,
+    CheckType.TIMEOUTS: find_consumer_timeouts,
+}
+# Checks use only a few worker threads, to leave the others free for polling.
+_routine_threads, _urgent_threads = threading.Semaphore(1), threading.Semaphore(4)
+_tracking = threading.Lock()
 _rests_until = 0.0
 
 
@@ -41,17 +55,24 @@ def track() -> None:
 
 @shared_task(name="dashboard.problems.tasks.check", ignore_result=True)
 def check() -> None:
-    """Run the broker checks that are due.
+    """Run the routine checks that are due, one at a time."""
+    _run_due_checks(ROUTINE_CHECKS, _routine_threads)
 
-    They run one at a time, to leave the other worker threads free for polling.
-    """
-    if not _checking.acquire(blocking=False):
+
+@shared_task(name="dashboard.problems.tasks.check_urgent", ignore_result=True)
+def check_urgent() -> None:
+    """Run the urgent checks that are due. If one is slow, the next call of this task runs the remaining ones."""
+    _run_due_checks(URGENT_CHECKS, _urgent_threads)
+
+
+def _run_due_checks(types: Sequence[CheckType], threads: threading.Semaphore) -> None:
+    if not threads.acquire(blocking=False):
         return
     try:
-        for due in list_due_checks(clock.now_ms()):
-            run_check(due, _READERS[due.source], clock.now_ms())
+        for due in list_due_checks(clock.now_ms(), types):
+            run_check(due, _READERS[CheckType(due.source)], clock.now_ms())
     finally:
-        _checking.release()
+        threads.release()
 
 
 @shared_task(name="dashboard.problems.tasks.delete_resolved", ignore_result=True)

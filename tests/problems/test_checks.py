@@ -8,16 +8,17 @@ import pytest
 
 from brokers.clock import now_ms
 from brokers.problems.faults import ProblemIdentity
-from brokers.problems.models import Check, Occurrence, Source
+from brokers.problems.models import URGENT_CHECKS, Check, CheckType, Occurrence, Source
 from brokers.rabbitmq.errors import ErrorKind, ResponseError
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.problems import tasks
-from dashboard.problems.checks import EVERY_MS, CheckResult, list_due_checks, run_check
+from dashboard.problems.checks import EVERY_MS, LONGEST_REST_MS, CheckResult, list_due_checks, run_check
 from tests.collect.conftest import register
 from tests.problems.support import get_problem_statuses, list_problem_rows, store_poll
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user, snapshot_queue
+from tests.support.clock import Clock
 from tests.support.pages import Page, signed_in
 
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -83,3 +84,43 @@ def test_changing_a_policy_triggers_a_new_check() -> None:
         entry = AuditEntry.objects.create(action=action, broker=broker, outcome="done")
         AuditEntry.objects.filter(pk=entry.pk).update(finished_at=entry.at)
         assert len(list_due_checks(now)) == due
+
+
+def test_a_check_that_times_out_runs_again_within_the_limit(clock: Clock) -> None:
+    store_poll(snapshot_queue("a", "mail", ready=0, consumers=1))
+
+    def time_out(*_: Any) -> CheckResult:
+        clock.advance(72)
+        raise ResponseError(ErrorKind.TOO_SLOW, "The broker did not respond.", "")
+
+    began = now_ms()
+    routine, urgent = list_due_checks(began)[0], list_due_checks(began, URGENT_CHECKS)[0]
+    for check in (routine, urgent):
+        run_check(check, time_out, began)
+    assert urgent in list_due_checks(now_ms(), URGENT_CHECKS)
+    assert routine not in list_due_checks(began + EVERY_MS)
+    assert routine in list_due_checks(began + LONGEST_REST_MS)
+
+
+def test_urgent_checks_run_while_other_checks_hang(monkeypatch: pytest.MonkeyPatch) -> None:
+    store_poll(snapshot_queue("a", "mail", ready=0, consumers=1))
+    finished: list[set[str]] = []
+
+    def hang(*_: Any) -> CheckResult:
+        tasks.check_urgent()
+        finished.append(set(Check.objects.exclude(checked_ms=None).values_list("source", flat=True)))
+        return CheckResult()
+
+    for check in (CheckType.ADVICE, CheckType.PERMISSIONS, CheckType.LEAKS):
+        monkeypatch.setitem(tasks._READERS, check, hang)
+    tasks.check()
+    assert finished[0] == set(URGENT_CHECKS) - {CheckType.LEAKS}
+
+
+def test_a_late_check_is_shown() -> None:
+    store_poll(snapshot_queue("a", "mail", ready=0, consumers=1))
+    tasks.check_urgent()
+    client = signed_in(make_user(None, Role.OPERATOR))
+    assert "is late" not in Page.open(client, "/problems").text
+    Check.objects.filter(source=CheckType.LEAKS).update(checked_ms=now_ms() - 180_000)
+    assert "The leak check is late on “shop”. Its results are from" in Page.open(client, "/problems").text

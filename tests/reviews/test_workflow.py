@@ -7,13 +7,18 @@ import hashlib
 import io
 from urllib.parse import urlencode
 
+import pytest
+
 from brokers.access.models import Plan
 from brokers.clock import now_ms
+from brokers.problems.models import Check, CheckType, Occurrence
 from brokers.reviews import lifecycle
 from brokers.reviews.models import Review
 from brokers.usage import coverage
+from brokers.usage.evidence import read_refused_operations
 from brokers.usage.operations import AMQP_091, UsageSource
 from dashboard.accounts.models import AuditEntry, Role
+from dashboard.problems.checks import run_check
 from dashboard.problems.narrowing import find_access_problems
 from tests.access_editing.conftest import apply
 from tests.api.conftest import make_api_client
@@ -181,6 +186,8 @@ def test_change_that_breaks_a_client_can_be_undone(shop):
     shop.observe(shop.reports, "refused", "queue", "exports")
     refused = problems(10)[shop.reports]
     assert (refused.severity, refused.links[0][0]) == ("critical", "Undo…")
+    refusal = read_refused_operations(place.broker, user=shop.reports)[0]
+    assert (refused.started_ms, refused.queues) == (refusal.last_ms, [[shop.vhost, "exports"]])
 
     client = signed_in(make_user("ana", Role.ADMINISTRATOR))
     assert client.get(refused.links[0][1]).status_code == 200
@@ -188,6 +195,30 @@ def test_change_that_breaks_a_client_can_be_undone(shop):
     apply(Plan.objects.latest("pk"))
     assert [place.row(user, shop.vhost)["read"] for user in users] == ["^orders$", ".*"]
     assert set(problems(10)) == {shop.worker}
+
+
+@pytest.mark.slow
+def test_a_refusal_is_raised_by_the_next_check_and_shown_when_closing_the_review(shop, clock):
+    ana = Reviewer(shop)
+    for user in ana.entries():
+        ana.decide(user, "narrow" if user == shop.worker else "keep", comment="Reviewed.")
+    assert ana.apply(ana.post("plan")) == 200
+    client, check = signed_in(ana.user), Check.objects.create(broker=shop.place.broker, source=CheckType.NARROWING)
+
+    def list_refusal_starts(seconds):
+        clock.advance(seconds)
+        run_check(Check.objects.get(pk=check.pk), find_access_problems, now_ms())
+        return [one.started_ms for one in Occurrence.objects.filter(ended_ms=None, severity="critical")]
+
+    assert list_refusal_starts(180) == []
+    assert "refused access" not in client.get(f"{ana.path}/close").text
+    shop.observe(shop.worker, "refused", "exchange", "orders.retry", at_ms=(refused_ms := now_ms()))
+    assert list_refusal_starts(15) == list_refusal_starts(15) == [refused_ms]
+    assert f"refused access for <bdi>“{shop.worker}”" in client.get(f"{ana.path}/close").text
+    assert ana.post("close").json()["state"] == "closed"
+    assert [one["name"] for one in ana.api.get(f"{ana.path}/report")["refusals"]] == ["orders.retry"]
+    for query in ("", "?format=csv&table=findings"):
+        assert "orders.retry" in client.get(f"{ana.path}/report{query}").text
 
 
 def test_removing_a_broker_with_reviews_requires_a_confirmation(shop):

@@ -47,7 +47,7 @@ QUEUES = [
         (LiveMetrics(ready={"dlq": 3}, overrides={"dlq": False}), []),
         (LiveMetrics(connection_open_rate=20, publish_rate=21), [Advice.CONNECTION_CHURN]),
         (LiveMetrics(connection_open_rate=2, publish_rate=500), []),
-        (LiveMetrics([Client("v", "{mailer}", dropped=2, unlimited_unacked=5)]), [Advice.DROPPED]),
+        (LiveMetrics([Client("v", "{mailer}", unlimited_unacked=5)]), []),
     ],
 )
 def test_advice_is_given_only_if_metrics_support_it(evidence: LiveMetrics, expected: list[Advice]) -> None:
@@ -99,7 +99,7 @@ def test_misbehaving_client_appears_only_in_its_vhost(
         ]
         return advice, sum(box.icon == "conn" for box in page["picture"].boxes)
 
-    titles = ["Client is silently losing messages", "No prefetch limit"]
+    titles = ["No prefetch limit"]
     deadline = time.monotonic() + 120
     while (seen := shown(vhost)) != ([(title, broker.username) for title in titles], 2):
         assert time.monotonic() < deadline, seen

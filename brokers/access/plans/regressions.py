@@ -42,6 +42,12 @@ class Regression:
     last_seen_ms: int | None = None
     queues: Sequence[str] = ()
 
+    @property
+    def first_refused_ms(self) -> int | None:
+        """The time of the first known refusal after the change."""
+        times = (at_ms for refusal in self.refusals for at_ms in (refusal.first_ms, refusal.last_ms))
+        return min((at_ms for at_ms in times if at_ms >= (self.step.at_ms or 0)), default=None)
+
 
 def find_recent_steps_that_reduced_access(broker: Broker, now_ms: int) -> list[PlanStep]:
     """Return the recently applied permission changes that reduced access and are still in effect."""

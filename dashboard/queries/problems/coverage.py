@@ -1,16 +1,20 @@
-"""Explains why the problem list may be incomplete: some checks are pending, failed or truncated."""
+"""Explains why the problem list may be incomplete: some checks are pending, late, failed or truncated."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
-from brokers.problems.models import CHECKED_SOURCES, Check, Source
+from brokers import clock
+from brokers.problems.models import ROUTINE_CHECKS, URGENT_CHECKS, Check, CheckType
+from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.queries.access.visible_permissions import can_view_permissions
+from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.problems.open_problems import OpenProblems
 from dashboard.queries.wording import format_quantity, format_truncated_list
 
-_NAMES = {Source.ADVICE: "advice check", Source.PERMISSIONS: "permission check"}
+_LATE_MS = dict.fromkeys(ROUTINE_CHECKS, 600_000) | dict.fromkeys(URGENT_CHECKS, 120_000)
+_ABOUT_PERMISSIONS = (CheckType.PERMISSIONS, CheckType.NARROWING)
 _MOST_NAMED = 3
 
 
@@ -19,32 +23,39 @@ def explain_why_list_may_be_incomplete(rights: Rights, problems: OpenProblems) -
 
     Error details and the number of omitted results are shown only to users who can see the whole broker.
     """
-    rows = Check.objects.filter(broker_id__in=problems.brokers, source__in=CHECKED_SOURCES)
+    rows = Check.objects.filter(broker_id__in=problems.brokers, source__in=_LATE_MS).defer("state")
     checks = {(check.broker_id, check.source): check for check in rows}
-    for source, name in _NAMES.items():
-        waiting, failed, reason = [], [], ""
-        for facts in problems.facts:
-            if not facts.has_fresh_data or (
-                source is Source.PERMISSIONS and not can_view_permissions(rights, facts.id)
-            ):
-                continue
-            check = checks.get((facts.id, source.value))
-            if check and check.error:
-                failed.append(facts.name)
-                reason = check.error if facts.sees_all_vhosts else ""
-            elif check is None or check.checked_ms is None:
+    for source in _LATE_MS:
+        visible = [
+            (facts, checks.get((facts.id, source.value)))
+            for facts in problems.facts
+            if facts.has_fresh_data and (source not in _ABOUT_PERMISSIONS or can_view_permissions(rights, facts.id))
+        ]
+        yield from _describe_checks(source, visible)
+
+
+def _describe_checks(source: CheckType, checks: list[tuple[VisibleBrokerState, Check | None]]) -> Iterator[str]:
+    name, waiting, late, failed, reason = source.label, [], {}, [], ""
+    for facts, check in checks:
+        if check and check.error:
+            failed.append(facts.name)
+            reason = check.error if facts.sees_all_vhosts else ""
+        elif check is None or check.checked_ms is None:
+            # An urgent check starts within seconds.
+            if source in ROUTINE_CHECKS or (check and check.began_ms):
                 waiting.append(facts.name)
-            elif check.omitted and facts.sees_all_vhosts:
-                yield (
-                    f"The list omits {format_quantity(check.omitted, 'less severe result')} of the {name} on "
-                    f"{facts.name}."
-                )
-        if waiting:
-            yield f"The first {name} has not finished on {_format_broker_names(waiting)}."
-        if failed:
-            yield (
-                f"The last {name} failed on {_format_broker_names(failed)}. {reason if len(failed) == 1 else ''}"
-            ).strip()
+        elif clock.now_ms() - check.checked_ms > _LATE_MS[source]:
+            late[facts.name] = check.checked_ms
+        elif check.omitted and facts.sees_all_vhosts:
+            omitted = format_quantity(check.omitted, "less severe result")
+            yield f"The list omits {omitted} of the {name} on {facts.name}."
+    if waiting:
+        yield f"The first {name} has not finished on {_format_broker_names(waiting)}."
+    if late:
+        since = formats.format_time_of_day(min(late.values()))
+        yield f"The {name} is late on {_format_broker_names(list(late))}. Its results are from {since}."
+    if failed:
+        yield f"The last {name} failed on {_format_broker_names(failed)}. {reason if len(failed) == 1 else ''}".strip()
 
 
 def _format_broker_names(names: list[str]) -> str:

@@ -1,0 +1,1 @@
+"""The urgent checks that find faults of clients: unroutable messages, leaks and consumer timeouts."""

@@ -1,0 +1,63 @@
+"""Gives the client checks access to a broker, and to what is already stored about it."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from brokers.collect.fetching.capability_cache import CachedCapabilities, decode_capabilities
+from brokers.collect.models import PollState
+from brokers.rabbitmq.errors import BrokerError
+from brokers.rabbitmq.management import Management
+from brokers.registry.connections import get_http_clients
+from brokers.registry.models import Broker
+from brokers.usage.names import replace_nul_characters
+from dashboard.problems.checks import CheckResult
+from dashboard.queries.wording import format_truncated_list
+from dashboard.timeline.models import Baseline
+from dashboard.timeline.state import State, deserialize_state
+
+_NAMED: Final = 3
+_NAME_LENGTH: Final = 255
+
+
+def get_api(broker: Broker) -> Management:
+    pools = get_http_clients(broker)
+    return Management(pools.endpoint, client=pools.patient)
+
+
+@contextlib.contextmanager
+def report_failed_request(result: CheckResult) -> Iterator[None]:
+    """Show a broker's error as the check's error, and let the check continue with the evidence that it has."""
+    try:
+        yield
+    except BrokerError as error:
+        result.error = result.error or error.sentence
+
+
+def load_capabilities(broker: Broker) -> CachedCapabilities | None:
+    stored = PollState.objects.filter(broker=broker).values_list("capabilities", flat=True).first()
+    return decode_capabilities(stored or b"")
+
+
+def load_release(broker: Broker) -> tuple[int, ...]:
+    """Return the broker's major and minor version, or () if unknown."""
+    capabilities = load_capabilities(broker)
+    return tuple(int(part) for part in capabilities.version.split(".")[:2] if part.isdigit()) if capabilities else ()
+
+
+def load_definitions(broker: Broker) -> State:
+    """Return each vhost's bindings and consumers as of the last definitions refresh."""
+    stored = Baseline.objects.filter(broker=broker).values_list("state", flat=True).first()
+    return deserialize_state(bytes(stored)) if stored else {}
+
+
+def clean_name(name: str) -> str:
+    """Return a name that a client chose, in a form that can be stored."""
+    return replace_nul_characters(name[:_NAME_LENGTH])
+
+
+def quote_names(names: Sequence[str]) -> str:
+    unique = list(dict.fromkeys(names))
+    return format_truncated_list([f"“{clean_name(name)}”" for name in unique[:_NAMED]], len(unique))

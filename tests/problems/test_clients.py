@@ -1,0 +1,167 @@
+"""Real clients' faults become problems. Warren's clock skips ahead between polls."""
+
+from __future__ import annotations
+
+import contextlib
+
+import pika
+import pytest
+
+from brokers.problems.models import Check, Occurrence, Source
+from brokers.rabbitmq.management import Management
+from brokers.registry.details import QueueDetail
+from brokers.series.metrics import Kind
+from dashboard.accounts.models import Role
+from dashboard.problems import tasks
+from dashboard.timeline.models import ObservedChange
+from tests.collect.conftest import read, register, tick
+from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
+from tests.support.pages import Page, signed_in
+from tests.support.waiting import wait_until
+
+__all__ = ["read", "tick"]
+pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]
+
+
+@pytest.fixture
+def connect(broker, vhost):
+    with contextlib.ExitStack() as connections:
+
+        def connect_as(name, channel_max=2047):
+            parameters = pika.URLParameters(broker.amqp)
+            parameters.virtual_host, parameters.heartbeat, parameters.channel_max = vhost, 0, channel_max
+            parameters.client_properties = {"connection_name": name}
+            return connections.enter_context(pika.BlockingConnection(parameters))
+
+        yield connect_as
+
+
+def run_checks(vhost):
+    tasks.check_urgent()
+    assert list(Check.objects.exclude(error="").values_list("error")) == []
+    return {one.name: one for one in Occurrence.objects.filter(source=Source.CLIENTS, vhost=vhost, ended_ms=None)}
+
+
+def test_only_ongoing_drops_that_someone_misses_are_problems(broker, vhost, connect, clock, tick, read):
+    channel, row = connect("web").channel(), register(broker)
+    channel.confirm_delivery()
+    for name in ("typo", "unbound", "deleted", "startup", "subscribed"):
+        channel.exchange_declare(name, "topic", durable=True)
+        channel.queue_declare(f"{name}.q", durable=True, exclusive=name == "subscribed")
+        channel.queue_bind(f"{name}.q", name, "created")
+    channel.exchange_declare("broadcast", "fanout")
+    channel.exchange_declare("celeryev", "topic")
+    tick(row)
+    read(row)
+    channel.queue_unbind("unbound.q", "unbound", "created")
+    channel.queue_delete("deleted.q")
+    read(row)
+    tick(row)
+    sent = []
+
+    def publish_and_check(*exchanges):
+        for exchange in exchanges * 5:
+            channel.basic_publish(exchange, "craeted", b"")
+            sent.append(exchange)
+
+        def is_counted():
+            stats = (one.get("message_stats", {}) for one in broker.api("GET", f"exchanges/{vhost}"))
+            return sum(one.get("publish_in", 0) for one in stats) == len(sent)
+
+        wait_until(is_counted, 60, "RabbitMQ counts the messages")
+        clock.advance(25)
+        tick(row)
+        return run_checks(vhost)
+
+    dropping = "typo", "unbound", "deleted", "subscribed", "broadcast", "celeryev"
+    assert publish_and_check("startup", *dropping) == {}
+    found = [publish_and_check(*dropping) for _ in range(3)][-1]
+    assert {name: one.queues for name, one in found.items()} == {name: [[vhost, f"{name}.q"]] for name in dropping[:3]}
+    assert "The only bound routing key is “created”." in found["typo"].detail
+    assert "The binding to “unbound.q” was deleted." in found["unbound"].detail
+    assert "The queue “deleted.q” was deleted." in found["deleted"].detail
+    client = signed_in(make_user(None, Role.VIEWER))
+    assert "Unroutable messages" in Page.open(client, f"/brokers/{row.pk}/exchange", vhost=vhost, name="typo").text
+    assert [publish_and_check() for _ in range(8)][-1] == {}
+
+
+def test_direct_replies_are_no_problem(broker, vhost, connect, clock, tick, read):
+    channel, row, replies = connect("rpc").channel(), register(broker), []
+    channel.queue_declare("calls", durable=True)
+    channel.basic_consume("amq.rabbitmq.reply-to", lambda *reply: replies.append(reply), auto_ack=True)
+    channel.basic_consume(
+        "calls", lambda _, __, call, ___: channel.basic_publish("", call.reply_to, b""), auto_ack=True
+    )
+
+    def is_counted():
+        channel.connection.process_data_events()
+        stats = broker.api("GET", f"exchanges/{vhost}/amq.default").get("message_stats", {})
+        return len(replies) == calls and stats.get("publish_in") == 2 * calls
+
+    tick(row)
+    read(row)
+    for calls in range(5, 30, 5):
+        for _ in range(calls - len(replies)):
+            channel.basic_publish("", "calls", b"", pika.BasicProperties(reply_to="amq.rabbitmq.reply-to"))
+        wait_until(is_counted, 60, "every reply arrives")
+        clock.advance(25)
+        tick(row)
+        assert run_checks(vhost) == {}
+
+
+def test_leaks_name_their_clients_until_they_are_released(broker, vhost, connect, clock, monkeypatch):
+    row, leaky, full, leaked = register(broker), connect("channels"), connect("full", 20), []
+    for _ in range(19):
+        full.channel().queue_declare("work", durable=True)
+
+    def check(connections, channels):
+        def is_listed():
+            own = [one.get("channels", 0) for one in broker.api("GET", "connections") if one["vhost"] == vhost]
+            return (len(own), sum(own)) == (connections, channels)
+
+        wait_until(is_listed, 60, "RabbitMQ lists the connections")
+        clock.advance(130)
+        append_snapshot(row, {}, whole={"connections": connections, "channels": channels}, at_ms=clock.now_ms)
+        return run_checks(vhost)
+
+    for step in range(1, 7):
+        for number in range(5):
+            leaked.append(connect("connections"))
+            leaky.channel()
+            connect(f"worker-{step}{number}").channel().basic_consume("work", lambda *_: None)
+        found = check(2 + 10 * step, 19 + 10 * step)
+    titles = {"connections": "Connection leak", "channels": "Channel leak", "full": "Near the channel limit"}
+    assert {name: one.title for name, one in found.items()} == titles
+    assert "19 of 20" in found["full"].detail
+    client = signed_in(make_user(None, Role.VIEWER))
+    wait_until(lambda: "19 of 20" in client.get(found["full"].links[0][1]).text, 60, "the list shows the limit")
+    for connection in (*leaked, leaky, full):
+        connection.close()
+    assert check(30, 30) == {}
+    monkeypatch.setattr(Management, "list_connections", lambda _: pytest.fail("The totals have not risen."))
+    assert check(30, 30) == {}
+
+
+def test_the_default_timeout_is_inferred_from_polls(clock):
+    row, detail = make_broker("shop"), QueueDetail(type="classic")
+    clock.freeze()
+
+    def poll(seconds, **unacked_and_ready):
+        for _ in range(seconds // 30):
+            clock.advance(30)
+            queues = [
+                snapshot_queue(
+                    "a", name, detail=detail, unacked=unacked, ready=ready, consumers=not ready, redelivered=0
+                )
+                for name, (unacked, ready) in unacked_and_ready.items()
+            ]
+            append_snapshot(row, {Kind.QUEUE: queues}, at_ms=clock.now_ms, cadence_ms=30_000)
+            found = run_checks("a")
+        return list(found)
+
+    poll(60, tasks=(0, 0), deployed=(0, 0))
+    poll(900, tasks=(12, 0), deployed=(0, 0))
+    assert poll(930, tasks=(12, 0), deployed=(12, 0)) == []
+    assert poll(60, tasks=(0, 12), deployed=(0, 12)) == ["tasks"]
+    assert poll(300, tasks=(0, 0), deployed=(0, 0)) == []
+    assert [change.title for change in ObservedChange.objects.all()] == ["Probable consumer timeout on tasks"]
