@@ -169,8 +169,7 @@ def acks_in_batches(app: Application) -> None:
     app.consume(queue, handle, prefetch=100)
 
 
-@HEALTHY.add("quotes", own_vhost=True)
-def rpc_reply_queues(app: Application) -> None:
+def _start_rpc(app: Application, *, direct: bool) -> None:
     def reply(delivery: Delivery) -> None:
         delivery.channel.basic_publish("", delivery.properties.reply_to, b"42")
         delivery.ack()
@@ -179,15 +178,24 @@ def rpc_reply_queues(app: Application) -> None:
         for _ in app.repeat(60):
             with app.connect("web") as connection:
                 channel = connection.channel()
-                reply_to = channel.queue_declare("", exclusive=True).method.queue
-                replies = channel.consume(reply_to, auto_ack=True)
+                reply_to = "amq.rabbitmq.reply-to" if direct else channel.queue_declare("", exclusive=True).method.queue
+                channel.basic_consume(reply_to, lambda *_: None, auto_ack=True)
                 for _ in range(20):
                     channel.basic_publish("", queue, b"ok", pika.BasicProperties(reply_to=reply_to))
-                    next(replies)
                     connection.sleep(2)
 
     app.consume(queue := app.declare(), reply)
     app.spawn(call)
+
+
+@HEALTHY.add("quotes", own_vhost=True)
+def rpc_reply_queues(app: Application) -> None:
+    _start_rpc(app, direct=False)
+
+
+@HEALTHY.add("stock")
+def rpc_direct_reply_to(app: Application) -> None:
+    _start_rpc(app, direct=True)
 
 
 @HEALTHY.add("partners", cycle_s=30)
