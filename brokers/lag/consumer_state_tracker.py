@@ -1,34 +1,41 @@
 """Tracks each queue's consumer state from one poll to the next.
 
 The tracking data is kept in the worker's memory. If it is missing or outdated, it is rebuilt from stored snapshots.
+Paces take up to days to learn, so they are also saved regularly.
 """
 
 from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
 
 import numpy as np
+from django.db import DatabaseError
 from numpy.typing import NDArray
 
 from brokers.by_broker import BrokerCache
+from brokers.lag import pace_store
 from brokers.lag.queue_roles import get_queue_roles
 from brokers.lag.queue_trends import build_initial_trends
 from brokers.lag.slow_statistics import ConsumerStateHistory, process_poll
 from brokers.lag.state import METRICS, QueuePoll, QueueTrends, update_consumer_states
 from brokers.lag.statistics_interval import BEAT_MS
 from brokers.lag.uncounted import UNCOUNTED
+from brokers.lag.work_hints import WorkHints, build_work_hints
 from brokers.registry.slots import ObjectIndex
 from brokers.series.codec import CorruptSnapshotError, Snapshot, decode_snapshot
+from brokers.series.current import build_reorder_function
 from brokers.series.metrics import Kind
 from brokers.series.models import Snapshot as StoredSnapshot
 from brokers.series.store import load_metric_intervals
 
 logger = logging.getLogger(__name__)
 
-STATE = "consumer_state"
+STATE, TENTATIVE = "consumer_state", "tentative"
+# Paces are saved this often, or less often on large brokers.
+_SAVE_MS, _SAVE_MS_PER_QUEUE, _SAVE_LONGEST_MS = 15_000, 12, 120_000
 # A new process replays this much snapshot history. On large brokers, replay is limited to this many queue samples, but
 # always covers at least this many snapshots (a few minutes).
 REBUILT_MS = 600_000
@@ -42,6 +49,9 @@ _COLUMNS = frozenset({*METRICS, STATE, UNCOUNTED})
 class _Tracker:
     paced: ConsumerStateHistory = field(default_factory=ConsumerStateHistory)
     lock: threading.Lock = field(default_factory=threading.Lock)
+    saved_ms: int = 0
+    # The work hints, and what they were built from.
+    hints: tuple[object, WorkHints] | None = None
 
 
 _trackers = BrokerCache(lambda _: _Tracker())
@@ -56,19 +66,47 @@ def compute_consumer_states(
     how often the broker updates its statistics.
     """
     tracker = _trackers[broker_id]
+    overrides = pace_store.load_encoded_overrides(broker_id)
+
+    def read_poll(polled: Snapshot) -> QueuePoll:
+        poll = _extract_queue_metrics(polled, directory)
+        key = id(directory), directory.revision, overrides, poll.slots.tobytes()
+        if tracker.hints is None or tracker.hints[0] != key:
+            tracker.hints = key, build_work_hints(directory, poll.slots, pace_store.decode_overrides(overrides))
+        return replace(poll, hints=tracker.hints[1])
+
     with tracker.lock:
         newest = (
             StoredSnapshot.objects.filter(broker_id=broker_id).order_by("-id").values_list("at_ms", flat=True).first()
         )
         paced = tracker.paced
-        if newest is not None and newest != paced.at_ms:
+        if not paced.at_ms or (newest is not None and newest != paced.at_ms):
             paced = _catch_up_on_missed_snapshots(
-                paced, broker_id, snapshot.at_ms, directory, every_ms
+                paced, broker_id, snapshot.at_ms, read_poll, every_ms
             ) or _rebuild_states_from_snapshots(
-                broker_id, snapshot.at_ms, directory, len(snapshot.table(Kind.QUEUE).slots), every_ms
+                broker_id, snapshot.at_ms, read_poll, len(snapshot.table(Kind.QUEUE).slots), every_ms
             )
-        tracker.paced, named = process_poll(paced, _extract_queue_metrics(snapshot, directory), every_ms)
+        _save_paces_if_due(tracker, broker_id, paced.memory)
+        tracker.paced, named = process_poll(paced, read_poll(snapshot), every_ms)
     return named
+
+
+def get_tentative_flags(broker_id: int, slots: NDArray[np.uint32]) -> NDArray[np.float64]:
+    """Return 1 for each queue whose latest consumer state is not a problem yet, and 0 for the others."""
+    memory = _trackers[broker_id].paced.memory
+    return build_reorder_function(memory.slots, slots)(memory.columns[TENTATIVE], 1)
+
+
+def _save_paces_if_due(tracker: _Tracker, broker_id: int, memory: QueueTrends) -> None:
+    """Save the paces as of the previous poll, because the current poll may never be stored."""
+    every_ms = min(max(_SAVE_MS, _SAVE_MS_PER_QUEUE * len(memory.slots)), _SAVE_LONGEST_MS)
+    if memory.paces is None or 0 <= memory.at_ms - tracker.saved_ms < every_ms:
+        return
+    tracker.saved_ms = memory.at_ms
+    try:
+        pace_store.save_learned_paces(broker_id, memory.at_ms, memory.paces)
+    except DatabaseError as error:
+        logger.warning("Broker %s: the queue paces could not be saved: %s", broker_id, error)
 
 
 def _extract_queue_metrics(snapshot: Snapshot, directory: ObjectIndex) -> QueuePoll:
@@ -92,7 +130,11 @@ def _extract_queue_metrics(snapshot: Snapshot, directory: ObjectIndex) -> QueueP
 
 
 def _catch_up_on_missed_snapshots(
-    paced: ConsumerStateHistory, broker_id: int, before_ms: int, directory: ObjectIndex, every_ms: int
+    paced: ConsumerStateHistory,
+    broker_id: int,
+    before_ms: int,
+    read_poll: Callable[[Snapshot], QueuePoll],
+    every_ms: int,
 ) -> ConsumerStateHistory | None:
     """Bring this worker's consumer state history up to date with the snapshots that other workers stored.
 
@@ -106,31 +148,41 @@ def _catch_up_on_missed_snapshots(
     if not ids or ids[0][1] != paced.at_ms:
         return None
     for snapshot in _iter_snapshots([row_id for row_id, _ in ids[1:]], _COLUMNS):
-        paced, _ = process_poll(paced, _extract_queue_metrics(snapshot, directory), every_ms)
+        paced, _ = process_poll(paced, read_poll(snapshot), every_ms)
     return paced
 
 
 def _rebuild_states_from_snapshots(
-    broker_id: int, before_ms: int, directory: ObjectIndex, queues: int, every_ms: int
+    broker_id: int, before_ms: int, read_poll: Callable[[Snapshot], QueuePoll], queues: int, every_ms: int
 ) -> ConsumerStateHistory:
     rows = StoredSnapshot.objects.filter(broker_id=broker_id, at_ms__gte=before_ms - REBUILT_MS, at_ms__lt=before_ms)
     most = max(_REBUILT_ROWS, _REBUILT_FIGURES // max(1, queues))
     ids = list(rows.order_by("-id").values_list("id", "at_ms")[:most])
     since_ms = min((at_ms for _, at_ms in ids), default=before_ms)
     paced = ConsumerStateHistory(_load_initial_consumer_counts(broker_id, since_ms))
+    saved = pace_store.load_learned_paces(broker_id)
     begins = True
+
+    def restore_paces(history: ConsumerStateHistory, next_ms: float) -> ConsumerStateHistory:
+        nonlocal saved
+        if saved is None or saved.at_ms >= next_ms:
+            return history
+        paces, saved = saved.table(Kind.QUEUE), None
+        return replace(history, memory=replace(history.memory, paces=paces))
+
     for snapshot in _iter_snapshots([row_id for row_id, _ in reversed(ids)], _COLUMNS):
+        paced = restore_paces(paced, snapshot.at_ms)
         first = begins or snapshot.at_ms - paced.memory.at_ms > paced.memory.get_max_ms_between_polls()
         begins = False
         if not first:
-            paced, _ = process_poll(paced, _extract_queue_metrics(snapshot, directory), every_ms)
+            paced, _ = process_poll(paced, read_poll(snapshot), every_ms)
             continue
-        memory, _ = update_consumer_states(paced.memory, _extract_queue_metrics(snapshot, directory))
+        memory, _ = update_consumer_states(paced.memory, read_poll(snapshot))
         # Prefer the stored state, which was based on a longer history.
         stored = snapshot.table(Kind.QUEUE).column(STATE)
         memory.columns["state"][:] = np.where(np.isnan(stored), memory.columns["state"], stored)
         paced = ConsumerStateHistory(memory, None, snapshot.at_ms)
-    return paced
+    return restore_paces(paced, np.inf)
 
 
 def _iter_snapshots(ids: Sequence[int], metrics: frozenset[str]) -> Iterator[Snapshot]:

@@ -12,6 +12,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.lag.uncounted import MissedTraffic
+from brokers.lag.work_hints import WorkHints
+from brokers.series.codec import Table
 from brokers.series.current import build_reorder_function
 from brokers.series.metrics import STOCKS
 
@@ -28,9 +30,9 @@ COUNTERS = ("published", "delivered", "acknowledged", "redelivered")
 # The broker may not have updated its statistics within this time. The interval is 5 s, but polls can be early.
 _SHORTEST_BEAT_MS = 4_500
 _LATE_MS = 6_000
-# The value of ConsumerState.STOPPED, whose module imports this one.
-STOPPED = 5
-# Trends are discarded after a gap this long. Learned burst and pause patterns are kept longer.
+# Counters that stay the same for this long are not merely stale.
+_STALE_MS = 30_000
+# Trends are discarded after a gap this long. Learned paces are kept.
 FORGET_MS = 120_000
 _LEARNED_MS = 900_000
 # If the poll interval is long, only a gap of more than this many intervals counts.
@@ -46,15 +48,13 @@ _START: dict[str, float] = {
     # When a counter last changed, and the number of consecutive readings with inflow.
     "moved_ms": np.nan,
     "streak": 0.0,
-    # Consecutive polls with waiting messages but no outflow, and the two longest completed pauses.
-    **dict.fromkeys(("silent", "pause", "pause_second"), 0.0),
-    # The same for polls in which the queue was empty and inactive.
+    # Consecutive polls with waiting messages but no outflow.
+    "silent": 0.0,
+    # Consecutive polls in which the queue was empty and inactive, and the two longest such periods.
     **dict.fromkeys(("quiet", "rest", "rest_second"), 0.0),
-    # Since when the queue has had no consumers, the number of readings with outflow anyway, and when such outflow last
-    # ended the stopped state.
+    # Since when the queue has had no consumers, and the number of readings with outflow anyway.
     "alone_ms": np.nan,
     "fetches": 0.0,
-    "job_ms": np.nan,
     # The peak backlog since the queue last had consumers, and when it fell to half of that.
     **dict.fromkeys(("most", "emptied_ms"), np.nan),
     # The time between the last two counter readings, and when outflow was last seen.
@@ -67,10 +67,12 @@ _START: dict[str, float] = {
     # When the consumer count was last read.
     "consumers_ms": np.nan,
     # Typical behavior is learned from the current and the previous 15 minutes, so it is not forgotten abruptly.
-    **dict.fromkeys(("pause_before", "rest_before", "swing_before"), 0.0),
+    **dict.fromkeys(("rest_before", "swing_before"), 0.0),
     "learned_ms": 0.0,
     "seen": 0.0,
     "state": np.nan,
+    # 1 if the state has not lasted long enough to be a problem.
+    "tentative": 0.0,
     # When the backlog last fell significantly, when it last rose, and when tracking began.
     **dict.fromkeys(("fell_ms", "rose_ms", "begun_ms"), np.nan),
 }
@@ -98,6 +100,7 @@ class QueuePoll:
     expires: Flags | None = None
     # Workers hold the messages unacked until they are due.
     worker_delays: Flags | None = None
+    hints: WorkHints | None = None
 
     def has_incomplete_counters(self, what: MissedTraffic) -> Flags:
         """Return a mask of the queues whose counters are incomplete.
@@ -119,6 +122,8 @@ class QueueTrends:
     columns: Mapping[str, Floats] = field(default_factory=dict)
     # The time between the last two polls.
     span_ms: int = 0
+    # The columns of `brokers.lag.pace`.
+    paces: Table | None = None
 
     def get_max_ms_between_polls(self) -> float:
         """Return how long the trends stay valid without a new poll, in milliseconds."""
@@ -239,7 +244,7 @@ def _compute_changes_since_last_poll(m: dict[str, Floats], poll: QueuePoll, span
     still = (deltas["published"] == 0) & (deltas["delivered"] == 0) & (deltas["acknowledged"] == 0)
     # Unchanged counters are stale if the depth grew, and may be stale if they were read less than one statistics
     # interval ago.
-    counted &= ~(still & ((level > m["level"]) | (poll.at_ms - m["told_ms"] < _SHORTEST_BEAT_MS)))
+    counted &= ~(still & (poll.at_ms - m["told_ms"] < np.where(level > m["level"], _STALE_MS, _SHORTEST_BEAT_MS)))
     counted_s = (poll.at_ms - np.where(np.isnan(m["moved_ms"]), m["told_ms"], m["moved_ms"])) / 1000
     waits = (ready > 0) | (unacked > consumers)
     waited = (m["ready"] > 0) | (m["unacked"] > m["consumers"])
@@ -283,8 +288,6 @@ def _track_outflow(m: dict[str, Floats], now: QueueChanges) -> None:
     moved = now.counted & ((now.acked > 0) | automatic | rejected)
     silent = now.counted & ~moved
     left = np.where(now.acked > 0, now.acked, np.where(moved, np.maximum(first, 0), 0))
-    ended = moved & (m["silent"] > 0)
-    _update_peak_values(m, "pause", ended, m["silent"])
     counts = silent & now.waiting & (now.attended | (now.consumers == 0))
     m["silent"] = np.where(moved | (silent & ~counts), 0, m["silent"] + counts)
     # A consumer that just subscribed is not responsible for the earlier pause.
@@ -297,7 +300,6 @@ def _track_outflow(m: dict[str, Floats], now: QueueChanges) -> None:
     # The last consumer's acks can be counted up to one statistics interval after it left.
     fetched = moved & ~(now.consumers > 0) & (m["told_ms"] >= m["alone_ms"] + _LATE_MS)
     m["fetches"] = np.where(fetched, m["fetches"] + 1, np.where(subscribed, 0, m["fetches"]))
-    m["job_ms"] = np.where(fetched & (m["state"] == STOPPED), now.tick.at_ms, m["job_ms"])
     any_moved = now.counted & ~((now.entered == 0) & (now.delivered == 0) & (now.acked == 0))
     rate = left / now.counted_s
     m["rate"] = np.where(any_moved, rate, m["rate"])
@@ -380,7 +382,7 @@ def save_poll_values(m: dict[str, Floats], now: QueueChanges, named: Floats) -> 
     m["seen"] = m["seen"] + has_figures
     m["state"] = np.where(has_figures, named, m["state"])
     old = poll.at_ms - m["learned_ms"] > _LEARNED_MS
-    for name in ("pause", "rest", "swing"):
+    for name in ("rest", "swing"):
         m[f"{name}_before"] = np.where(old, m[f"{name}_second"], m[f"{name}_before"])
         for learned in (name, f"{name}_second"):
             m[learned] = np.where(old, 0.0, m[learned])
@@ -392,7 +394,6 @@ def get_typical_peak(m: Mapping[str, Floats], name: str) -> Floats:
 
     The highest recent value may be an outlier, so the second highest is used. The available statistics are:
 
-    - `pause`: the number of consecutive polls in which messages were waiting but none were consumed.
     - `rest`: the number of consecutive polls in which the queue was empty and idle.
     - `swing`: how far the backlog rose before it fell again.
     """

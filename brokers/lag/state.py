@@ -1,7 +1,8 @@
 """Classifies how well each queue's consumers are keeping up, based on recent trends.
 
 Each queue is compared with its own history, so there are no thresholds to configure. For example, a consumer that
-always acks once a minute is not reported as stalled.
+always acks once a minute is not reported as stalled. A state shows within a few polls, but is *tentative*, and not yet
+a problem, until it has outlasted what a restart, a first job or a burst would explain.
 
 One poll without acks is not enough to report a problem, unless the queue depth confirms it. RabbitMQ updates its
 statistics only every 5 s, so even a steady rate of 50 messages per second can show up as 50, 0, 100, 50.
@@ -13,6 +14,7 @@ from enum import IntEnum
 
 import numpy as np
 
+from brokers.lag.pace import PaceVerdict, copy_pace_columns, keep_missing_queues, update_paces
 from brokers.lag.queue_trends import (
     COUNTERS,
     FORGET_MS,
@@ -26,6 +28,7 @@ from brokers.lag.queue_trends import (
     save_poll_values,
     update_trends,
 )
+from brokers.series.codec import Table
 from brokers.series.rates import HOLDS_LONGEST_MS, HOLDS_MS, HOLDS_READINGS
 
 __all__ = ["FORGET_MS", "METRICS", "ConsumerState", "QueuePoll", "QueueTrends", "update_consumer_states"]
@@ -50,7 +53,7 @@ class ConsumerState(IntEnum):
 ROUND_TRIP_S, SHORT_S, FEW = 0.2, 0.1, 20
 # Consumers count as starved only if the backlog is at least this many seconds of work.
 WORTH_S = 1.0
-# How long a fall, rise or fetch counts as recent, and how long a backlog must grow if only its depth is known.
+# How long a fall or rise counts as recent, and how long a backlog must grow if only its depth is known.
 SEEN_MS, GROWS_MS = 60_000, 180_000
 
 
@@ -61,24 +64,42 @@ def update_consumer_states(memory: QueueTrends, poll: QueuePoll) -> tuple[QueueT
     """
     with np.errstate(invalid="ignore", divide="ignore", over="ignore"):
         m, now = update_trends(memory, poll)
-        named = _classify_queues(m, now)
+        paces = copy_pace_columns(memory.paces, poll.slots)
+        named, tentative = _classify_queues(m, now, update_paces(paces, m, now))
+        m["tentative"] = tentative.astype(np.float64)
         save_poll_values(m, now, named)
     span_ms = poll.at_ms - memory.at_ms if memory.at_ms else 0
-    return QueueTrends(poll.at_ms, poll.slots, m, span_ms), np.where(now.has_figures, named, np.nan)
+    trends = QueueTrends(
+        poll.at_ms, poll.slots, m, span_ms, keep_missing_queues(memory.paces, Table(poll.slots, paces), poll.at_ms)
+    )
+    return trends, np.where(now.has_figures, named, np.nan)
 
 
-def _classify_queues(m: dict[str, Floats], now: QueueChanges) -> Floats:
-    """Return each queue's consumer state, or NaN if it is unknown."""
-    before = m["state"]
-    named = np.full(len(now.tick.slots), np.nan)
-    named[_find_healthy_queues(m, now)] = ConsumerState.OK
+def _classify_queues(m: dict[str, Floats], now: QueueChanges, pace: PaceVerdict) -> tuple[Floats, Flags]:
+    """Return each queue's consumer state (NaN if it is unknown), and whether the state is tentative."""
+    before, poll = m["state"], now.tick
+    alone = _find_queues_without_consumers(now)
+    named = np.full(len(poll.slots), np.nan)
+    named[_find_healthy_queues(m, now) | (pace.may_be_busy & (now.unacked > 0) & ~now.blind)] = ConsumerState.OK
     named[_find_idle_queues(m, now)] = ConsumerState.IDLE
-    named[_find_queues_falling_behind(m, now, before)] = ConsumerState.FALLING_BEHIND
+    named[_find_queues_falling_behind(m, now, before) & ~pace.may_grow] = ConsumerState.FALLING_BEHIND
     named[_find_prefetch_limited_queues(m, now, before)] = ConsumerState.STARVED
-    named[_find_stalled_queues(m, now, before)] = ConsumerState.STALLED
-    if now.tick.worker_delays is not None:
-        named[now.tick.worker_delays & (now.consumers > 0)] = ConsumerState.IDLE
-    return np.where(_find_queues_without_consumers(now), _classify_queues_without_consumers(m, now), named)
+    named[_find_stalled_queues(m, now, before) & ~pace.may_be_busy] = ConsumerState.STALLED
+    named = np.where(alone, _classify_queues_without_consumers(m, now, pace), named)
+
+    is_open = alone & np.isnan(named)
+    # If the outflow isn't counted, an offline client and a slow one look the same, so the consumer count decides.
+    growing = pace.growing & ~(now.blind & alone) & ~(poll.streams & (now.consumers == 0))
+    stalled = pace.stalled & ~poll.streams
+    abandoned = pace.abandoned & ~(poll.streams | poll.letters | poll.waits | is_open)
+    named[growing] = ConsumerState.FALLING_BEHIND
+    named[stalled] = ConsumerState.STALLED
+    named[abandoned] = ConsumerState.STOPPED
+    named[(pace.parked & ~poll.streams) | (alone & (poll.letters | poll.waits))] = ConsumerState.IDLE
+    if poll.worker_delays is not None:
+        named[poll.worker_delays & (now.consumers > 0)] = ConsumerState.IDLE
+    is_trouble = is_open | (named == ConsumerState.FALLING_BEHIND) | (named >= ConsumerState.STALLED)
+    return named, is_trouble & ~(growing | stalled | abandoned)
 
 
 def _find_healthy_queues(m: dict[str, Floats], now: QueueChanges) -> Flags:
@@ -102,15 +123,14 @@ def _find_queues_without_consumers(now: QueueChanges) -> Flags:
     return alone
 
 
-def _classify_queues_without_consumers(m: dict[str, Floats], now: QueueChanges) -> Floats:
+def _classify_queues_without_consumers(m: dict[str, Floats], now: QueueChanges, pace: PaceVerdict) -> Floats:
     """Return the consumer states of queues that have no consumers.
 
-    Such a queue is normally `STOPPED`. It is `OK` if messages are being consumed anyway, for example by a batch job
-    that uses basic.get or subscribes only briefly.
+    Such a queue is normally `STOPPED`. It is `OK` if a client has fetched a message, or the next poll or batch is not
+    due yet.
     """
     poll, at_ms = now.tick, now.tick.at_ms
     alone = _find_queues_without_consumers(now)
-    fetched = ((m["fetches"] >= 2) & (m["silent"] < 2)) | (at_ms - m["job_ms"] <= SEEN_MS)
     # Half the backlog is gone, through a new consumer or through expiry. The next counter reading will show which.
     emptied = alone & (now.level <= m["most"] / 2) & (m["most"] - now.level >= FEW)
     m["emptied_ms"] = np.where(emptied, at_ms, m["emptied_ms"])
@@ -119,8 +139,7 @@ def _classify_queues_without_consumers(m: dict[str, Floats], now: QueueChanges) 
     named = np.where(open_, np.nan, float(ConsumerState.STOPPED))
     if poll.undefined is not None:
         named[poll.undefined] = np.nan
-    named[fetched] = ConsumerState.OK
-    named[poll.letters | poll.waits] = ConsumerState.IDLE
+    named[pace.may_be_away | (now.unacked > 0)] = ConsumerState.OK
     return named
 
 
@@ -196,10 +215,7 @@ def _find_stalled_queues(m: dict[str, Floats], now: QueueChanges, before: Floats
     # No message was ever acked: consumers hold the same messages, or everything that arrives accumulates.
     frozen = (now.delivered == 0) & (now.unacked == m["unacked"]) & (now.unacked > 0) & (now.ready > 0)
     never = np.isnan(m["out_pace"]) & (frozen | ((entered >= 3) & (now.grew >= 0.8 * entered)))
-    short = get_typical_peak(m, "pause") <= 1
-    begins = (m["silent"] >= np.maximum(2, 1.5 * get_typical_peak(m, "pause"))) | (
-        (m["silent"] >= 1) & short & (stands | never)
-    )
+    begins = (m["silent"] >= 2) | ((m["silent"] >= 1) & (stands | never))
     stays = (before == ConsumerState.STALLED) & (m["silent"] > 0)
     stalled: Flags = able & now.waiting & (begins | stays)
     return stalled

@@ -15,6 +15,7 @@ from numpy.typing import NDArray
 from brokers.lag.arrivals import HORIZON_MS, SPACING, ArrivalHistory, Counts, wrap_to_uint32
 from brokers.lag.counter_readings import compute_extrapolation_limit_ms
 from brokers.lag.flow import QueueFlow, update_flow_estimates
+from brokers.lag.overtaking import Overtaking
 from brokers.lag.statistics_interval import BEAT_MS, SAMPLED_MS, Floats, QueueCounters
 
 
@@ -39,17 +40,29 @@ class Lag:
 
 
 @dataclass(slots=True)
+class _Head:
+    """The timestamp of a queue's oldest message, and the queue's total outflow when it was first and last read."""
+
+    stamp_ms: float
+    first_left: float
+    left: float = 0.0
+    read_ms: int = 0
+
+
+@dataclass(slots=True)
 class LagModel:
     """The data that is kept between polls to estimate the consumer lag of one broker's queues."""
 
     flow: QueueFlow = field(default_factory=QueueFlow)
     arrivals: ArrivalHistory = field(default_factory=ArrivalHistory)
-    # By slot: the oldest message's timestamp in ms, and the total outflow when it was read.
-    heads: dict[int, tuple[float, float]] = field(default_factory=dict)
+    heads: dict[int, _Head] = field(default_factory=dict)
+    overtaking: Overtaking = field(default_factory=Overtaking)
 
 
 # The tolerance within which a publisher's timestamp agrees with the counter-based estimate.
 _HEAD_SLACK_S, _HEAD_SLACK_SHARE = 30.0, 0.5
+# For how long after its last reading a message that others overtake is assumed to be still there.
+_HELD_HEAD_MS = 60_000
 
 
 def compute_lag(
@@ -134,7 +147,8 @@ def compute_lag(
         over = (lag > expires_s) & (np.nan_to_num(reading.unacked if reading.unacked is not None else 0.0) == 0)
         lag, source = np.where(over, expires_s, lag), np.where(over, float(LagSource.ABOUT), source)
     lag, source = _compute_lag_from_timestamps(ages, reading, entered - flow.depth, lag, source, heads or {})
-    return Lag(lag, source)
+    overtaken = ages.overtaking.suspected & ~is_stream & ~np.isnan(lag) & (source != LagSource.HEAD_TIMESTAMP)
+    return Lag(lag, np.where(overtaken, float(LagSource.AT_LEAST), source))
 
 
 def _find_queues_with_uncertain_lag(
@@ -205,6 +219,7 @@ def rebuild_arrival_history(ages: LagModel, lag: Floats, source: Floats) -> None
 def add_poll_to_lag_model(ages: LagModel, reading: QueueCounters) -> None:
     """Add a poll's queue counters to the model without computing lag. Polls must be added in order."""
     flow, arrivals = ages.flow, ages.arrivals
+    ages.overtaking.add_poll(reading)
     done = update_flow_estimates(flow, reading)
     entered = flow.total_inflow
     if arrivals.slots is not flow.slots:
@@ -227,22 +242,35 @@ def _compute_lag_from_timestamps(
     """Replace each queue's estimated lag with the age of its oldest message, if that message has a timestamp.
 
     A timestamp is reused in later polls until a message leaves the queue. Timestamps that differ too much from the
-    estimate are ignored.
+    estimate are ignored, unless the timestamp stays the same while other messages leave.
     """
     if not timestamps and not ages.heads:
         return lag, source
-    lag, source = lag.copy(), source.copy()
+    lag, source, suspected = lag.copy(), source.copy(), ages.overtaking.suspected
     places = {int(slot): place for place, slot in enumerate(reading.slots.tolist())} if timestamps or ages.heads else {}
     for slot, seconds in timestamps.items():
         if slot in places and seconds > 0:
-            ages.heads[slot] = (seconds * 1000.0, float(left[places[slot]]))
-    for slot, (stamp_ms, left_then) in list(ages.heads.items()):
+            head = ages.heads.get(slot)
+            if head is None or head.stamp_ms != seconds * 1000.0:
+                head = ages.heads[slot] = _Head(seconds * 1000.0, float(left[places[slot]]))
+            head.left, head.read_ms = float(left[places[slot]]), reading.at_ms
+    for slot, head in list(ages.heads.items()):
         place = places.get(slot)
-        if place is None or not left[place] <= left_then or lag[place] == 0.0:
+        if place is None or reading.total[place] == 0:
             del ages.heads[slot]
             continue
-        age = (reading.at_ms - stamp_ms) / 1000.0
-        if age >= 0 and _is_timestamp_plausible(age, float(lag[place]), float(source[place])):
+        age = (reading.at_ms - head.stamp_ms) / 1000.0
+        is_current = left[place] <= head.left and lag[place] != 0.0
+        is_plausible = is_current and _is_timestamp_plausible(age, float(lag[place]), float(source[place]))
+        is_held = (
+            head.left >= head.first_left + 1
+            and reading.at_ms - head.read_ms <= _HELD_HEAD_MS
+            and (reading.at_ms == head.read_ms or suspected[place])
+            and age >= lag[place]
+            # A message can't have arrived before the queue was last empty, whatever its publisher's clock says.
+            and not head.stamp_ms < ages.flow.state.empty_ms[place] - 1000 * _HEAD_SLACK_S
+        )
+        if age >= 0 and (is_plausible or is_held):
             lag[place], source[place] = age, float(LagSource.HEAD_TIMESTAMP)
     return lag, source
 

@@ -51,8 +51,8 @@ class _Tracker:
     streams: NDArray[np.uint32] = field(default_factory=lambda: np.empty(0, dtype=np.uint32))
     # Queues that requeue messages at the tail.
     unordered: NDArray[np.uint32] = field(default_factory=lambda: np.empty(0, dtype=np.uint32))
-    # Priority queues, in which the oldest message may wait behind newer ones.
-    by_priority: NDArray[np.uint32] = field(default_factory=lambda: np.empty(0, dtype=np.uint32))
+    # Queues with priorities or stuck consumers, in which the oldest message may wait behind newer ones.
+    overtaken: NDArray[np.uint32] = field(default_factory=lambda: np.empty(0, dtype=np.uint32))
     # The directory and revision that these lists were built from.
     revision: tuple[int, int] = (0, -1)
     # By stream slot: the slowest consumer's offset lag and when it was read.
@@ -114,9 +114,9 @@ def compute_lag_columns(
         if untold.any():
             ages.flow.reset_estimates(untold)
         untold &= compute_total_messages({name: table.column(name) for name in STOCKS}) > 0
-        by_priority = np.isin(table.slots, tracker.by_priority)
+        overtaken = np.isin(table.slots, tracker.overtaken)
     lag, source = (np.where(untold, np.nan, values) for values in (computed.time_lag, computed.source))
-    source = np.where(by_priority & (lag > 0), float(LagSource.AT_LEAST), source)
+    source = np.where(overtaken & (lag > 0), float(LagSource.AT_LEAST), source)
     return {"time_lag": np.round(lag, 1), "lag_source": source}
 
 
@@ -255,8 +255,12 @@ def _refresh_queue_types(tracker: _Tracker, directory: ObjectIndex) -> None:
     unordered = [slot for slot, queue in queues.items() if does_queue_requeue_at_tail(queue.detail, live=tracker.live)]
     tracker.streams = np.array(sorted(streams), dtype=np.uint32)
     tracker.unordered = np.array(sorted(unordered), dtype=np.uint32)
-    by_priority = [slot for slot, queue in queues.items() if b'"x-max-priority"' in queue.detail]
-    tracker.by_priority = np.array(sorted(by_priority), dtype=np.uint32)
+    overtaken = [
+        slot
+        for slot, queue in queues.items()
+        if b'"x-max-priority"' in queue.detail or b'"stuck_consumers"' in queue.detail
+    ]
+    tracker.overtaken = np.array(sorted(overtaken), dtype=np.uint32)
     tracker.revision = revision
 
 

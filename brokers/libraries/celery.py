@@ -26,6 +26,11 @@ def is_control_or_event_queue(name: str) -> bool:
     return name.startswith("celeryev.") or name.endswith(".pidbox")
 
 
+def is_worker_tag(consumer_tag: str) -> bool:
+    """Return whether a consumer tag has the form that Celery's workers, and other Kombu clients, use."""
+    return consumer_tag.startswith("None") and consumer_tag[4:].isdecimal()
+
+
 def _reset_retries(message: Message) -> Payload | None:
     if not message.headers.keys() >= {b"task", b"lang"} or message.get_text(b"retries") == "0":
         return None

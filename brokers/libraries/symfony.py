@@ -13,6 +13,7 @@ import base64
 import binascii
 import datetime as dt
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
@@ -155,6 +156,12 @@ def _remove_failure_stamps(message: Message) -> Payload | None:
         return None
     body = php.add_slashes(php.remove_entries(data, _STAMPS))
     return Payload(message.properties, base64.b64encode(body) if is_encoded else body)
+
+
+def find_retried_queue(name: str, arguments: Mapping[str, object]) -> str:
+    """Return the work queue that a retry queue feeds, or an empty string. Symfony's workers poll it with basic.get."""
+    is_retry_queue = name.startswith("delay_") and name.endswith("_retry")
+    return str(arguments.get("x-dead-letter-routing-key", "")) if is_retry_queue else ""
 
 
 LIBRARY: Final = Library(

@@ -46,6 +46,7 @@ class ChannelStats(ApiStruct, frozen=True, kw_only=True):
     drop_unroutable: Count | None = None
     return_unroutable_details: Rate | list[Any] | None = None
     drop_unroutable_details: Rate | list[Any] | None = None
+    ack: Count | None = None
     ack_details: Rate | list[Any] | None = None
     deliver_get_details: Rate | list[Any] | None = None
 

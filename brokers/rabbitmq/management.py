@@ -59,7 +59,7 @@ _CHANNEL_COLUMNS = (
     "name,number,vhost,user,confirm,transactional,messages_unconfirmed,prefetch_count,consumer_count,"
     "connection_details.name,message_stats.publish,message_stats.publish_details.rate,message_stats.confirm,"
     "message_stats.return_unroutable,message_stats.drop_unroutable,messages_unacknowledged,global_prefetch_count,"
-    "message_stats.ack_details.rate,message_stats.get,message_stats.get_no_ack,message_stats.get_empty"
+    "message_stats.ack,message_stats.ack_details.rate,message_stats.get,message_stats.get_no_ack,message_stats.get_empty"
 )
 
 _CLIENT_COLUMNS = (

@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from brokers.libraries.work_patterns import LibraryPattern
 from brokers.rabbitmq.dead_letter_problems import DeadLetterProblem
 from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.rabbitmq.dead_letters import SourceQueues
@@ -68,6 +69,12 @@ class QueueDetail(msgspec.Struct, frozen=True, omit_defaults=True):
     stuck_consumers: tuple[str, ...] = ()
     # The connection names (or else user@address) of its subscribers. They are kept after the last subscriber leaves.
     last_clients: tuple[str, ...] = ()
+    # The channels that may be stuck, as (key, ack counter, since when in Unix milliseconds).
+    silent_channels: tuple[tuple[int, int, int], ...] = ()
+    library_pattern: LibraryPattern | None = None
+    # Celery: the most spare prefetch seen on each channel, by key, and whether every worker sits on due tasks.
+    spare_prefetch: tuple[tuple[int, int], ...] = ()
+    workers_blocked: bool = False
 
     @property
     def is_dead_letter_queue(self) -> bool:

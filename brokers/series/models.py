@@ -91,3 +91,12 @@ class Upkeep(models.Model):
     minute_d = models.PositiveIntegerField(null=True)
     ten_minutes_d = models.PositiveIntegerField(null=True)
     hour_d = models.PositiveIntegerField(null=True)
+
+
+class QueuePaces(models.Model):
+    """How a broker's queues are worked, encoded by brokers.lag.pace_store."""
+
+    broker = models.OneToOneField(Broker, on_delete=models.CASCADE, primary_key=True, related_name="queue_paces")
+    learned = models.BinaryField(default=b"")
+    # The work patterns from teams and queue profiles, resolved to queue IDs.
+    overrides = models.BinaryField(default=b"")

@@ -8,7 +8,9 @@ from urllib.parse import urlsplit
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, model_validator
 
 from brokers.alerts.document import ChannelNames, EscalateAfter, EscalateTo, Line
+from brokers.alerts.durations import format_rule_duration, parse_duration_seconds
 from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, NAME_LENGTH
+from brokers.libraries.work_patterns import WorkPattern
 from brokers.teams.models import URL_LENGTH, Team
 
 # The filter value for queues without an owner.
@@ -44,6 +46,40 @@ Runbook = Annotated[
 ]
 
 
+def _validate_work_pattern(pattern: str) -> str:
+    if pattern and pattern not in set(WorkPattern):
+        raise ValueError(f"Use one of these work patterns: {', '.join(WorkPattern)}.")
+    return pattern
+
+
+def normalize_work_interval(value: object) -> str:
+    """Return an interval in its standard notation, or raise ValueError. An empty one stays empty."""
+    if value is None or value == "":
+        return ""
+    seconds = parse_duration_seconds(value)
+    if not 1 <= seconds <= 31 * 86_400:
+        raise ValueError("Enter an interval between 1 second and 31 days, such as 15m.")
+    return format_rule_duration(1000 * round(seconds))
+
+
+def check_work_interval(pattern: str, interval: str) -> None:
+    """Raise ValueError if an interval is given for a work pattern that has none."""
+    if interval and pattern not in {WorkPattern.POLLED, WorkPattern.BATCH, WorkPattern.LONG_JOBS}:
+        raise ValueError("Only polling, batches and long jobs have an interval. Set one of these, or remove it.")
+
+
+WorkPatternName = Annotated[
+    str,
+    AfterValidator(_validate_work_pattern),
+    Field(description=f"How the queue is worked: {', '.join(WorkPattern)}. If empty, Warren learns it."),
+]
+WorkInterval = Annotated[
+    str,
+    BeforeValidator(normalize_work_interval),
+    Field(description="The time between batches or polls, or the duration of a job, such as `1h`."),
+]
+
+
 class PatternDocument(BaseModel):
     """A glob pattern that selects a team's queues by broker, vhost and queue name.
 
@@ -55,11 +91,14 @@ class PatternDocument(BaseModel):
     broker: Annotated[Line, Field(max_length=200)] = ""
     vhost: Annotated[Line, Field(max_length=NAME_LENGTH)] = ""
     name: Annotated[Line, Field(max_length=NAME_LENGTH)] = ""
+    work_pattern: WorkPatternName = ""
+    work_interval: WorkInterval = ""
 
     @model_validator(mode="after")
-    def _require_a_field(self) -> Self:
+    def _check_fields(self) -> Self:
         if not (self.broker or self.vhost or self.name):
             raise ValueError("Enter a broker, vhost or queue name. To match every queue, use the name *.")
+        check_work_interval(self.work_pattern, self.work_interval)
         return self
 
     @property

@@ -66,7 +66,7 @@ class Membership(models.Model):
 
 
 class QueueProfile(Versioned):
-    """A queue's team, description and runbook.
+    """A queue's team, description, runbook and work pattern.
 
     The profile is stored by queue name, so it survives when the queue is recreated.
     """
@@ -78,6 +78,9 @@ class QueueProfile(Versioned):
     team = models.ForeignKey(Team, on_delete=models.SET_NULL, null=True, blank=True, related_name="assigned_queues")
     description = models.CharField(max_length=500, blank=True, default="")
     runbook = models.CharField(max_length=URL_LENGTH, blank=True, default="")
+    # A WorkPattern and its interval, such as "1h". Each is learned if empty.
+    work_pattern = models.CharField(max_length=20, blank=True, default="")
+    work_interval = models.CharField(max_length=30, blank=True, default="")
 
     class Meta:
         constraints: ClassVar[list[models.BaseConstraint]] = [

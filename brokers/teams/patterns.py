@@ -26,6 +26,8 @@ class QueuePattern:
     broker: str = ""
     vhost: str = ""
     name: str = ""
+    work_pattern: str = ""
+    work_interval: str = ""
 
     @property
     def is_exact(self) -> bool:

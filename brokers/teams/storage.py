@@ -66,18 +66,18 @@ def save_team(document: TeamDocument, team: Team | None, changed_by: str) -> Tea
 
 @transaction.atomic
 def delete_team(team: Team) -> None:
-    """Delete a team. Its queues keep their descriptions and runbooks."""
-    team.assigned_queues.filter(description="", runbook="").delete()
+    """Delete a team. Its queues keep their descriptions, runbooks and work patterns."""
+    team.assigned_queues.filter(description="", runbook="", work_pattern="").delete()
     # `team.delete()` would clear the ID of an instance that `load_owners` shares between threads.
     Team.objects.filter(pk=team.pk).delete()
 
 
 @transaction.atomic
 def update_queue_profile(broker: Broker, vhost: str, name: str, changes: Mapping[str, object], changed_by: str) -> None:
-    """Update a queue's team, description or runbook. If all three end up empty, delete the queue's profile."""
+    """Update a queue's profile, and delete the profile if it ends up empty."""
     defaults = {**changes, "changed_by": changed_by[:150]}
     profile, _ = QueueProfile.objects.update_or_create(broker=broker, vhost=vhost, name=name, defaults=defaults)
-    if not (profile.team_id or profile.description or profile.runbook):
+    if not (profile.team_id or profile.description or profile.runbook or profile.work_pattern):
         profile.delete()
 
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import zlib
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
+from brokers.lag.pauses import FIRST_GRACE_S
 from brokers.rabbitmq.channels import ChannelInfo
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.management import Management
@@ -56,6 +58,33 @@ def find_stuck_consumers(
         if detailed is not None and _is_consumer_stuck_on_channel(consumer, detailed, detailed.stats.average_ack_rate):
             found.setdefault(ObjectName(consumer.queue.vhost, consumer.queue.name), []).append((consumer, channel))
     return found
+
+
+def get_channel_key(channel: ChannelInfo) -> int:
+    """Return a short ID for a channel that doesn't reveal the client's address."""
+    return zlib.crc32(channel.name.encode(errors="replace"))
+
+
+def confirm_stuck_consumers(
+    suspects: Iterable[tuple[Consumer, ChannelInfo]],
+    before: Iterable[tuple[int, int, int]],
+    job_s: float | None,
+    now_ms: int,
+) -> tuple[list[tuple[Consumer, ChannelInfo]], tuple[tuple[int, int, int], ...]]:
+    """Return the suspects that have not acked for two of the queue's jobs, and the new `silent_channels`.
+
+    `job_s` is the normal time between a consumer's acks: 0 if they are prompt, and None if it is unknown.
+    """
+    wait_ms = 1000 * (FIRST_GRACE_S if job_s is None else 2 * job_s)
+    known = {(key, acks): since_ms for key, acks, since_ms in before}
+    stuck, silent = [], set()
+    for consumer, channel in suspects:
+        identity = get_channel_key(channel), channel.stats.ack or 0
+        since_ms = min(now_ms, known.get(identity, now_ms))
+        silent.add((*identity, since_ms))
+        if now_ms - since_ms >= wait_ms:
+            stuck.append((consumer, channel))
+    return stuck, tuple(sorted(silent))
 
 
 def list_stuck_consumer_names(

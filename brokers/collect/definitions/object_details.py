@@ -9,10 +9,17 @@ from typing import TypeVar
 
 import msgspec
 
-from brokers.collect.definitions.clients import list_clients_by_queue, list_stuck_consumer_names
+from brokers import clock
+from brokers.collect.definitions.clients import (
+    confirm_stuck_consumers,
+    list_clients_by_queue,
+    list_stuck_consumer_names,
+)
 from brokers.collect.definitions.fetch import BrokerDefinitions
+from brokers.collect.definitions.libraries import LibraryRecognizer
 from brokers.collect.responses.channels import sum_prefetch_by_queue
 from brokers.collect.responses.protocols import detect_amqp091_only_queues
+from brokers.lag.pace_store import BrokerPaces
 from brokers.libraries import dramatiq
 from brokers.rabbitmq import dead_letters, policy
 from brokers.rabbitmq.dead_letter_candidates import find_dead_letter_candidates
@@ -63,6 +70,7 @@ def convert_definitions_to_object_details(
     declared: BrokerDefinitions,
     registered: Mapping[Kind, Mapping[ObjectName, KnownObject]],
     overrides: Mapping[ObjectName, bool] = MappingProxyType({}),
+    paces: BrokerPaces | None = None,
 ) -> ReportedObjects:
     """Convert a broker's definitions to the details that Warren stores for each object.
 
@@ -96,7 +104,9 @@ def convert_definitions_to_object_details(
         }
     if declared.queues is not None:
         before = registered.get(Kind.QUEUE, {})
-        declarations.details[Kind.QUEUE] = _encode_queue_details(declared, before, overrides, declarations.remarks)
+        declarations.details[Kind.QUEUE] = _encode_queue_details(
+            declared, before, overrides, declarations.remarks, paces
+        )
     return declarations
 
 
@@ -154,6 +164,7 @@ def _encode_queue_details(
     before: Mapping[ObjectName, KnownObject],
     overrides: Mapping[ObjectName, bool],
     remarks: list[str],
+    paces: BrokerPaces | None,
 ) -> dict[ObjectName, bytes]:
     policies = {(entry.vhost, entry.name): entry for entry in declared.policies or ()}
     operators = _group_by_vhost(declared.operator_policies)
@@ -181,12 +192,13 @@ def _encode_queue_details(
     limits = sum_prefetch_by_queue(declared.consumers or ())
     counted = detect_amqp091_only_queues(declared.consumers or ())
     clients = list_clients_by_queue(declared.consumers or (), declared.client_names_by_connection)
+    libraries = LibraryRecognizer(declared)
     details = {}
     for name, draft in drafts.items():
         stored = _decode_stored_detail(before.get(name))
         limit, consumers = limits.get(name, (None, None))
         part = messages.get(name, _NONE) if messages is not None else _get_stored_dead_letter_role(stored)
-        stuck = () if draft.delays_in_worker else declared.stuck.get(name, ())
+        library = libraries.recognize(name, draft, stored)
         detail = msgspec.structs.replace(
             draft,
             fed_by_publishers=part.fed_by_publishers,
@@ -201,8 +213,15 @@ def _encode_queue_details(
             prefetch_consumers=None if limit is None else consumers,
             last_clients=clients.get(name, stored.last_clients),
             consumers_counted=counted.get(name),
-            stuck_consumers=list_stuck_consumer_names(stuck, declared.client_names_by_connection),
+            library_pattern=library.pattern,
+            spare_prefetch=library.spare_prefetch,
+            workers_blocked=library.workers_blocked,
         )
+        if name in declared.stuck and not draft.delays_in_worker:
+            job_s = paces.get_work(before[name].slot, detail).job_s if paces and name in before else None
+            stuck, silent = confirm_stuck_consumers(declared.stuck[name], stored.silent_channels, job_s, clock.now_ms())
+            names = list_stuck_consumer_names(stuck, declared.client_names_by_connection)
+            detail = msgspec.structs.replace(detail, stuck_consumers=names, silent_channels=silent)
         details[name] = _encoder.encode(detail.with_dead_letter_override(overrides.get(name)))
     return details
 

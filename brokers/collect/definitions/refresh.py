@@ -28,6 +28,7 @@ from brokers.collect.pacing.poll_schedule import compute_definitions_interval_ms
 from brokers.collect.responses import channels, costs, streams
 from brokers.collect.responses.costs import PollCosts, RequestCost
 from brokers.collect.snapshot.labels import count_polled_objects, get_label_cache
+from brokers.lag.pace_store import get_broker_paces
 from brokers.lag.time_lag_tracker import estimate_message_ages_by_queue
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry import slots
@@ -90,7 +91,10 @@ def _fetch_and_store_definitions(broker: Broker, token: str, began_ms: int) -> P
     directory = get_label_cache(broker.id).directory.copy()
     directory.refresh()
     declarations = convert_definitions_to_object_details(
-        declared, _index_objects_by_name(directory), load_broker_overrides(broker)
+        declared,
+        _index_objects_by_name(directory),
+        load_broker_overrides(broker),
+        get_broker_paces(broker.id, began_ms) if declared.stuck else None,
     )
     _raise_if_claim_lost(broker, token)
     _register_new_objects(broker, declarations, directory, began_ms)

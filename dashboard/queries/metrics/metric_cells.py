@@ -17,8 +17,8 @@ SOURCES = {
     TIMESTAMP: "The lag is based on the timestamp that the publisher set on the oldest message.",
     OFFSETS: "The lag is calculated from the slowest consumer’s offset and the publish rate.",
     AT_LEAST: (
-        "The actual lag may be higher. Some messages may have arrived before monitoring began. Requeues and purges "
-        "can also hide a message’s true age."
+        "The actual lag may be higher. Some messages may have arrived before monitoring began. Held messages, "
+        "requeues and purges can also hide a message’s true age."
     ),
     ABOUT: ("This value is an estimate. Many messages have passed through the queue since the last poll."),
 }

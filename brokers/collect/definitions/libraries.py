@@ -1,0 +1,86 @@
+"""Recognizes from a broker's definitions and consumers which client library works each queue."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from brokers.collect.definitions.clients import get_channel_key
+from brokers.collect.definitions.fetch import BrokerDefinitions
+from brokers.libraries import celery, symfony
+from brokers.libraries.work_patterns import CELERY, DRAMATIQ, SYMFONY, LibraryPattern, recognize_client_queue
+from brokers.rabbitmq.structs import Consumer
+from brokers.registry.details import QueueDetail
+from brokers.registry.slots import ObjectName
+
+
+class LibraryFindings(NamedTuple):
+    """The values for `QueueDetail.library_pattern`, `spare_prefetch` and `workers_blocked`."""
+
+    pattern: LibraryPattern | None
+    spare_prefetch: tuple[tuple[int, int], ...] = ()
+    workers_blocked: bool = False
+
+
+class LibraryRecognizer:
+    """Recognizes the queues of one definitions refresh."""
+
+    def __init__(self, declared: BrokerDefinitions) -> None:
+        self._channels = {channel.name: channel for channel in declared.channels or ()}
+        self._consumers: dict[ObjectName, list[Consumer]] = {}
+        self._celery_connections: set[str] = set()
+        for consumer in declared.consumers or ():
+            self._consumers.setdefault(ObjectName(consumer.queue.vhost, consumer.queue.name), []).append(consumer)
+            if celery.WORKER_QUEUE.fullmatch(consumer.queue.name) and consumer.channel.connection_name:
+                self._celery_connections.add(consumer.channel.connection_name)
+        exchanges = declared.exchanges or ()
+        self._celery_vhosts = {one.vhost for one in exchanges if one.name in celery.ON_REQUEST_EXCHANGES}
+        fanouts = {(one.vhost, one.name) for one in exchanges if one.type == "fanout"}
+        self._broadcast = {
+            ObjectName(one.vhost, one.destination)
+            for one in declared.bindings or ()
+            if (one.vhost, one.source) in fanouts and one.destination_type == "queue"
+        }
+        self._symfony = {
+            ObjectName(queue.vhost, name)
+            for queue in declared.queues or ()
+            if (name := symfony.find_retried_queue(queue.name, queue.declared_arguments))
+        }
+
+    def recognize(self, name: ObjectName, queue: QueueDetail, stored: QueueDetail) -> LibraryFindings:
+        """Return what a queue's library implies. `stored` is the result of the previous refresh."""
+        if queue.delays_in_worker:
+            return LibraryFindings(DRAMATIQ)
+        is_temporary = bool(queue.auto_delete or queue.exclusive or "x-expires" in queue.arguments)
+        if own := recognize_client_queue(
+            name.name,
+            is_temporary=is_temporary or "expires" in queue.effective_policy,
+            # A policy that cleans up all unused queues says nothing about this one.
+            is_broadcast=is_temporary and name in self._broadcast,
+        ):
+            return LibraryFindings(own)
+        consumers = self._consumers.get(name)
+        if not consumers:
+            # Workers and retry queues come and go.
+            kept = stored.library_pattern if stored.library_pattern in (CELERY, SYMFONY) else None
+            return LibraryFindings(SYMFONY if name in self._symfony else kept)
+        workers = list(filter(self._is_celery_worker, consumers))
+        return self._inspect_celery_workers(workers, stored) if workers else LibraryFindings(None)
+
+    def _is_celery_worker(self, consumer: Consumer) -> bool:
+        if consumer.channel.connection_name in self._celery_connections:
+            return True
+        # With gevent or eventlet, the control queue has a connection of its own.
+        return consumer.queue.vhost in self._celery_vhosts and celery.is_worker_tag(consumer.consumer_tag)
+
+    def _inspect_celery_workers(self, workers: list[Consumer], stored: QueueDetail) -> LibraryFindings:
+        """Celery raises its prefetch limit for each scheduled task, so only due tasks use up the spare prefetch."""
+        before, most, blocked = dict(stored.spare_prefetch), {}, []
+        for worker in workers:
+            channel = self._channels.get(worker.channel.name or "")
+            if channel is None or channel.messages_unacknowledged is None:
+                continue
+            key, limit = get_channel_key(channel), channel.global_prefetch_count or channel.prefetch_count or 0
+            spare = limit - channel.messages_unacknowledged
+            most[key] = max(spare, before.get(key, spare))
+            blocked.append(limit > 0 and spare < most[key] - 1 and not channel.stats.ack_rate)
+        return LibraryFindings(CELERY, tuple(sorted(most.items())), bool(blocked) and all(blocked))

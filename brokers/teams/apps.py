@@ -1,0 +1,25 @@
+"""The Django app for teams."""
+
+from __future__ import annotations
+
+import importlib
+from typing import Any
+
+from django.apps import AppConfig
+
+from brokers.series.signals import definitions_fetched
+
+
+class TeamsConfig(AppConfig):
+    """The Django app that stores who owns each queue."""
+
+    name = "brokers.teams"
+    label = "teams"
+
+    def ready(self) -> None:
+        definitions_fetched.connect(_apply_work_patterns_to_new_queues, dispatch_uid="teams")
+
+
+def _apply_work_patterns_to_new_queues(broker: Any, **_: Any) -> None:
+    # Imported here, so that processes that never poll don't load NumPy at startup.
+    importlib.import_module("brokers.teams.work_overrides").apply_work_overrides([broker])
