@@ -77,6 +77,9 @@ def add_derived_columns(
         columns[consumer_state_tracker.STATE] = consumer_state_tracker.compute_consumer_states(
             broker_id, snapshot, directory, every_ms
         )
+        columns[consumer_state_tracker.TENTATIVE] = consumer_state_tracker.get_tentative_flags(
+            broker_id, snapshot.table(Kind.QUEUE).slots
+        )
     except Exception:
         logger.exception("Broker %s: consumers' states could not be computed by a fault in Warren", broker_id)
     try:

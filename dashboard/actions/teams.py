@@ -13,6 +13,7 @@ from brokers.registry.models import Broker
 from brokers.teams import storage, teams_file
 from brokers.teams.document import TeamDocument, dump_team_document, team_to_document
 from brokers.teams.models import QueueProfile, Team
+from brokers.teams.work_overrides import apply_work_overrides
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.rights import Role
 
@@ -55,15 +56,18 @@ def _validate_and_save_team(actor: Actor, document: TeamDocument, team: Team | N
     if errors := storage.validate_teams([document], others):
         raise InvalidTeamError(errors[document.name])
     try:
-        return storage.save_team(document, team, actor.who)
+        saved = storage.save_team(document, team, actor.who)
     except IntegrityError:
         raise InvalidTeamError({"name": f"A team named “{document.name}” already exists."}) from None
+    apply_work_overrides(Broker.objects.all())
+    return saved
 
 
 def delete_team(actor: Actor, team: Team) -> None:
     intent = {"before": dump_team_document(team_to_document(team))}
     with act(actor, "team.delete", needs=Role.ADMINISTRATOR, subject=team.name, intent=intent):
         storage.delete_team(team)
+        apply_work_overrides(Broker.objects.all())
 
 
 def apply_teams(actor: Actor, documents: Sequence[TeamDocument], *, prune: bool) -> FileDifference[TeamDocument]:
@@ -77,24 +81,23 @@ def apply_teams(actor: Actor, documents: Sequence[TeamDocument], *, prune: bool)
         if errors := teams_file.validate_team_import(documents, prune=prune):
             raise ActionRefusedError("\n".join(errors))
         diff = teams_file.import_teams(documents, actor.who, prune=prune)
+        apply_work_overrides(Broker.objects.all())
         deleted = f", {len(diff.others)} deleted" if prune and diff.others else ""
         done.sentence = f"{len(diff.added)} added, {len(diff.changed)} changed{deleted}."
     return diff
 
 
-def edit_queue_profile(
-    actor: Actor, broker: Broker, vhost: str, name: str, *, team: Team | None, description: str, runbook: str
-) -> None:
-    """Set a queue's owning team, description and runbook.
+def edit_queue_profile(actor: Actor, broker: Broker, vhost: str, name: str, *, team: Team | None, **texts: str) -> None:
+    """Set a queue's owning team, and any of `description`, `runbook`, `work_pattern` and `work_interval`.
 
     If `team` is None, the owner is found by matching the queue's name against each team's patterns.
     """
     with act(actor, "queue.edit_owner", needs=Role.OPERATOR, broker=broker, vhost=vhost, subject=name) as done:
         old = QueueProfile.objects.filter(broker=broker, vhost=vhost, name=name).first() or QueueProfile()
-        before = {"owner": str(old.team or ""), "description": old.description, "runbook": old.runbook}
-        changes = {"team": team, "description": description, "runbook": runbook}
-        storage.update_queue_profile(broker, vhost, name, changes, actor.who)
-        done.record_change(before, {"owner": str(team or ""), "description": description, "runbook": runbook})
+        before = {"owner": str(old.team or "")} | {field: getattr(old, field) for field in texts}
+        storage.update_queue_profile(broker, vhost, name, {"team": team, **texts}, actor.who)
+        apply_work_overrides([broker])
+        done.record_change(before, {"owner": str(team or ""), **texts})
 
 
 def assign_queues(actor: Actor, broker: Broker, vhost: str, names: Sequence[str], team: Team) -> None:

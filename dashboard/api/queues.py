@@ -18,6 +18,7 @@ from dashboard.actions.dead_letter_override import override_dead_letter_queue_de
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.lists import build_item_schema, get_exported_metric_names, serialize_list_item, serialize_row_metrics
 from dashboard.api.queue_outcomes import MessageOutcomes, serialize_outcomes
+from dashboard.api.queue_work import QueueWorkItem, serialize_queue_work
 from dashboard.api.raw_path import decode_path_segment
 from dashboard.api.schemas import Moment, StrictSchema, build_json_response, format_timestamp, reject_unknown_params
 from dashboard.lists.queues.listing import QUEUES
@@ -59,6 +60,7 @@ class StreamReaders(Schema):
 class _Definition(Schema):
     operator_policy: str | None
     arguments: dict[str, Any]
+    work: QueueWorkItem
     effective_policy: dict[str, Any] = Field(description="The combined definition of the policies that apply.")
     dead_letters_of: list[str] = Field(description="The first few queues, by name, that dead-letter to this queue.")
     dead_letter_sources: int = Field(description="The total number of queues that dead-letter to this queue.")
@@ -111,6 +113,7 @@ def get_queue(request: HttpRequest, broker_id: int, vhost: str, name: str) -> Ht
     definition = _Definition(
         operator_policy=detail.operator_policy,
         arguments=detail.arguments,
+        work=serialize_queue_work(facts.snapshot, queue.slot),
         effective_policy=detail.effective_policy,
         dead_letters_of=list(detail.dead_letters_of),
         dead_letter_sources=detail.dead_letter_sources,

@@ -11,7 +11,15 @@ from pydantic import Field
 
 from brokers import clock
 from brokers.registry.models import Broker
-from brokers.teams.document import NO_TEAM, Runbook, TeamDocument, team_to_document
+from brokers.teams.document import (
+    NO_TEAM,
+    Runbook,
+    TeamDocument,
+    WorkInterval,
+    WorkPatternName,
+    check_work_interval,
+    team_to_document,
+)
 from brokers.teams.models import Team
 from brokers.teams.ownership import OwnedBy, Owners, load_owners
 from dashboard.accounts.guards import get_broker_or_404, require_role
@@ -78,6 +86,8 @@ class OwnershipChange(StrictSchema):
     owner: Text | None = Field(None, max_length=100, description="A team name. Null uses the teams' patterns.")
     description: Text = Field("", max_length=500)
     runbook: Runbook = ""
+    work_pattern: WorkPatternName | None = Field(None, description="If omitted, the pattern and its interval stay.")
+    work_interval: WorkInterval = ""
 
 
 @router.get("/teams", operation_id="list_teams", response=Page[TeamItem], summary="List teams")
@@ -175,7 +185,7 @@ def list_ownership(request: HttpRequest, broker_id: int, query: Query[OwnershipQ
     summary="Set a queue's owner",
 )
 def set_ownership(request: HttpRequest, broker_id: int, body: OwnershipChange) -> OwnershipItem:
-    """Replace one queue's assigned owner, description and runbook. Requires the operator role on its vhost."""
+    """Replace a queue's owner, description, runbook and work pattern. Requires the operator role on its vhost."""
     reject_unknown_params(request)
     broker = get_broker_or_404(get_api_rights(request), broker_id)
     if find_queue(get_api_rights(request), broker_id, body.vhost, body.name, clock.now_ms()) is None:
@@ -184,6 +194,11 @@ def set_ownership(request: HttpRequest, broker_id: int, body: OwnershipChange) -
     team = next((team for team in VisibleTeams(get_api_rights(request)).teams if team.name == body.owner), None)
     if body.owner and team is None:
         raise ProblemError(422, errors={"owner": "This team doesn't exist, or you don't have access to it."})
+    try:
+        check_work_interval(body.work_pattern or "", body.work_interval)
+    except ValueError as error:
+        raise ProblemError(422, errors={"work_interval": str(error)}) from error
+    work = {} if body.work_pattern is None else {"work_pattern": body.work_pattern, "work_interval": body.work_interval}
     acting.edit_queue_profile(
         get_api_actor(request),
         broker,
@@ -192,6 +207,7 @@ def set_ownership(request: HttpRequest, broker_id: int, body: OwnershipChange) -
         team=team,
         description=body.description,
         runbook=body.runbook,
+        **work,
     )
     return _serialize_ownership(load_owners(), broker, body.vhost, body.name)
 

@@ -15,6 +15,7 @@ from dashboard.accounts.operation_permissions import list_allowed_operations
 from dashboard.accounts.rights import Power, Role, get_request_rights
 from dashboard.queries.queue_page.page import QueuePage, build_queue_page
 from dashboard.queries.queue_page.visible_queue import VisibleQueue
+from dashboard.queries.queues.work import describe_work, get_queue_work
 
 Tab = Literal["overview", "messages", "routing", "settings", "access", "activity"]
 _OPERATIONS = ("binding.add", "binding.delete", "policy.set", "queue.purge", "queue.delete")
@@ -38,6 +39,7 @@ def build_header_context(
         "ownership": owners.get_queue_ownership(
             Broker(pk=queue.facts.id, name=queue.facts.name), queue.vhost, queue.name
         ),
+        "work": describe_work(get_queue_work(queue.facts.snapshot, queue.slot)),
         "has_teams": bool(owners.teams),
         "can": get_allowed_actions(request, queue),
     }

@@ -1,4 +1,4 @@
-"""Views for assigning owners to queues: the list of unowned queues, and the "Edit owner and runbook" dialog."""
+"""Views for assigning owners to queues: the list of unowned queues, and the "Edit queue profile" dialog."""
 
 from __future__ import annotations
 

@@ -108,7 +108,8 @@ def add_pattern(request: HttpRequest, team_id: int) -> HttpResponse:
     team, form = _get_team_or_404(request, team_id), PatternForm(_get_post_data(request))
 
     def append_pattern(stored: TeamDocument) -> dict[str, object]:
-        return {"queues": [*(one for one in stored.queues if one.key != form.pattern.key), form.pattern]}
+        exists = any(one.key == form.pattern.key for one in stored.queues)
+        return {"queues": stored.queues if exists else [*stored.queues, form.pattern]}
 
     if _update_team(request, team, form, append_pattern):
         directory = VisibleTeams(get_request_rights(request))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from unittest.mock import Mock
 
-from brokers.collect.definitions.clients import find_stuck_consumers, list_stuck_consumer_names
+from brokers.collect.definitions.clients import confirm_stuck_consumers, find_stuck_consumers, list_stuck_consumer_names
 from brokers.rabbitmq.channels import ChannelInfo, ChannelStats, ConnectionRef, Rate
 from brokers.rabbitmq.structs import ChannelDetails, Consumer, QueueRef
 from brokers.registry.slots import ObjectName
@@ -36,3 +36,13 @@ def test_consumer_with_full_prefetch_and_no_acks_is_stuck() -> None:
     clients = {"connection of named": "charge-2", "connection of peek": "Warren: peek"}
     assert list_stuck_consumer_names(found[ObjectName("shop", "orders")], clients) == ("charge-2", "tag-unnamed")
     assert {call.args[0] for call in api.fetch_channel.call_args_list} == {"named", "unnamed", "peek", "slow"}
+
+
+def test_consumer_with_long_jobs_is_stuck_only_after_two_jobs_without_an_ack() -> None:
+    silent, verdicts = (), []
+    for minute, acks in enumerate([0, 0, 1, 1, 2, 2, 2, 2, 2]):
+        suspects = [(Consumer(), ChannelInfo(name="videos", message_stats=ChannelStats(ack=acks)))]
+        stuck, silent = confirm_stuck_consumers(suspects, silent, 100, 60_000 * minute)
+        verdicts.append(bool(stuck))
+    assert verdicts == [False] * 8 + [True]
+    assert confirm_stuck_consumers(suspects, (), 0, 0)[0] == suspects

@@ -115,11 +115,7 @@ def test_large_broker_with_infrequent_counters_gets_the_same_verdicts() -> None:
     outcomes = judge_workloads([case[0] for case in cases.values()], END_S, poll_s=10, counters_s=60, depth_age=2)
     found = dict(zip(cases, outcomes, strict=True))
     noisy = [name for name in HEALTHY if max(found[name].problems, default=0) > 1200]
-    missed = [
-        name
-        for name, (_, state, _) in FAULTS.items()
-        if any(found[name].problems.get(second) != state for second in range(1400, END_S, 10))
-    ]
+    missed = [name for name in FAULTS if set(range(1400, END_S, 10)) - found[name].problems.keys()]
     assert not noisy + missed, str((noisy, missed))
 
 

@@ -66,7 +66,7 @@ def test_problem_is_still_detected_if_some_metrics_are_missing(
     trouble: str, beats: StatsTiming, untold: list[str]
 ) -> None:
     state, act = TROUBLES[trouble]
-    [during] = simulate_states([replace(act, seconds=120)], beats, untold=untold)
+    [during] = simulate_states([replace(act, seconds=85)], beats, untold=untold)
     assert set(during[4:]) == {state}, during
 
 
@@ -178,12 +178,10 @@ def make_periodic_job(seconds: float, every_s: float = 240.0) -> Sequence[Traffi
 @pytest.mark.parametrize("every", [1, 6, 30])
 @settings(max_examples=6, deadline=None)
 @given(beats=beats)
-def test_no_consumers_warning_clears_when_the_queue_is_drained(beats: StatsTiming, every: int) -> None:
+def test_periodic_job_is_not_reported_once_its_pace_is_known(beats: StatsTiming, every: int) -> None:
     states = [state for act in simulate_states(make_periodic_job(2400), beats, every=every) for state in act]
-    stopped = "".join("x" if state == STOPPED else " " for state in states[60:]).split()
-    assert stopped
-    # Ten minutes are 120 polls.
-    assert max(map(len, stopped)) < 70
+    assert STOPPED in states[:48]
+    assert STOPPED not in states[200:]
 
 
 @pytest.mark.parametrize("consumers_every", [1, 2, 6])
@@ -229,16 +227,10 @@ def test_state_is_unknown_without_a_queue_definition() -> None:
 
 
 def test_basic_get_that_is_briefly_counted_as_a_consumer_stays_ok() -> None:
-    """Recorded on a quorum queue on RabbitMQ 4.3. The last three polls are added: the client stops."""
+    """Recorded on a quorum queue on RabbitMQ 4.3. The last 13 polls are added: the client stops."""
     names = ("ready", "unacked", "consumers", "published", "delivered")
     polls = [(0, 0, 0, 20, 0), (4, 0, 0, 63, 62), (0, 0, 0, 107, 107), (0, 1, 1, 141, 139), (1, 0, 0, 182, 181)]
-    polls += [
-        (1, 0, 0, 223, 223),
-        (1, 0, 0, 265, 264),
-        (41, 0, 0, 305, 264),
-        (81, 0, 0, 345, 264),
-        (121, 0, 0, 385, 264),
-    ]
+    polls += [(1, 0, 0, 223, 223), *((1 + 40 * more, 0, 0, 265 + 40 * more, 264) for more in range(14))]
     trends, states, no = QueueTrends(), [], np.array([False])
     for number, poll in enumerate(polls):
         values = dict(zip(names, poll, strict=True)) | {"acknowledged": poll[-1], "redelivered": 0, "held_back": 0}

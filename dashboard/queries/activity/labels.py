@@ -75,7 +75,7 @@ _LABELS: Final = {
     "queue.action": "Run queue action",
     "queue.all_matter": "Unmark as latest-only queue",
     "queue.dead_letter_override": "Change dead-letter detection",
-    "queue.edit_owner": "Edit owner and runbook",
+    "queue.edit_owner": "Edit queue profile",
     "queue.newest_only": "Mark as latest-only queue",
     "rule.add": "Add alert rule",
     "rule.apply": "Apply alert rules",

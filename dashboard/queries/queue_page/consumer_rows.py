@@ -112,10 +112,12 @@ def add_connection_details(row: ConsumerRow, connection: ConnectionInfo) -> Cons
     return replace(row, client=connection.client_provided_name, product=product, version=version)
 
 
-def add_channel_stats(row: ConsumerRow, consumer: Consumer, channel: ChannelInfo, *, stalled: bool) -> ConsumerRow:
+def add_channel_stats(
+    row: ConsumerRow, consumer: Consumer, channel: ChannelInfo, *, stalled: bool, is_slow: bool = False
+) -> ConsumerRow:
     """Return a copy of a consumer's row with its channel's unacked count and message rate filled in.
 
-    Also flag the consumer if it is stuck, which depends partly on whether its queue is `stalled`.
+    Also flag the consumer if it is stuck, which depends partly on whether its queue is `stalled` or has long jobs.
     """
     unacked, stats = channel.messages_unacknowledged, channel.stats
     manual = row.acks != "automatic"
@@ -129,7 +131,7 @@ def add_channel_stats(row: ConsumerRow, consumer: Consumer, channel: ChannelInfo
         shared=many if many > 1 else 0,
         prefetch_used=min(1.0, unacked / kept.limit) if unacked is not None and kept.limit else None,
     )
-    if not manual or row.is_warren or not is_consumer_stuck(kept, stalled=stalled):
+    if not manual or row.is_warren or (is_slow and not stalled) or not is_consumer_stuck(kept, stalled=stalled):
         return filled
     return replace(filled, stuck=True, icon="warning", word="Stuck")
 

@@ -39,6 +39,7 @@ from dashboard.queries.queue_page.consumer_rows import (
 )
 from dashboard.queries.queue_page.definition import SettingRow, build_setting_rows, format_arguments
 from dashboard.queries.queue_page.visible_queue import VisibleQueue
+from dashboard.queries.queues.work import get_queue_work
 
 T = TypeVar("T")
 CONSUMERS_SHOWN = 100
@@ -164,8 +165,10 @@ def _fetch_details(broker: Broker, visible: VisibleQueue) -> FetchedQueueDetails
         return FetchedQueueDetails(problem=str(error))
     answer = _build_queue_and_consumer_details(queue)
     stalled = visible.get_metric("consumer_state") == ConsumerState.STALLED
+    # A minute without acks proves nothing if jobs are long. The collector watches such consumers for longer.
+    is_slow = bool(get_queue_work(visible.facts.snapshot, visible.slot).job_s) and not visible.detail.stuck_consumers
     reads = (
-        partial(_add_channel_details, stalled=stalled),
+        partial(_add_channel_details, stalled=stalled, is_slow=is_slow),
         _add_bindings,
         _add_policy,
         _add_operator_policy,
@@ -229,7 +232,7 @@ def _add_operator_policy(answer: FetchedQueueDetails, management: Management, qu
 
 
 def _add_channel_details(
-    answer: FetchedQueueDetails, management: Management, queue: Queue, *, stalled: bool
+    answer: FetchedQueueDetails, management: Management, queue: Queue, *, stalled: bool, is_slow: bool
 ) -> FetchedQueueDetails:
     """Fetch each consumer's channel and connection to fill in its unacked count, ack rate and name."""
     rows = answer.consumers or ()
@@ -246,7 +249,7 @@ def _add_channel_details(
         if channel is None:
             return replace(row, unknown=few) if row.channel in left_out else row
         named = row if connection is None else add_connection_details(row, connection)
-        return add_channel_stats(named, consumer, channel, stalled=stalled)
+        return add_channel_stats(named, consumer, channel, stalled=stalled, is_slow=is_slow)
 
     completed = map(add_details_to_row, rows, _select_consumers_to_show(queue.consumer_details or []))
     # Stuck consumers come first.
