@@ -6,7 +6,8 @@ import msgspec
 
 from brokers.collect.definitions.fetch import BrokerDefinitions
 from brokers.collect.definitions.object_details import convert_definitions_to_object_details
-from brokers.rabbitmq.structs import Policy, Queue
+from brokers.health.details import get_queue_traits
+from brokers.rabbitmq.structs import Binding, Policy, Queue
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import KnownObject, ObjectName
 from brokers.series.metrics import Kind
@@ -76,3 +77,16 @@ def test_replicated_queue_needs_a_majority_online(
 ) -> None:
     seen = Queue(name="orders", vhost="v", type="quorum", state=state, members=members, online=online)
     assert derive_details(make_definitions(seen))["orders"].state == told
+
+
+def test_possible_dlq_needs_no_consumer_while_exchanges_are_unreadable() -> None:
+    declared = make_definitions(make_queue("orders", **{"x-dead-letter-exchange": "dlx"}), make_queue("parking"))
+    declared.exchanges = None
+    declared.bindings = [Binding(vhost="v", source="dlx", destination="parking", destination_type="queue")]
+    known: dict[ObjectName, KnownObject] = {}
+    for _ in range(2):
+        known = {
+            ObjectName("v", name): KnownObject(0, "v", name, msgspec.json.encode(detail), 0, None)
+            for name, detail in derive_details(declared, known).items()
+        }
+        assert [queue.name for queue in known.values() if get_queue_traits(queue).needs_consumer] == ["orders"]
