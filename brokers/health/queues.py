@@ -67,16 +67,17 @@ class QueueGroup:
 def group_queues_by_consumer_problem(snapshot: LatestSnapshot) -> dict[ConsumerState, NDArray[np.intp]]:
     """Return a mapping from each unhealthy consumer state to the snapshot rows of the queues in that state.
 
-    Paused queues are omitted. Dead-letter queues, streams and delay queues are not reported for having no consumers,
-    because that is normal for them.
+    Paused queues and tentative states are omitted. Dead-letter queues, streams and delay queues are not reported for
+    having no consumers, because that is normal for them.
     """
     table = snapshot.table(Kind.QUEUE)
     named = table.get_metric_values("consumer_state")
-    by_state = {state: np.flatnonzero(named == state) for state in TROUBLES}
+    is_due = table.get_metric_values("tentative") != 1
+    by_state = {state: np.flatnonzero((named == state) & is_due) for state in TROUBLES}
     # A newly seen queue has no state yet, so use its consumer count.
     stopped = np.where(np.isnan(named), table.get_metric_values("consumers") == 0, named == ConsumerState.STOPPED)
     with np.errstate(invalid="ignore"):
-        rows = np.flatnonzero(stopped & (table.get_metric_values("ready") > 0))
+        rows = np.flatnonzero(stopped & is_due & (table.get_metric_values("ready") > 0))
     needs = [get_queue_traits(table.objects[row]).needs_consumer for row in rows.tolist()]
     by_state[ConsumerState.STOPPED] = rows[np.array(needs, dtype=np.bool_)]
     paused = {row for rows in by_state.values() for row in rows.tolist() if get_queue_traits(table.objects[row]).paused}

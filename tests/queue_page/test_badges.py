@@ -31,7 +31,7 @@ from tests.support.pages import Page
         (State.OK, BadgeInputs(is_behind=True, growth=0), ["Lagging"]),
         (State.OK, BadgeInputs(is_behind=True, growth=-286, stuck=1), ["1 consumer stuck", "Catching up"]),
         (State.OK, BadgeInputs(stuck=2, alert=3), ["Alert firing", "2 consumers stuck"]),
-        (State.OK, BadgeInputs(is_behind=True, attendance=ConsumerPresence.UNATTENDED), ["No consumers"]),
+        (State.OK, BadgeInputs(is_behind=True, attendance=ConsumerPresence.UNATTENDED), ["Between runs"]),
         (State.OK, BadgeInputs(attendance=ConsumerPresence.POLLED), ["Polled"]),
         (State.HOLDING, BadgeInputs(attendance=ConsumerPresence.UNATTENDED), ["Has dead letters"]),
         (State.STOPPED, BadgeInputs(full_in_s=290), ["Full in 5 min", "No consumers"]),
@@ -112,8 +112,9 @@ def test_queue_without_consumers_is_never_shown_as_keeping_up(client, ready: int
 
     page = client.get(f"/brokers/{broker.pk}/queue?vhost=shop&name=work").text
     listed = client.get(f"/brokers/{broker.pk}/queues").text.partition("<tbody")[2]
-    assert "<b>No consumers</b>" in page
-    assert "No consumers" in listed
+    word = "Between runs" if ready else "No consumers"
+    assert f"<b>{word}</b>" in page
+    assert word in listed
     assert "Keeping up" not in page + listed
 
 

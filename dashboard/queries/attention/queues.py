@@ -13,6 +13,7 @@ from dashboard import formats
 from dashboard.queries.queues.evidence import describe_consumer_state
 from dashboard.queries.queues.failures import describe_queue_failure, format_names
 from dashboard.queries.queues.overflow import describe_full_queue, format_loss_rate
+from dashboard.queries.queues.work import describe_missed_pace
 from dashboard.queries.wording import format_quantity, format_truncated_list
 
 # Titles without numbers, which also fit a group of queues.
@@ -63,7 +64,10 @@ def describe_queue_problem(
             )
             return f"{format_quantity(len(queue.stuck), 'consumer')} stuck", f"{names} {verb} not acking."
         case Code.NO_CONSUMER:
-            return TITLES[code], _describe_backlog(queue)
+            return TITLES[code], f"{_describe_backlog(queue)} {describe_missed_pace(snapshot, slot)}".strip()
+        case Code.STALLED:
+            stall = describe_consumer_state(_get_consumer_state_as_number(queue), queue.seen)
+            return TITLES[code], f"{stall} {describe_missed_pace(snapshot, slot)}".strip()
         case _:
             return TITLES[code], describe_consumer_state(
                 _get_consumer_state_as_number(queue), queue.seen, stream=queue.stream

@@ -37,6 +37,7 @@ _CATCHING_UP = Badge("catching", "Catching up", "The backlog is shrinking.")
 _LAGGING = Badge("behind", "Lagging", "Consumers are behind, and the backlog is not shrinking.")
 DELETED = Badge("unknown", "Deleted", "The queue was just deleted. It will leave this list shortly.")
 _POLLED = Badge("notice", "Polled", "The queue has no consumers, but clients are fetching messages.")
+_BETWEEN_RUNS = Badge("queued", "Between runs", "Messages are waiting for the next poll or batch.")
 _UNUSED = Badge("idle", "No consumers", "The queue has no consumers and no backlog.")
 _ALERTS = {
     1: Badge("notice", "Alert firing", "An alert is firing for this queue."),
@@ -86,7 +87,8 @@ def flag_queues_with_old_backlog(ready: Floats, lag_s: Floats) -> Floats:
 def classify_consumer_presence(metric: Callable[[str], Floats], is_stream: Flags) -> Floats:
     """Classify each queue as subscribed, polled, empty or unattended. Streams always count as subscribed."""
     # A peek counts as a delivery, so deliveries without acks only prove polling if the backlog is shrinking.
-    is_polled = (metric("ack_rate") > 0) | ((metric("deliver_rate") > 0) & (metric("growth") <= -1))
+    is_polled = (metric("ack_rate") > 0) | (metric("unacked") > 0)
+    is_polled |= (metric("deliver_rate") > 0) & (metric("growth") <= -1)
     without = np.where(
         metric("ready") > 0,
         np.where(is_polled, ConsumerPresence.POLLED, ConsumerPresence.UNATTENDED),
@@ -115,7 +117,7 @@ def select_badges(state: State, concerns: BadgeInputs) -> tuple[Badge, ...]:
             says = "A consumer has reached its prefetch limit and is not acking."
             extra.append(Badge("warning", word, says, "warning"))
     if state is State.OK and concerns.attendance is ConsumerPresence.UNATTENDED:
-        own = [STATE_BADGES[State.STOPPED]]
+        own = [_BETWEEN_RUNS]
     elif state is State.OK and concerns.is_behind:
         own = [_CATCHING_UP if concerns.growth <= -1 else _LAGGING]
     elif state in _HEALTHY and (extra or concerns.alert):
@@ -167,8 +169,6 @@ def compute_urgency_sort_keys(rows: QueueRows) -> Floats:
             _get_badge_input_column(rows, "alerts"),
             _get_badge_input_column(rows, "critical_failures") * get_severity_weight("critical"),
             _flag_lagging_queues(rows) * (rank == get_state_rank(State.OK)),
-            ((_get_consumer_presence(rows) == ConsumerPresence.UNATTENDED) & (rank == get_state_rank(State.OK)))
-            * get_severity_weight("warning"),
         ]
     )
     weight: Floats = np.maximum(by_rank[rank.astype(np.intp)], concern * rows.get_boolean_column("fresh"))

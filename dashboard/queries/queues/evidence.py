@@ -33,6 +33,8 @@ def describe_consumer_state(state: float, signs: ConsumerStateMetrics, *, stream
             return _describe_prefetch_limited_queue(signs)
         case ConsumerState.FALLING_BEHIND:
             return _describe_stream_lag(signs) if stream else _describe_backlog(signs, signs.ready + signs.unacked)
+        case ConsumerState.IDLE if signs.ready > 0 and signs.consumers == 0 and not stream:
+            return f"{_format_message_count(signs.ready)} waiting. This queue doesn’t need a connected consumer."
         case ConsumerState.IDLE if not (stream and signs.ready > 0):
             return "The queue is empty and has no traffic."
         case _:
