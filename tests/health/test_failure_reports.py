@@ -90,7 +90,7 @@ def test_trickle_or_fixed_failure_is_a_notice_with_its_source(load: Workload) ->
 
 def test_api_page_and_metrics_agree_with_the_handler() -> None:
     load = Workload(fail(0.4))
-    broker, client = poll(load), signed_in(make_user(role=Role.VIEWER))
+    broker, client = poll(load), signed_in(make_user(None, Role.VIEWER))
     truth = Counter(outcome for second, outcome in load.log if 230 < second <= 350)
     body = client.get(f"/api/v1/brokers/{broker.pk}/queues/v/work").json()
     assert (body["outcomes"]["acked"], body["outcomes"]["rejected"]) == (truth["ack"], truth["reject"])
@@ -105,7 +105,7 @@ def test_api_page_and_metrics_agree_with_the_handler() -> None:
 
 def test_loop_replaces_stalled_and_makes_lag_a_lower_bound() -> None:
     broker = poll(Workload(fail_on_poison("requeue"), prefetch=1))
-    page = signed_in(make_user(role=Role.ADMIN)).get(build_queue_url(broker.pk, "v", "work")).context["page"]
+    page = signed_in(make_user(None, Role.OPERATOR)).get(build_queue_url(broker.pk, "v", "work")).context["page"]
     assert [(line.title, line.handle) for line in page.status.lines] == [("Redelivery loop", "")]
     assert page.queue.get_metric("lag_source") == LagSource.AT_LEAST
 

@@ -103,9 +103,10 @@ def test_healthy_workload_has_no_failure_state(name: str) -> None:
 def test_fault_is_detected_until_it_is_fixed(name: str) -> None:
     load, expected = FAULTS[name]
     for seed in range(4):
-        states = judge(replace(load, fixed_s=600), 850, seed)
+        resolved_s = 780 if load.rate >= 1 else 900
+        states = judge(replace(load, fixed_s=600), resolved_s + 20, seed)
         assert collect_states(states, FAULT_S + 120, 600) == {expected}, seed
-        assert collect_states(states, 0, FAULT_S) == collect_states(states, 830) == {FailureState.NONE}, seed
+        assert collect_states(states, 0, FAULT_S) == collect_states(states, resolved_s) == {FailureState.NONE}, seed
 
 
 def test_one_message_that_cycles_forever_is_failing() -> None:

@@ -88,7 +88,13 @@ def _count_refusals(ledger: Ledger, start: Starts, span_s: Floats) -> Floats:
         2 * _measure_noise(ledger, ledger.returned, start),
         (ledger.unacked_swing[-1] + pick(ledger.unacked_swing, start)) / 2,
     )
-    return np.where(count > error, count, 0)
+    # A restart disturbs all of that, but not the depth. Without a TTL or limit, only rejections make both balances grow
+    # in most readings.
+    is_plain = np.isinf(np.minimum(ledger.get_setting("ttl_s"), ledger.get_setting("max_length")))
+    together = np.minimum(np.diff(totals, axis=0), np.diff(ledger.removed, axis=0)) > 0
+    is_plain &= ledger.select_since(together * 1.0, start).sum(axis=0) >= np.maximum(4, 0.65 * (len(together) - start))
+    is_plain &= removed > 2 * _measure_noise(ledger, ledger.removed, start)
+    return np.maximum(np.where(count > error, count, 0), np.where(is_plain, np.minimum(removed, returned), 0))
 
 
 def _split_undelivered(ledger: Ledger, start: Starts, span_s: Floats, refused: Floats) -> tuple[Floats, Floats, Floats]:
