@@ -38,6 +38,7 @@ nav:
   - Monitor:
       - overview.md
       - problems.md
+      - detection.md
       - timeline.md
       - usual-range.md
       - alerts.md

@@ -30,6 +30,7 @@ _METRICS = {
     BACKLOG: "ready",
     "losing_messages": "ready",
     "stuck_consumer": "unacked",
+    **dict.fromkeys(("failing", "redelivery_loop", "expiring"), "failure_ratio"),
     "memory": "memory_used",
     "disk": "disk_free",
     "file_descriptors": "fd_used",

@@ -72,7 +72,7 @@ def _describe_failed_deliveries(seen: Outcomes) -> str:
     listed = [f"{formats.format_count(n)} {text}" for n, text in sorted((p for p in parts if p[0] > 0), reverse=True)]
     share = formats.format_percent(seen.failed / max(1, seen.failed + seen.acked))
     summary = f"{share} of attempts failed in the last {format_period(seen.span_s)}"
-    cycling = " The same messages keep failing." if seen.retried > seen.failed / 2 else ""
+    cycling = " The same messages keep failing in a retry loop." if seen.retried > seen.failed / 2 else ""
     return f"{summary}: {', '.join(listed)}.{cycling}" if listed else f"{summary}."
 
 
