@@ -106,7 +106,7 @@ def _names_cause(workload: Workload, text: str) -> bool:
 
 
 def _owns(workload: Workload, subject: dict[str, Any]) -> bool:
-    return subject["vhost"] == workload.team or bool(re.match(rf"{workload.team}\b", subject["name"]))
+    return subject.get("vhost") == workload.team or bool(re.match(rf"{workload.team}\b", subject.get("name", "")))
 
 
 def _is_notification_about(workload: Workload, notification: dict[str, Any]) -> bool:
