@@ -200,8 +200,8 @@ def _track_held_messages(
     p["passes"] += passed
     # With long jobs, the unacked messages are only waiting for their turn.
     overtaken = passed & (p["passes"] >= 3) & ((now.grew == 0) & (now.entered > 0))
-    p["held"] = np.where(overtaken, now.unacked, np.fmin(p["held"], now.unacked))
-    only_held: Flags = has_room & (schedules | (now.unacked <= p["held"]))
+    p["held"] = np.where(overtaken | (has_room & schedules), now.unacked, np.fmin(p["held"], now.unacked))
+    only_held: Flags = has_room & (now.unacked <= p["held"])
     rests = only_held & (now.unacked == m["unacked"])
     p["holding"] = np.clip(p["holding"] + np.where(rests, elapsed, -elapsed), 0, 2 * _HOLDING_S)
     return only_held

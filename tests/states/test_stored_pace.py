@@ -48,6 +48,6 @@ def test_hourly_batch_is_remembered_after_warren_was_down() -> None:
     by_broker.clear_broker_caches(broker.id)
     assert poll(13_000, 13_100) == {ConsumerState.STOPPED}
     text = describe_missed_pace(get_latest_snapshot(broker.id), 0)
-    assert text == "Usually drained every 1 h; last drained 1 h 20 min ago."
+    assert text == "Usually drained by a batch job every 1 h; last drained 1 h 20 min ago."
     pace_store.save_overrides(broker.id, {0: WorkOverride(WorkPattern.BATCH, 7200)})
     assert poll(13_100, 13_300) == {ConsumerState.OK}

@@ -64,7 +64,7 @@ def _describe_pace(work: QueueWork) -> str:
     interval, usually = _format_interval(work), "expected to be" if work.is_interval_set else "usually"
     match work.pattern:
         case WorkPattern.BATCH:
-            return f"{usually} drained {f'every {interval}' if interval else 'in batches'}"
+            return f"{usually} drained by a batch job{f' every {interval}' if interval else ''}"
         case WorkPattern.POLLED:
             return f"{usually} polled {f'every {interval}' if interval else 'with basic.get'}"
         case WorkPattern.LONG_JOBS if interval:
