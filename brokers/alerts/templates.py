@@ -63,19 +63,19 @@ NUMBERED_TEMPLATES: tuple[Template, ...] = (
         **{"above": 1800, "for": "5m", "clear": 600},
     ),
     _build_template(
-        "The backlog has been growing for 15 minutes.",
+        "Consumers have been falling behind for 15 minutes.",
         name="Backlog grows",
         note="Publishers are outpacing consumers. Add consumers, or find out what is slowing them down.",
-        measure="growth",
-        **{"above": 60, "for": "15m", "clear": 0},
+        measure="consumer_state",
+        **{"is": "falling_behind", "for": "15m"},
     ),
     _build_template(
-        "A dead-letter queue is growing.",
+        "A dead-letter queue is growing by more than an occasional failure.",
         name="Dead letters arrive",
         note="Peek at the newest dead letters to see why they failed. Replay them after fixing the cause.",
         measure="growth",
         dead_letters=True,
-        **{"above": 0, "for": "1m"},
+        **{"above": 5, "for": "2m", "clear": 1},
     ),
     _build_template(
         "Consumers have a large number of unacked messages.",
@@ -258,7 +258,15 @@ NUMBERED_TEMPLATES: tuple[Template, ...] = (
         measure="redeliver_ratio",
         **{"above": 0.5, "for": "10m", "clear": 0.25},
     ),
+    _build_template(
+        "Consumers are failing to process a large share of a queue's messages.",
+        name="High failure ratio",
+        note="Check the consumer logs and recent deploys. Replay the dead letters after fixing the cause.",
+        measure="failure_ratio",
+        **{"above": 0.2, "for": "15m", "clear": 0.1},
+    ),
 )
 # The templates that Warren offers. A vhost's unroutable rate includes broadcasts that nobody needs to receive, such as
 # Celery's. The problem that Warren detects on each exchange leaves those out.
 TEMPLATES = tuple(template for template in NUMBERED_TEMPLATES if template.document.name != "Unroutable messages")
+GENERIC_NOTES = frozenset(template.document.note for template in NUMBERED_TEMPLATES)
