@@ -33,6 +33,7 @@ from dashboard.api.schemas import (
 )
 from dashboard.api.timestamps import FORMATS
 from dashboard.base_path import API_ROOT
+from dashboard.queries.problems.details import build_problem_details
 from dashboard.queries.problems.filters import Filters, filter_by_owner
 from dashboard.queries.problems.open_problems import find_problem, list_open_problems
 from dashboard.queries.problems.page import build_problem_page, filter_problems
@@ -96,6 +97,13 @@ class ProblemItem(Schema):
     url: str = Field(description="The path of the problem's page.")
 
 
+class ProblemWithAdvice(ProblemItem):
+    """A problem, with what to do about it and who knows about it."""
+
+    advice: str
+    notifications: list[str] = Field(description="Sentences about who was notified, or why nobody was.")
+
+
 class ProblemSilence(StrictSchema):
     """A silence to create for a problem."""
 
@@ -131,15 +139,18 @@ def list_problems(request: HttpRequest, query: Query[ProblemsQuery]) -> dict[str
     return build_page(request, query, [_serialize_problem(row) for row in rows], len(listed))
 
 
-@router.get(_ONE, operation_id="get_problem", response=ProblemItem, summary="Get a problem")
-def get_problem(request: HttpRequest, broker_id: int, key: str) -> ProblemItem:
+@router.get(_ONE, operation_id="get_problem", response=ProblemWithAdvice, summary="Get a problem")
+def get_problem(request: HttpRequest, broker_id: int, key: str) -> ProblemWithAdvice:
     """Return a problem that is open or was resolved in the last 30 days.
 
     For a resolved problem, the response describes its last occurrence.
     """
     reject_unknown_params(request)
-    return _serialize_problem(
-        build_problem_page(get_api_rights(request), _get_problem_or_404(request, broker_id, key), clock.now_ms()).row
+    rights, now = get_api_rights(request), clock.now_ms()
+    row = build_problem_page(rights, _get_problem_or_404(request, broker_id, key), now).row
+    details = build_problem_details(rights, row, now)
+    return ProblemWithAdvice(
+        **dict(_serialize_problem(row)), advice=details.advice, notifications=list(details.notifications)
     )
 
 

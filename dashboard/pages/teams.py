@@ -69,7 +69,7 @@ def team_page(request: HttpRequest, team_id: int) -> HttpResponse:
         "members": team.members.order_by("username"),
         "escalate_after": formats.format_duration(team.escalate_after_ms / 1000),
         "is_reachable": queries.has_enabled_channel(team),
-        "is_routed": queries.does_any_rule_notify_teams(),
+        "is_routed": queries.is_team_notified(team),
         "may_change": directory.rights.is_global_admin,
     }
     return render(request, "teams/team.html", context)

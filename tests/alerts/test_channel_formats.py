@@ -15,7 +15,9 @@ from requests.adapters import HTTPAdapter
 
 from brokers.alerts.address_guard import parse_networks
 from brokers.alerts.channels import services
+from brokers.alerts.channels.alertmanager.transport import build_alerts
 from brokers.alerts.channels.form import FormError
+from brokers.alerts.channels.webhook.template import render_body
 from brokers.alerts.delivery import attempt_delivery, send_test
 from brokers.alerts.message import Message
 from tests.alerts.receivers import Receiver, http_receiver, mail_receiver, status
@@ -99,3 +101,10 @@ def test_every_alertmanager_instance_gets_the_alerts() -> None:
         assert attempt_delivery(channel, MESSAGE, "k").is_unreachable
         with pytest.raises(FormError, match="URL 2: Enter a URL that starts with"):
             services.update_channel(channel, {"url": f"{urls[0]}\nsecond:9093"})
+
+
+def test_webhook_and_alertmanager_get_the_advice() -> None:
+    message = Message("firing", "No consumers", 0, ("12 messages waiting.",), 1, advice="Start the consumers.")
+    assert render_body('["{{advice}}"]', message, "k") == b'["Start the consumers."]'
+    [alert] = build_alerts(message, 0)
+    assert alert["annotations"] == {"summary": "No consumers", "advice": message.advice, "description": message.text}

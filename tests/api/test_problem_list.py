@@ -20,6 +20,8 @@ def test_problem_is_listed_acknowledged_and_silenced() -> None:
     [problem] = api.get("/problems?source=health&severity=warning")["items"]
     assert (problem["title"], problem["sources"], problem["alert_ids"]) == ("Slow", ["alert", "health"], [alert.pk])
     path = f"/brokers/{broker.pk}/problems/{problem['key']}"
+    assert "Start the application" in api.get(path)["advice"]
+    assert "channel" in api.get(path)["notifications"][0]
 
     assert send_json(api, "POST", f"{path}/acknowledge", {"comment": "On it"})["status"] == "acknowledged"
     assert api.get(f"/alerts/{alert.pk}")["comment"] == "On it"

@@ -54,7 +54,9 @@ def test_team_is_created_edited_and_deleted_through_pages(admin: Client) -> None
     page = admin.get(url).content.decode()
     assert "3 queues" in page
     assert "pay after 5 min" in page
-    assert "no enabled rule notifies owners" in page
+    for receives_problems in (False, True):
+        Channel.objects.update(problems=receives_problems)
+        assert ("This team isn’t notified" in admin.get(url).text) is not receives_problems
 
     listed = admin.get("/queues?owner=Billing", follow=True).content.decode()
     assert ("failed-payments" in listed, "ship.labels" in listed) == (True, False)

@@ -267,7 +267,11 @@ def _assign_owners(problems: list[Problem]) -> list[Problem]:
         if fault.kind == "queue":
             problem.team = owners.get_team(problem.broker, fault.vhost, fault.name)
         elif fault.vhost:
-            problem.team = owners.get_vhost_ownership(problem.broker, fault.vhost).team
+            # A user who sees this vhost may not see the teams of other vhosts.
+            teams = (owners.get_team(problem.broker, *queue) for queue in problem.queues if queue[0] == fault.vhost)
+            problem.team = (
+                next(filter(None, teams), None) or owners.get_vhost_ownership(problem.broker, fault.vhost).team
+            )
     return problems
 
 

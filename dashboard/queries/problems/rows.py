@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 
 from brokers.alerts.models import Alert, AlertPhase, Silence
 from brokers.alerts.recurring import WITHIN_MS, RecurringAlertDetector, can_mute_as_recurring
+from brokers.alerts.templates import GENERIC_NOTES
 from brokers.clock import DAY_MS
 from brokers.health.problem import Severity
 from brokers.problems.faults import BACKLOG
@@ -90,7 +91,7 @@ class ProblemRow:
     def is_recovering(self) -> bool:
         """Whether only alerts report the problem, and all of them are about to resolve."""
         states = {alert.state for alert in self.problem.alerts if not alert.is_pending}
-        return not self.group and states == {AlertPhase.RECOVERING} and self.problem.sources == [Source.ALERT]
+        return not self.group and states == {AlertPhase.RECOVERING} and self.problem.detection is None
 
     @property
     def vhost(self) -> str:
@@ -200,6 +201,8 @@ def _build_row(
     fault, notice = problem.fault, problem.health.notice if problem.health else None
     title, detail = describe_problem(facts, problem, occurrence)
     notes = [alert.rule.note.strip() for alert in filter(None, (problem.alert, *problem.alerts))]
+    if problem.detection:  # it has more specific advice
+        notes = [note for note in notes if note not in GENERIC_NOTES]
     runbook = next(filter(_is_url, notes), "")
     if not runbook and fault.vhost:
         kind, name = (fault.kind, fault.name) if fault.kind == Kind.QUEUE else (Kind.VHOST, fault.vhost)

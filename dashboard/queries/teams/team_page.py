@@ -80,6 +80,7 @@ def has_enabled_channel(team: Team) -> bool:
     return Channel.objects.filter(enabled=True, name__in=[*team.notify, *team.escalate_to]).exists()
 
 
-def does_any_rule_notify_teams() -> bool:
-    """Return whether any enabled alert rule sends notifications to the team that owns a queue."""
-    return Rule.objects.filter(enabled=True, notify_owners=True).exists()
+def is_team_notified(team: Team) -> bool:
+    """Return whether the team's channels receive detected problems, or an enabled rule notifies owners."""
+    channels = Channel.objects.filter(enabled=True, problems=True, name__in=[*team.notify, *team.escalate_to])
+    return channels.exists() or Rule.objects.filter(enabled=True, notify_owners=True).exists()

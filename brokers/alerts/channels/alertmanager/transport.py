@@ -90,6 +90,7 @@ def _build_alert(
     owned, fired_ms = subject or message, subject.fired_ms if subject else None
     # The owner can change while an alert is firing, so it can't be a label.
     annotations = {"summary": summary, "note": message.note, "team": owned.team, "runbook_url": owned.runbook}
+    annotations |= {"advice": message.advice, "description": message.text if message.count == 1 else ""}
     return {
         # Alertmanager treats an empty label as missing.
         "labels": {name: text for name, text in labels.items() if text},
