@@ -52,7 +52,7 @@ def test_tools_diagnose_a_queue_without_consumers(ask, amqp, vhost):
     for _ in range(5):
         channel.basic_publish("", name, b"x")
     assert "No consumers" in wait_until(
-        lambda: find_vhost_line(text(ask(("attention", {}))[0]), vhost), 150, "the problem"
+        lambda: find_vhost_line(text(ask(("attention", {}))[0]), vhost), 300, "the problem"
     )
     found, queue, who, missing, purge = ask(
         ("find_by_name", {"text": name}),

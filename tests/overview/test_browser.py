@@ -63,7 +63,7 @@ def test_user_can_navigate_to_a_stalled_consumer_by_keyboard(
     page = new_context().new_page()
     sign_in_page(page, server)
     page.goto(f"{server.url}/?vhost={vhost}")
-    expect(page.locator("#needs li", has_text=stalled)).to_contain_text("Stalled", timeout=SLOW_MS)
+    expect(page.locator("#needs li", has_text=stalled)).to_contain_text("Stalled", timeout=2 * SLOW_MS)
     tab_to(page, stalled)
     page.keyboard.press("Enter")
     says = "nightly-mailer on 127.0.0.1 has 20 unacked messages and is not acking."

@@ -64,7 +64,7 @@ def test_page_matches_the_broker_for_each_queue_type(
     for _ in range(3):
         channel.basic_publish("events", "eu.berlin", b"x")
     mine = register(broker)
-    says = "The stream contains 3 messages" if kind == "stream" else ">No consumers</a>"
+    says = "The stream contains 3 messages" if kind == "stream" else "<b>No consumers</b>"
     poll_until(tick, read, mine, lambda: says in text(client, mine, vhost, "work"))
     page = text(client, mine, vhost, "work")
     assert ("Streams keep messages" in page) == (kind == "stream")

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 import pytest
 from playwright.sync_api import Page, expect
 
+from brokers.lag.pauses import FIRST_GRACE_S
 from tests.support.brokers import TestBroker
 from tests.support.browser import sign_in_page
 from tests.support.dashboard_server import DashboardServer
@@ -38,7 +39,7 @@ def test_home_page_links_to_the_queue_without_consumers(
         shop.channel.basic_publish("orders", "order.created", b"{}")
     sign_in_page(page, server)
     problem = page.locator("#needs").locator("li", has_text=vhost).filter(has_text="No consumers")
-    for _ in range(POLLED_MS // 1000):
+    for _ in range(int(FIRST_GRACE_S) + POLLED_MS // 1000):
         if problem.count():
             break
         page.wait_for_timeout(1000)
