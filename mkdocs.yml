@@ -39,6 +39,7 @@ nav:
       - overview.md
       - problems.md
       - detection.md
+      - work-patterns.md
       - timeline.md
       - usual-range.md
       - alerts.md
