@@ -277,6 +277,7 @@ class Hold(models.TextChoices):
     BATCHED = "batched"  # waiting for the group's next notification, or for that of a cause
     SUPPRESSED = "suppressed"  # the channel got the cause
     DUPLICATE = "duplicate"  # the channel got the same problem from another source
+    SUPERSEDED = "superseded"  # ended, but its resolution waits for an equal or worse problem of the object
     RETIRED = "retired"  # no longer routed to the channel, which still gets the resolution
 
 

@@ -72,10 +72,12 @@ class ProblemRouter:
         if not self._catch_all:
             reserved = {name for team in teams for name in (*team.notify, *team.escalate_to)}
             reserved.update(*Rule.objects.values_list("escalate_to", flat=True))
-            self._catch_all = [one for one in self._channels if one.name not in reserved or len(enabled) == 1]
+            reserved.update(*Rule.objects.exclude(broker="", vhost="", object="").values_list("notify", flat=True))
+            is_only_channel = Channel.objects.count() == 1
+            self._catch_all = [one for one in self._channels if one.name not in reserved or is_only_channel]
 
     def choose_channels(self, severity: str, owner: Team | None) -> NotificationRoute:
-        """Choose the owner's channels, or else the fallback channels, or else the channels that no team uses."""
+        """Choose the owner's channels, or else the fallback channels, or else those without a special purpose."""
         has_channel = owner is not None and any(channel.name in owner.notify for channel in self._channels)
         names = [] if has_channel else [channel.name for channel in self._catch_all]
         return choose_notification_channels(

@@ -29,7 +29,7 @@ class ChannelForm(Form):
     name = fields.Name("Name", mono=False, attrs={"maxlength": 200})
     least = fields.OpenChoice("Send", choices=_LEAST)
     problems = fields.Checkbox(
-        "Send detected problems",
+        "Send problem notifications",
         "Notify about the problems that Warren detects without a rule, such as failing consumers or a down node.",
     )
     fallback = fields.Checkbox(

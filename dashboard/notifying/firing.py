@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import logging
 from collections import defaultdict
 from collections.abc import Sequence
 from functools import cached_property
+
+from django.core.exceptions import ObjectDoesNotExist
+from django.db import DatabaseError
 
 from brokers.alerts.causes import OF_A_QUEUE
 from brokers.alerts.models import Alert, AlertSeverity, Hold, Notification, Recipient
@@ -15,6 +19,8 @@ from dashboard.notifying.outbox import enqueue_firing_notification
 from dashboard.notifying.recipients import Entry, RecipientList
 from dashboard.notifying.suppression import Suppression
 from dashboard.queries.problems.problem import RANKS
+
+logger = logging.getLogger(__name__)
 
 # Alerts that fire within seconds share a message. The group is complete once a poll adds no more.
 WAIT_MS, SETTLED_MS = 10_000, 6_000
@@ -44,9 +50,17 @@ class FiringNotifier:
         for (channel_id, _, group), own in sorted(due, key=lambda item: min(map(_get_order, item[1]))):
             if batch := self._select_batch(own, self._last_sent_ms.get((channel_id, group))):
                 self._recipients.save()
-                message = self._builder.build(sorted(batch, key=_get_order), group)
+                try:
+                    message = self._builder.build(sorted(batch, key=_get_order), group)
+                except (DatabaseError, ObjectDoesNotExist):
+                    raise
+                except Exception:
+                    logger.exception("Could not build the notification for %r. Sending the others.", group)
+                    continue
                 rows = [entry.row for entry in batch]
-                count += enqueue_firing_notification(message, rows, group, batch[0].evidence.rule)
+                if not enqueue_firing_notification(message, rows, group, batch[0].evidence.rule):
+                    break  # The rows or channels have changed, so the next run decides about the rest.
+                count += 1
         self._recipients.save()
         return count
 

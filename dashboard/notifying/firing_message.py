@@ -10,9 +10,11 @@ from django.urls import reverse
 from django.utils import timezone
 from msgspec.structs import replace
 
+from brokers.alerts.causes import SLACK_MS
 from brokers.alerts.message import MOST_OBJECTS, Message
 from brokers.alerts.models import AlertSeverity, Notification, Recipient
-from brokers.alerts.templates import TEMPLATES
+from brokers.alerts.templates import GENERIC_NOTES
+from brokers.health.problem import Code
 from brokers.rabbitmq.errors import truncate_as_single_line
 from brokers.series.metrics import Kind
 from brokers.teams.ownership import Ownership
@@ -26,13 +28,12 @@ from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.problems.audience import Audience
 from dashboard.queries.problems.problem import Problem
 from dashboard.queries.problems.wording import describe_detection, get_advice, load_occurrence
-from dashboard.queries.timeline import Category, TimelineTarget, list_changes_in_preceding_hour
+from dashboard.queries.timeline import Category, Event, TimelineTarget, list_changes_in_preceding_hour
 from dashboard.queries.wording import format_truncated_list
 
 _MOST_CHANGES, _MOST_EXPLAINED, _MOST_QUEUES, _LONGEST_LINE = 3, 3, 5, 600
 # Anyone may read a channel, so it gets only the changes that a viewer can see.
 _VIEWER = Rights(scopes=frozenset({Scope(Role.VIEWER)}))
-_BUILT_IN_NOTES = frozenset(template.document.note for template in TEMPLATES)
 
 
 class FiringMessageBuilder:
@@ -69,7 +70,7 @@ class FiringMessageBuilder:
         message = replace(
             message,
             advice=" ".join(dict.fromkeys(filter(None, advice))),
-            has_generic_note=message.note in _BUILT_IN_NOTES,
+            has_generic_note=message.note in GENERIC_NOTES,
             incidents=(self._name_incident(first, group),),
             escalated=escalated,
         )
@@ -87,6 +88,8 @@ class FiringMessageBuilder:
         def describe(one: Recipient) -> str:
             since = formats.format_time_of_day(one.began_ms, dt.UTC, self._now_ms)
             name, detail = self._describe_detection(problems[one.problem_key])
+            if problems[one.problem_key].fault.code == Code.UNREACHABLE and _is_limited_to_teams(one):
+                detail = "Warren can’t monitor your queues, and clients may be unable to connect."
             return f"{name} since {since} UTC. {detail}".strip()
 
         path = get_problem_url(evidence.problem.fault)
@@ -110,7 +113,7 @@ class FiringMessageBuilder:
         """List the queues on a down node. A team's channel gets only the queues of the teams that use it."""
         problem, owners = entry.evidence.problem, self.audience.owners
         queues = self.audience.list_affected_queues(problem) if problem.fault.kind == Kind.NODE else ()
-        if queues and entry.row.team_id:
+        if queues and _is_limited_to_teams(entry.row):
             channel = entry.row.channel.name
             teams = {team for team in owners.teams.values() if channel in (*team.notify, *team.escalate_to)}
             queues = [queue for queue in queues if owners.get_team(problem.broker, *queue) in teams]
@@ -119,12 +122,18 @@ class FiringMessageBuilder:
             yield f"Affected queues: {format_truncated_list(names, len(queues))}."
 
     def _describe_changes(self, entries: Sequence[Entry]) -> list[str]:
-        events = {}
+        events: dict[object, Event] = {}
         for row, evidence in entries:
-            if row.team_id and not row.vhost:
+            if _is_limited_to_teams(row):
                 continue  # The broker's timeline includes other teams' vhosts.
             target = TimelineTarget(row.broker_id, row.vhost, row.kind, evidence.problem.fault.name)
-            events |= {one.position: one for one in list_changes_in_preceding_hour(_VIEWER, target, row.began_ms)}
+            for event in list_changes_in_preceding_hour(_VIEWER, target, row.began_ms):
+                is_unrelated = not row.vhost and event.category is Category.CONSUMERS
+                is_same_fault = event.action == evidence.problem.failed_health_check or event.title.startswith(
+                    evidence.title
+                )
+                if not is_unrelated and not (is_same_fault and row.began_ms - event.at_ms < SLACK_MS):
+                    events[event.position] = event
         # Consumers that come and go must not push a deploy off the list.
         nearest = sorted(events.values(), key=lambda one: (one.category is Category.CONSUMERS, -one.at_ms))
         lines = [
@@ -147,6 +156,11 @@ class FiringMessageBuilder:
         source = rule.pk if rule else hashlib.sha256(group.encode(errors="replace")).hexdigest()[:12]
         parts = "warren", source, row.broker_id, self._now_ms, row.team_id, row.escalation and "escalated"
         return "-".join(str(part) for part in parts if part)
+
+
+def _is_limited_to_teams(row: Recipient) -> bool:
+    """Return whether a node's or broker's problem goes to a channel whose readers may not see the whole broker."""
+    return not row.vhost and bool(row.team_id or row.alert_id) and not row.channel.fallback
 
 
 def _format_name(name: str) -> str:

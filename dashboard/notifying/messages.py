@@ -105,11 +105,16 @@ def describe_resolved_problems(rows: Sequence[Recipient], ending: str = "") -> S
     # A problem that got worse, or that escalated, has several rows.
     began_ms = {row.problem_key: row.began_ms for row in sorted(rows, key=lambda row: -row.began_ms)}
     distinct = list({(row.problem_key, row.severity): row for row in rows}.values())
+    others = Recipient.objects.filter(broker_id=rows[0].broker_id, closed_ms=None, ended_ms=None, alert=None)
+    names = {row.name for row in rows[:MOST_OBJECTS]}
+    remaining = {(one.kind, one.vhost, one.name): one for one in others.filter(name__in=names).order_by("level")}
 
     def describe(row: Recipient) -> str:
         if row.ended_ms is None:
             return ending
-        return f"resolved after {formats.format_duration(max(0, row.ended_ms - began_ms[row.problem_key]) / 1000)}"
+        text = f"resolved after {formats.format_duration(max(0, row.ended_ms - began_ms[row.problem_key]) / 1000)}"
+        other = remaining.get((row.kind, row.vhost, row.name))
+        return f"{text}. Still open: {other.title} ({other.severity})" if other else text
 
     first = rows[0]
     path = reverse("pages:broker_problems", args=[first.broker_id])
@@ -136,7 +141,9 @@ def build_message(
     """Return a message that lists the subjects, followed by the lines in `more`."""
     first, lines = subjects.objects[0], list(dict.fromkeys(one.line for one in subjects.objects))
     # An incident is named after its cause, which comes first.
-    if subjects.count == 1 or any(one.kind != first.kind for one in subjects.objects):
+    if len({(one.vhost, one.name) for one in subjects.objects}) == 1 or any(
+        one.kind != first.kind for one in subjects.objects
+    ):
         place = words.describe_object(subjects.broker, first.kind, first.vhost, first.name)
     else:
         place = f"{subjects.format_count(subjects.count)} on {formats.isolate_bidi_text(subjects.broker)}"

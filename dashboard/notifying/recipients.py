@@ -11,7 +11,6 @@ from django.db.models import Q
 from brokers.alerts.causes import QUEUE_SLACK_MS
 from brokers.alerts.models import Hold, Recipient
 from brokers.registry.slots import BATCH
-from dashboard.problems.tracking import GRACE_MS
 from dashboard.queries.problems.audience import Audience
 from dashboard.queries.problems.evidence import Evidence
 
@@ -48,23 +47,31 @@ class RecipientList:
 
     def retire_others(self, found: Sequence[Evidence], entries: Sequence[Entry], *, has_fresh_data: bool) -> None:
         """Update the rows whose problem is gone or is now routed elsewhere."""
-        current, open_ids = {entry.row.pk for entry in entries}, {evidence.id for evidence in found}
-        troubled = {evidence.problem.fault[1:4] for evidence in found if evidence.problem.health and not evidence.alert}
-        unsent = []
+        current, open_ids = {entry.row.pk for entry in entries}, {(one.id, one.level) for one in found}
+        # A backlog isn't resolved when the queue starts to lose messages instead.
+        levels: dict[object, int] = {}
+        for one in sorted((one for one in found if not one.alert), key=lambda one: one.level):
+            fault = one.problem.fault
+            levels[(fault.vhost, fault.name) if fault.kind == "queue" else one.key] = one.level
+        unused = []
         for row in self.rows:
             if row.closed_ms is not None or row.pk in current:
                 continue
-            is_gone = row.alert_id is None and row.evidence_id not in open_ids
-            # A backlog isn't resolved when the queue starts to lose messages instead.
-            got_worse = row.sent_ms is not None and row.kind == "queue" and (row.kind, row.vhost, row.name) in troubled
+            is_gone = row.alert_id is None and (row.evidence_id, row.level) not in open_ids
+            if is_gone and not has_fresh_data:
+                self.update(row, hold=row.hold or Hold.NO_DATA)
+                continue
             if row.alert_id is None:
-                has_ended = is_gone and has_fresh_data and not got_worse
-                self.update(row, ended_ms=min(row.ended_ms or self._now_ms, self._now_ms) if has_ended else None)
-            self.update(row, hold=Hold.RECOVERING if is_gone else Hold.RETIRED)
-            if row.sent_ms is None and (not is_gone or self._now_ms - (row.ended_ms or self._now_ms) >= GRACE_MS):
-                unsent.append(row.pk)
-        for first in range(0, len(unsent), BATCH):
-            Recipient.objects.filter(pk__in=unsent[first : first + BATCH], sent_ms=None).delete()
+                self.update(row, ended_ms=min(row.ended_ms or self._now_ms, self._now_ms) if is_gone else None)
+            if row.sent_ms is not None:
+                level = levels.get((row.vhost, row.name) if row.kind == "queue" else row.problem_key, -1)
+                self.update(row, hold=Hold.SUPERSEDED if is_gone and level >= row.level else Hold.RETIRED)
+            elif is_gone:
+                self.update(row, hold=row.hold or Hold.RECOVERING)
+            elif row.ended_ms is None:
+                unused.append(row.pk)
+        for first in range(0, len(unused), BATCH):
+            Recipient.objects.filter(pk__in=unused[first : first + BATCH], sent_ms=None).delete()
 
     def update(self, row: Recipient, **values: object) -> None:
         for name, value in values.items():
@@ -74,6 +81,8 @@ class RecipientList:
 
     def save(self) -> None:
         """Write the changes, except to rows that another process has notified meanwhile."""
+        if not self._changes:
+            return
         sent_ms, groups = {row.pk: row.sent_ms for row in self.rows}, defaultdict(list)
         for pk, values in self._changes.items():
             groups[sent_ms[pk], tuple(values.items())].append(pk)
@@ -94,7 +103,7 @@ class RecipientList:
         rows, entries = self.get_open_rows(evidence), dict[tuple[int, bool], Entry]()
         notified = [row for row in rows if row.sent_ms is not None]
         # The escalation delay starts when the first channels know.
-        may_escalate = any(row.level >= evidence.level and (row.sent_ms or row.cause) for row in rows)
+        may_escalate = any(row.level == evidence.level and (row.sent_ms or row.cause) for row in rows)
         escalating = {row.channel_id for row in rows if row.escalation and may_escalate}
         for route in self._audience.list_routes(evidence, [row.team_id for row in notified]):
             first = route.first or [channel for channel in route.second if channel.pk not in escalating]
@@ -116,10 +125,10 @@ class RecipientList:
         own = [
             row for row in self.get_open_rows(evidence) if (row.channel_id, row.escalation) == (channel_id, escalation)
         ]
-        for row in own:
-            if row.sent_ms is not None and row.level >= evidence.level:
-                self.update(row, ended_ms=None, problem_key=evidence.key, topic=row.topic or evidence.topic)
-                return row
+        row = next((row for row in own if row.level == evidence.level), None)
+        if row and row.sent_ms is not None:
+            self.update(row, ended_ms=None, problem_key=evidence.key, topic=row.topic or evidence.topic)
+            return row
         values = {
             "team_id": team_id,
             "level": evidence.level,
@@ -129,14 +138,14 @@ class RecipientList:
             "problem_key": evidence.key,
         }
         due_ms, fault = self._now_ms + delay_ms, evidence.problem.fault
-        for row in own:
-            if row.sent_ms is None:
-                # An escalation delay that runs out during a silence starts again afterward.
-                has_run_out = escalation and evidence.hold == Hold.SILENCED and (row.due_ms or 0) <= self._now_ms
-                self.update(
-                    row, ended_ms=None, due_ms=None if has_run_out else min(row.due_ms or due_ms, due_ms), **values
-                )
-                return row
+        if row:
+            # An escalation delay that runs out during a silence starts again afterward.
+            has_run_out = escalation and evidence.hold == Hold.SILENCED and (row.due_ms or 0) <= self._now_ms
+            self.update(row, ended_ms=None, due_ms=None if has_run_out else min(row.due_ms or due_ms, due_ms), **values)
+            return row
+        # A problem that gets worse before it is sent doesn't start its delay again.
+        waiting = [one.due_ms for one in own if one.due_ms and one.due_ms > self._now_ms and one.level < evidence.level]
+        has_changed = any(one.level != evidence.level and one.began_ms >= evidence.began_ms for one in own)
         return Recipient(
             broker_id=self._broker_id,
             alert_id=evidence.alert.id if evidence.alert else None,
@@ -145,7 +154,7 @@ class RecipientList:
             kind=fault.kind,
             vhost=fault.vhost,
             name=fault.name,
-            began_ms=evidence.began_ms,
-            due_ms=due_ms,
+            began_ms=self._now_ms if has_changed else evidence.began_ms,
+            due_ms=min([due_ms, *waiting]),
             **values,
         )

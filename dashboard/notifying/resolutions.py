@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from django.db.models import Min, OuterRef, Q, Subquery
+from django.db.models import Min, OuterRef, Q, QuerySet, Subquery
 
 from brokers.alerts.message import Message
-from brokers.alerts.models import Alert, AlertPhase, Recipient
+from brokers.alerts.models import Alert, AlertPhase, Hold, Recipient
 from dashboard.notifying import messages
 from dashboard.notifying.due_check import get_open_recipients
 from dashboard.notifying.firing import AGAIN_MS
@@ -22,7 +22,6 @@ def record_ended_alerts() -> None:
     """Copy the end time of each resolved alert to its recipients."""
     ended = get_open_recipients().filter(alert__state=AlertPhase.ENDED, ended_ms=None)
     if ended.exists():
-        ended.filter(sent_ms=None).delete()
         ended.update(ended_ms=Subquery(Alert.objects.filter(pk=OuterRef("alert_id")).values("ended_ms")))
 
 
@@ -30,6 +29,8 @@ def notify_about_resolutions(now_ms: int) -> int:
     """Queue the resolutions that are due, and return how many were queued."""
     notified = get_open_recipients().exclude(sent_ms=None)
     is_over = Q(alert__isnull=False, ended_ms__isnull=False) | Q(ended_ms__lte=now_ms - GRACE_MS)
+    is_over &= ~Q(hold=Hold.SUPERSEDED)
+    _close_unsent(get_open_recipients().filter(is_over, sent_ms=None), now_ms)
     groups = notified.filter(is_over).values_list("broker_id", "group", "channel_id").annotate(Min("ended_ms"))
     count = 0
     for broker_id, group, channel_id, first_ms in list(groups.order_by("group", "channel_id")):
@@ -46,6 +47,13 @@ def notify_about_resolutions(now_ms: int) -> int:
                 message, rows, broker_id=broker_id, rule=alerts[0].rule if alerts else None
             )
     return count
+
+
+def _close_unsent(rows: QuerySet[Recipient], now_ms: int) -> None:
+    """Keep only the rows that explain why a resolved problem was never sent."""
+    if rows.exists():
+        rows.filter(~Q(cause="") | Q(hold__in=[Hold.SILENCED, Hold.ACKNOWLEDGED])).update(closed_ms=now_ms)
+        rows.delete()
 
 
 def build_resolution(

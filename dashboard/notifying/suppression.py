@@ -8,13 +8,17 @@ from collections.abc import Collection, Iterable, Iterator
 
 from brokers.alerts.causes import QUEUE_SLACK_MS, SLACK_MS, Cause, is_message_loss
 from brokers.alerts.models import Hold, Recipient
-from brokers.alerts.templates import TEMPLATES
+from brokers.alerts.templates import NUMBERED_TEMPLATES
 from brokers.problems.faults import BACKLOG
 from dashboard.notifying.recipients import Entry
+from dashboard.problems.tracking import GRACE_MS
 from dashboard.queries.problems.incidents import Dependencies
 from dashboard.queries.problems.problem import RANKS
 
-_BUILT_IN_RULES = frozenset(template.document.name for template in TEMPLATES)
+_BUILT_IN_RULES = frozenset(
+    (one.document.name, one.document.measure) for one in NUMBERED_TEMPLATES if one.duplicates_health_check
+)
+_BUILT_IN_NAMES = frozenset(name for name, _ in _BUILT_IN_RULES)
 
 
 class Suppression:
@@ -27,6 +31,7 @@ class Suppression:
         self._rows: dict[tuple[int, str], list[Recipient]] = defaultdict(list)
         for row in rows:
             topics = [f"{'alert' if row.alert_id else 'detected'}:{row.problem_key}", row.topic]
+            topics += [f"above:{level}:{row.problem_key}" for level in range(row.level)]
             if row.alert_id is None and row.kind == "queue":
                 topics.append(_get_queue_topic(row))
             for topic in filter(None, topics):
@@ -36,7 +41,11 @@ class Suppression:
         """Return why the channel doesn't need this notification now, and what it got instead. Otherwise, ("", None)."""
         evidence = entry.evidence
         for other in self._iter_matches(entry.row, _iter_duplicates(entry)):
-            if self._is_received(other):
+            # A threshold that was sent before the fault was detected couldn't name the fault.
+            is_too_early = (
+                other.alert_id and other.title not in _BUILT_IN_NAMES and (other.sent_ms or 0) < entry.row.began_ms
+            )
+            if self._is_received(other) and not is_too_early:
                 return Hold.DUPLICATE, other
         if is_message_loss(evidence.problem.fault, evidence.rule):
             return "", None
@@ -65,8 +74,10 @@ def _iter_duplicates(entry: Entry) -> Iterator[Cause]:
     """Yield the other reports of the same problem. A user's own threshold is never a duplicate."""
     row, evidence = entry
     if evidence.rule is None:
+        # A problem that hovers between two levels is sent at the higher one.
+        yield Cause(f"above:{row.level}:{row.problem_key}", linger_ms=GRACE_MS, lead_ms=math.inf)
         yield Cause(f"alert:{row.problem_key}", within_ms=SLACK_MS, linger_ms=0, lead_ms=math.inf)
-    elif evidence.rule.name in _BUILT_IN_RULES:
+    elif (evidence.rule.name, evidence.rule.measure) in _BUILT_IN_RULES:
         if evidence.problem.fault.code == BACKLOG:
             yield Cause(_get_queue_topic(row), linger_ms=QUEUE_SLACK_MS, lead_ms=math.inf)
         else:

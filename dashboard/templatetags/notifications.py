@@ -19,6 +19,6 @@ def missing_link_warning() -> dict[str, object]:
 
 @register.inclusion_tag("alerts/problem_opt_in.html", takes_context=True)
 def problem_opt_in(context: template.Context) -> dict[str, object]:
-    """Offer administrators to enable problem notifications, if no channel gets them."""
+    """Show administrators a button that enables problem notifications, if no channel gets them."""
     is_admin = get_request_rights(context["request"]).is_global_admin
     return {"is_offered": is_admin and not has_problem_notifications()}

@@ -59,7 +59,11 @@ class Cluster:
 
     def _build_node(self, name: str) -> SnapshotObject:
         alarm = self.faults.get(name) == "alarm"
-        memory = {"memory_alarm": alarm, "memory_used": 2**31 if alarm else 2**20, "memory_limit": 2**30}
+        memory = {
+            "memory_alarm": alarm,
+            "memory_used": {"alarm": 2**31, "high": 0.9 * 2**30}.get(self.faults.get(name), 2**20),
+            "memory_limit": 2**30,
+        }
         values = {"running": self.faults.get(name) != "down", **memory}
         return SnapshotObject("", f"rabbit@{name}", {key: float(value) for key, value in values.items()}, NodeDetail())
 

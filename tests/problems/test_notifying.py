@@ -76,6 +76,37 @@ def test_worse_fault_notifies_again_and_nothing_is_called_resolved(cluster):
     assert [one.status for one in cluster.run(120, 60)["pay"]] == ["resolved"] * 3
 
 
+@pytest.mark.parametrize(("name", "worse", "better"), [("a", "alarm", "high"), ("other.a", "losing", "slow")])
+def test_critical_fault_that_eases_is_resolved_and_notifies_when_it_returns(cluster, name, worse, better):
+    make_webhook()
+    received = []
+    for fault in (worse, better, worse):
+        cluster.faults = {name: fault}
+        received += cluster.run(240, 60)["on-call"]
+    assert [one.title.split(":")[0] for one in received] == ["Critical", "Resolved", "Warning", "Critical"]
+    assert "Still open:" in received[1].text
+
+
+def test_old_threshold_alert_does_not_hide_a_crash_or_its_deploy(cluster, clock):
+    make_webhook(fallback=True)
+    make_rule("Long", measure="ready", above=10)
+    cluster.faults["pay.a"] = "slow"
+    assert [one.rule for one in cluster.run(240, 60)["on-call"]] == ["Long"]
+    Annotation.objects.create(at_ms=clock.now_ms, text="v42", kind="deploy", broker=cluster.broker, vhost="/")
+    cluster.faults["pay.a"] = "stopped"
+    [message] = cluster.run(180, 60)["on-call"]
+    assert (message.title, "v42" in message.text) == (NO_CONSUMERS, True)
+
+
+def test_resolved_problem_still_says_why_it_was_not_sent(cluster, clock, admin):
+    make_webhook()
+    create_silence(reason="Deploy", ends_ms=clock.now_ms + 900_000, by_whom="ada")
+    cluster.run(60, 60)
+    cluster.faults.clear()
+    assert cluster.run(180, 60) == {}
+    assert "because the problem was silenced" in Page.open(admin, get_url(cluster)).text
+
+
 def test_down_node_is_one_notification_per_affected_team(db, clock):
     create_teams()
     cluster = Cluster(clock, ("pay.a", "pay.refunds.a", "ship.b", "other.a"))
@@ -108,7 +139,7 @@ def test_application_leaving_is_one_notification(cluster):
     cluster.run(60)
     cluster.faults["pay.b"] = "stopped"
     assert cluster.run_for_titles(240, 60) == {
-        "pay": ["Warning: No consumers: pay-worker stopped consuming (2 queues on shop)"]
+        "pay": ["Warning: No consumers since pay-worker left (2 queues on shop)"]
     }
 
 
@@ -162,7 +193,7 @@ def test_silence_and_acknowledgment_hold_notifications_and_reminders(cluster, cl
     make_webhook()
     create_silence(reason="Deploy", ends_ms=clock.now_ms + 200_000, by_whom="ada")
     assert cluster.run(180, 60) == {}
-    assert "Not sent to “on-call”, because the problem is silenced." in Page.open(admin, get_url(cluster)).text
+    assert "Not sent to “on-call”, because the problem was silenced." in Page.open(admin, get_url(cluster)).text
     assert cluster.run_for_titles(30) == {"on-call": [NO_CONSUMERS]}
     clock.advance(4 * 3600)
     assert cluster.run_for_titles(30) == {"on-call": ["Still firing: No consumers (pay.a on shop)"]}

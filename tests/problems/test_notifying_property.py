@@ -24,8 +24,8 @@ RULES = {
 }
 CHANNELS = ("ops", "pay", "ship")
 FAULTS = st.fixed_dictionaries(
-    {name: st.sampled_from(["losing", "stalled", "stopped", "ok"]) for name in QUEUES}
-    | {name: st.sampled_from(["down", "alarm", "ok"]) for name in "ab"}
+    {name: st.sampled_from(["losing", "stalled", "stopped", "slow", "ok"]) for name in QUEUES}
+    | {name: st.sampled_from(["down", "alarm", "high", "ok"]) for name in "ab"}
 )
 
 
@@ -76,7 +76,7 @@ def list_acceptable_keys(problem, problems) -> set[str]:
 def test_each_recipient_of_a_critical_problem_gets_it_or_its_cause(clock, phases, rules, silenced):
     with transaction.atomic():
         create_teams()
-        cluster, known = Cluster(clock), defaultdict(set)
+        cluster, known, names = Cluster(clock), defaultdict(set), {}
         clear_broker_caches(cluster.broker.pk)
         for name, (notify, severity) in rules.items():
             make_rule(
@@ -85,7 +85,7 @@ def test_each_recipient_of_a_critical_problem_gets_it_or_its_cause(clock, phases
         for name in silenced:
             create_silence(reason="Known", ends_ms=clock.now_ms + 3_600_000, by_whom="ada", object_=name)
         # The last faults outlast every delay: recovery, a cause that has just ended, and batching.
-        for faults, seconds in [*phases, (phases[-1][0], 480)]:
+        for faults, seconds in [*phases, (phases[-1][0], 600)]:
             cluster.faults = faults
             for channel, messages in cluster.run(seconds, 60).items():
                 for message in messages:
@@ -94,10 +94,16 @@ def test_each_recipient_of_a_critical_problem_gets_it_or_its_cause(clock, phases
                         for one in message.objects
                     }
                     assert message.is_resolved or not reported & known[channel], "sent twice"
+                    names |= {one.problem: one.name for one in message.objects}
                     assert not silenced & {one.name for one in message.objects}
                     known[channel] = known[channel] - reported if message.is_resolved else known[channel] | reported
         for problem in cluster.problems.all:
             for channel in () if problem.fault.name in silenced else list_recipients(problem):
                 told = {key for key, _, severity, _ in known[channel] if severity == "critical"}
                 assert told & list_acceptable_keys(problem, cluster.problems.all), (channel, problem.fault)
+        # Whatever a channel still takes for critical is, so that the next occurrence will be news.
+        critical = {one.fault.name for one in cluster.problems.all if one.severity == "critical"}
+        assert {
+            names[key] for own in known.values() for key, _, severity, _ in own if severity == "critical"
+        } <= critical
         transaction.set_rollback(True)

@@ -29,7 +29,7 @@ class Migration(migrations.Migration):
                 ('topic', models.TextField(blank=True, default='')),
                 ('began_ms', models.BigIntegerField()),
                 ('due_ms', models.BigIntegerField(null=True)),
-                ('hold', models.CharField(blank=True, choices=[('silenced', 'Silenced'), ('acknowledged', 'Acknowledged'), ('no_data', 'No Data'), ('pending', 'Pending'), ('recovering', 'Recovering'), ('recurring', 'Recurring'), ('batched', 'Batched'), ('suppressed', 'Suppressed'), ('duplicate', 'Duplicate'), ('retired', 'Retired')], default='', max_length=12)),
+                ('hold', models.CharField(blank=True, choices=[('silenced', 'Silenced'), ('acknowledged', 'Acknowledged'), ('no_data', 'No Data'), ('pending', 'Pending'), ('recovering', 'Recovering'), ('recurring', 'Recurring'), ('batched', 'Batched'), ('suppressed', 'Suppressed'), ('duplicate', 'Duplicate'), ('superseded', 'Superseded'), ('retired', 'Retired')], default='', max_length=12)),
                 ('cause', models.TextField(blank=True, default='')),
                 ('first_sent_ms', models.BigIntegerField(null=True)),
                 ('sent_ms', models.BigIntegerField(null=True)),

@@ -27,8 +27,10 @@ ADVICE = {
     Code.LOSING_MESSAGES: _FULL,
     Code.FILLING: _FULL,
     Code.STUCK_CONSUMER: "Restart the stuck consumer, or close its connection so that its messages are redelivered.",
-    Code.NO_CONSUMER: "Start the application that consumes the queue, and check its logs to see why it stopped.",
-    Code.STALLED: "Check the consumer’s logs and dependencies. If it hangs, restart it or close its connection.",
+    Code.NO_CONSUMER: "Start the application that consumes the queue, and check its logs to see why it stopped. "
+    "If the queue is processed in batches, set its work pattern.",
+    Code.STALLED: "Check the consumer’s logs and dependencies. If it hangs, restart it or close its connection. "
+    "If jobs normally take this long, set the queue’s work pattern.",
     Code.FALLING_BEHIND: "Add consumers, or find out what is slowing them down.",
     Code.DEAD_LETTERS_GROW: "Open the failure groups to see why the messages failed. Replay them after the fix.",
     Code.FAILING: "Check the consumer’s errors, and fix or roll back the cause. Then replay any dead letters.",

@@ -10,7 +10,7 @@ from brokers.health.analysis import analyze_snapshot
 from brokers.health.problem import Code
 from brokers.series.metrics import Kind
 from brokers.teams.models import Team
-from brokers.teams.ownership import OwnedBy, Owners
+from brokers.teams.ownership import Owners
 from brokers.teams.routing import NotificationRoute, ProblemRouter, choose_notification_channels
 from dashboard.queries.problems.evidence import Evidence
 from dashboard.queries.problems.incidents import Dependencies
@@ -60,9 +60,8 @@ class Audience:
             teams = self._list_owners(problem, self.list_affected_queues(problem))
             return teams if any(teams) else [problem.team]
         if sources := self._dead_letter_sources.get((fault.vhost, fault.name)):
-            own = self.owners.get_queue_ownership(problem.broker, fault.vhost, fault.name)
-            teams = [team or own.team for team in self._list_owners(problem, sources)]
-            return [*teams, own.team] if own.owned_by is OwnedBy.ASSIGNMENT else teams
+            teams = [team or problem.team for team in self._list_owners(problem, sources)]
+            return [*teams, problem.team] if problem.team else teams
         return [problem.team]
 
     def _list_owners(self, problem: Problem, queues: Iterable[tuple[str, str]]) -> list[Team | None]:

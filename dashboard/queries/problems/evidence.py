@@ -54,7 +54,7 @@ class Evidence:
 
     @property
     def level(self) -> int:
-        """A detected problem notifies again when its level rises: slow consumers stop, or it becomes critical."""
+        """Each level of a detected problem is sent and resolved separately: slow, stopped, critical."""
         if self.alert or self.problem.failed_health_check is Code.FALLING_BEHIND:
             return 0
         return 2 if self.severity == AlertSeverity.CRITICAL else 1
@@ -92,7 +92,7 @@ def iter_evidence(problem: Problem, now_ms: int) -> Iterator[Evidence]:
             yield Evidence(problem, fault.key, alert.rule.name, alert.severity, alert.began_ms, alert)
     if detection := problem.detection:
         # An alert on a backlog may be weeks older than what Warren detected.
-        since_ms = None if problem.alerts and fault.code == BACKLOG else problem.since_ms
+        since_ms = None if problem.alerts and fault.code == BACKLOG else problem.reported_since_ms
         yield Evidence(problem, fault.key, detection.title, str(detection.severity), since_ms or now_ms)
 
 

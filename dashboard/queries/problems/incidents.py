@@ -68,17 +68,23 @@ def _group_by_outage(problems: Sequence[Problem], dependencies: Dependencies, no
         key=lambda one: one.fault,
     ):
         if topic := get_topic(problem.fault, problem.failed_health_check, _get_rule(problem)):
-            outages.setdefault(topic, problem)
+            first = outages.setdefault(topic, problem)
+            if first is not problem and first.fault.code == problem.fault.code:
+                _join_incident(first, problem)  # the same alarm on another node
     leaders = {outage.fault for outage in outages.values()}
     for problem in problems if outages else ():
         if problem.fault in leaders:
             continue
         for cause in dependencies.iter_causes(problem, _get_rule(problem)):
             outage = outages.get(cause.topic)
-            if outage and cause.explains(problem.since_ms or now_ms, outage.since_ms or now_ms, None, now_ms):
-                title = outage.health.title if outage.health else outage.title
-                outage.incident = problem.incident = outage.incident or Incident(outage.fault.key, title, outage.fault)
+            if outage and cause.explains(problem.since_ms or now_ms, outage.reported_since_ms or now_ms, None, now_ms):
+                _join_incident(outage, problem)
                 break
+
+
+def _join_incident(outage: Problem, problem: Problem) -> None:
+    incident = outage.incident or Incident(outage.fault.key, (outage.report or outage).title, outage.fault)
+    outage.incident = problem.incident = incident
 
 
 def _group_by_application(problems: Sequence[Problem], dependencies: Dependencies, now_ms: int) -> None:
@@ -91,7 +97,7 @@ def _group_by_application(problems: Sequence[Problem], dependencies: Dependencie
     for name, own in by_application.items():
         for members in _split_by_start(own, now_ms):
             if len(members) > 1:
-                title = f"No consumers: {formats.isolate_bidi_text(describe_application(name))} stopped consuming"
+                title = f"No consumers since {formats.isolate_bidi_text(describe_application(name))} left"
                 incident = Incident(members[0].fault.key, title)
                 for problem in members:
                     problem.incident = incident

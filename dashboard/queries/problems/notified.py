@@ -1,4 +1,4 @@
-"""Says who was notified about a problem, or why nobody was."""
+"""Reports who was notified about a problem, or why nobody was."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from dashboard.queries.problems.problem import Problem, ProblemStatus
 from dashboard.queries.wording import join_as_english_list
 
 _REASONS: dict[str, str] = {
-    Hold.SILENCED: "the problem is silenced",
+    Hold.SILENCED: "the problem was silenced",
     Hold.ACKNOWLEDGED: "the problem was acknowledged",
     Hold.NO_DATA: "Warren has no current data from the broker",
     Hold.PENDING: "the alert is still pending",
@@ -46,11 +46,11 @@ def describe_notifications(problem: Problem, alert_ids: Sequence[int], now_ms: i
 def _load_recipients(problem: Problem, alert_ids: Sequence[int]) -> list[Recipient]:
     fault, stored = problem.fault, problem.stored
     # Users who can't see nodes get "Publishers blocked" instead of the alarm that was sent.
-    own = Q(topic=ALARM) if fault.code == Code.PUBLISHERS_BLOCKED else Q(problem_key=fault.key)
+    own = Q(topic=ALARM) if fault.code == Code.PUBLISHERS_BLOCKED else Q(problem_key=fault.key, alert=None)
     period = Q(closed_ms=None)
     if stored and stored.ended_ms:
-        period = (period | Q(closed_ms__gte=stored.started_ms)) & Q(first_sent_ms__lte=stored.ended_ms)
-    rows = Recipient.objects.filter(Q(alert__in=alert_ids) | (own & period & Q(alert=None)), broker_id=fault.broker_id)
+        period = (period | Q(ended_ms__gte=stored.started_ms)) & Q(began_ms__lte=stored.ended_ms)
+    rows = Recipient.objects.filter(Q(alert__in=alert_ids) | (own & period), broker_id=fault.broker_id)
     return list(rows.select_related("channel", "notification").defer("notification__message").order_by("pk"))
 
 

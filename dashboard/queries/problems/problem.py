@@ -137,6 +137,11 @@ class Problem:
         return None if self.failed_health_check is Code.ADDED_TWICE else report
 
     @property
+    def reported_since_ms(self) -> int | None:
+        """When the current fault began. An alarm is younger than its problem, which began with high usage."""
+        return (self.health.notice.since_ms if self.health and self.health.notice else None) or self.since_ms
+
+    @property
     def queues(self) -> Sequence[tuple[str, str]]:
         """The vhost and name of each queue that a problem of an exchange, a client or a user affects."""
         if self.health and self.health.notice:

@@ -12,7 +12,8 @@ from brokers.problems.models import Occurrence
 from brokers.series.metrics import Kind
 from dashboard import formats
 from dashboard.queries.alerts.current_values import get_current_value, get_metric_name_to_display
-from dashboard.queries.alerts.firing import format_alert_value
+from dashboard.queries.alerts.effective_threshold import describe_effective_threshold
+from dashboard.queries.alerts.firing import format_current_metric_value
 from dashboard.queries.alerts.rule_descriptions import describe_condition_with_duration
 from dashboard.queries.attention.advice import ADVICE
 from dashboard.queries.attention.queues import describe_queue_problem
@@ -67,8 +68,10 @@ def _describe_alert(facts: VisibleBrokerState, problem: Problem, alert: AlertRep
     rule = alert.rule
     condition = describe_condition_with_duration(rule)
     parts = [f"{condition[:1].upper()}{condition[1:]}."]
+    if threshold := describe_effective_threshold(rule, facts.id, alert.slot, facts.at_ms or 0):
+        parts.append(threshold)
     value = get_current_value(facts.snapshot, Kind(rule.kind), alert.slot, get_metric_name_to_display(rule.measure))
-    if facts.has_fresh_data and not math.isnan(value) and (text := format_alert_value(rule, value)):
+    if facts.has_fresh_data and not math.isnan(value) and (text := format_current_metric_value(rule, value)):
         parts.append(f"{format_quantity(value, 'message')} ready." if rule.states else f"Current value: {text}.")
     if problem.status is ProblemStatus.SUPPRESSED and alert.cause:
         parts.append(f"Suppressed by “{alert.cause}”.")
