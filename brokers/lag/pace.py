@@ -91,7 +91,10 @@ def update_paces(p: dict[str, Floats], m: dict[str, Floats], now: QueueChanges) 
         _resume_after_gap(p, now)
     progress = _detect_progress(p, m, now)
     schedules = hints.has_pattern(WorkPattern.SCHEDULED)
-    only_held = _track_held_messages(p, m, now, progress, schedules & ~hints.blocked, elapsed)
+    has_prompt_work = job.steady >= _HOLDING_S / 2
+    # Tasks that queue up behind scheduled ones are scheduled too, unless the queue normally has prompt work.
+    queued = schedules & hints.full & ~has_prompt_work
+    only_held = _track_held_messages(p, m, now, progress, schedules & (queued | ~hints.blocked), queued, elapsed)
     absent = (now.consumers == 0) & (now.unacked == 0) & (now.ready > 0)
     working = now.has_figures & ~absent & (now.ready + now.unacked > 0) & ~only_held
     # Progress shows only when the counters are read.
@@ -110,12 +113,12 @@ def update_paces(p: dict[str, Floats], m: dict[str, Floats], now: QueueChanges) 
 
     unread_s = np.where(now.counted | now.restarted, 0, (at_ms - m["told_ms"]) / 1000)
     # A worker shares its prefetch limit between queues, so only a queue that it normally acks promptly is to blame.
-    excused = (now.ready == 0) & (
-        only_held | (now.unacked <= p["held"] + now.consumers) | (schedules & (job.steady < _HOLDING_S / 2))
+    excused = only_held | (now.ready == 0) & (
+        (now.unacked <= p["held"] + now.consumers) | (schedules & ~has_prompt_work)
     )
     is_optional = hints.has_pattern(WorkPattern.INTERMITTENT) & (now.consumers == 0)
     pace_s = np.maximum(np.where(p["pattern"] == CODES[WorkPattern.BATCH], away_s, 0), job.usual)
-    backlog = np.where(schedules, now.ready, now.level)
+    backlog = np.where(schedules, now.ready * ~queued, now.level)
     return PaceVerdict(
         may_be_away=away.current < away_limit,
         # A consumer that crashes right after it subscribes doesn't end the problem.
@@ -123,7 +126,7 @@ def update_paces(p: dict[str, Floats], m: dict[str, Floats], now: QueueChanges) 
         & is_overdue(away, away.current, away_limit),
         may_be_busy=excused | (job.current < job_limit),
         stalled=working & ~excused & ~now.blind & is_overdue(job, job.current - unread_s, job_limit),
-        may_grow=(pace_s >= LONG_JOB_S) | (p["burst"] > 0) | (schedules & (now.ready == 0)),
+        may_grow=(pace_s >= LONG_JOB_S) | (p["burst"] > 0) | (schedules & (backlog == 0)),
         growing=track_growth(p, now, backlog, pace_s, elapsed, m["in_pace"]),
         parked=is_optional | (only_held & (p["holding"] > 0) & (at_ms - p["worked_ms"] > 1000 * _HOLDING_S)),
     )
@@ -189,10 +192,16 @@ def _detect_progress(p: dict[str, Floats], m: dict[str, Floats], now: QueueChang
 
 
 def _track_held_messages(
-    p: dict[str, Floats], m: dict[str, Floats], now: QueueChanges, progress: Flags, schedules: Flags, elapsed: float
+    p: dict[str, Floats],
+    m: dict[str, Floats],
+    now: QueueChanges,
+    progress: Flags,
+    schedules: Flags,
+    queued: Flags,
+    elapsed: float,
 ) -> Flags:
     """Return a mask of the queues that contain only messages that consumers are holding on purpose."""
-    has_room = (now.ready == 0) & (now.unacked > 0) & (now.consumers > 0)
+    has_room = ((now.ready == 0) | queued) & (now.unacked > 0) & (now.consumers > 0)
     restart = (now.unacked < p["least"]) | (now.unacked <= now.consumers) | (now.ready > 0)
     p["passes"][restart] = 0
     np.copyto(p["least"], now.unacked, where=now.has_figures & (p["passes"] == 0))
@@ -253,7 +262,9 @@ def _learn_from_progress(
     p["ack_sum"][rows] = kept * p["ack_sum"][rows] + now.acked[rows]
 
     since_s = np.where(p["worked_ms"] > 0, np.minimum((at_ms - p["worked_ms"]) / 1000, 3 * reading_s), 0)
-    job.add_steady_time((progress & ~finished) * since_s)
+    # An isolated ack among held messages is a task that fell due.
+    fell_due = (p["held"] > 0) & (since_s >= 3 * reading_s)
+    job.add_steady_time((progress & ~finished & ~fell_due) * since_s)
     # A batch job leaves once the queue is empty. A client that stays is much better evidence of a service.
     present_s = np.where(now.consumers > 0, elapsed, (progress & ~returned & (now.entered > 0)) * reading_s)
     away.add_steady_time(present_s * np.where(now.ready <= np.fmax(2 * m["in_pace"], 0), 1, 0.2))

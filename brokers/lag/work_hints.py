@@ -29,15 +29,16 @@ class WorkOverride(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class WorkHints:
-    """Each queue's declared pattern and interval (0 if there is none), and whether its workers sit on due tasks."""
+    """Each queue's declared pattern and interval (0 if there is none), and the `workers_*` flags of its details."""
 
     codes: NDArray[np.uint8]
     interval_s: NDArray[np.float64]
     blocked: NDArray[np.bool_]
+    full: NDArray[np.bool_]
 
     @classmethod
     def build_empty(cls, queues: int) -> WorkHints:
-        return cls(np.zeros(queues, dtype=np.uint8), np.zeros(queues), np.zeros(queues, dtype=np.bool_))
+        return cls(np.zeros(queues, dtype=np.uint8), np.zeros(queues), *np.zeros((2, queues), dtype=np.bool_))
 
     def has_pattern(self, pattern: WorkPattern) -> NDArray[np.bool_]:
         matches: NDArray[np.bool_] = self.codes == CODES[pattern]
@@ -51,16 +52,17 @@ def build_work_hints(
     hints, queues = WorkHints.build_empty(len(slots)), directory.by_slot.get(Kind.QUEUE, {})
     for row, slot in enumerate(slots.tolist()):
         if slot in queues and b'"library_pattern"' in queues[slot].detail:
-            hints.codes[row], hints.blocked[row] = _decode_hint(queues[slot].detail)
+            hints.codes[row], hints.blocked[row], hints.full[row] = _decode_hint(queues[slot].detail)
         if slot in overrides:
             hints.codes[row], hints.interval_s[row] = CODES[overrides[slot].pattern], overrides[slot].interval_s
     return hints
 
 
 @lru_cache(maxsize=20_000)
-def _decode_hint(raw: bytes) -> tuple[int, bool]:
+def _decode_hint(raw: bytes) -> tuple[int, bool, bool]:
     try:
         detail = msgspec.json.decode(raw, type=QueueDetail)
     except msgspec.MsgspecError:  # written by a newer version, so treat it as unknown
-        return 0, False
-    return CODES[detail.library_pattern.pattern] if detail.library_pattern else 0, detail.workers_blocked
+        return 0, False, False
+    code = CODES[detail.library_pattern.pattern] if detail.library_pattern else 0
+    return code, detail.workers_blocked, detail.workers_full

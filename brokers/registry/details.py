@@ -75,6 +75,8 @@ class QueueDetail(msgspec.Struct, frozen=True, omit_defaults=True):
     # Celery: the most spare prefetch seen on each channel, by key, and whether every worker sits on due tasks.
     spare_prefetch: tuple[tuple[int, int], ...] = ()
     workers_blocked: bool = False
+    # Celery without global QoS: scheduled tasks fill every worker's prefetch limit, so further tasks stay ready.
+    workers_full: bool = False
 
     @property
     def is_dead_letter_queue(self) -> bool:

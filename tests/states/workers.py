@@ -34,6 +34,7 @@ class Workload:
     is_random: bool = False
     hint: WorkPattern | None = None
     interval_s: float = 0
+    workers_full: bool = False
 
 
 @dataclass
@@ -79,7 +80,9 @@ def judge_workloads(
     """Run each workload on its own queue. Counters and consumer counts are read every `counters_s`."""
     slots, no = np.arange(len(loads), dtype=np.uint32), np.zeros(len(loads), dtype=np.bool_)
     codes = np.array([CODES[load.hint] if load.hint else 0 for load in loads], dtype=np.uint8)
-    hints = WorkHints(codes, np.array([float(load.interval_s) for load in loads]), no)
+    hints = WorkHints(
+        codes, np.array([float(load.interval_s) for load in loads]), no, np.array([load.workers_full for load in loads])
+    )
     trends, outcomes, lasted = QueueTrends(), [Outcome() for _ in loads], np.zeros(len(loads))
     for second, rows in enumerate(zip(*(simulate_metrics(load, seconds, **ages) for load in loads), strict=True)):
         if second % poll_s:

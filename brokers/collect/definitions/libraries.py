@@ -14,11 +14,12 @@ from brokers.registry.slots import ObjectName
 
 
 class LibraryFindings(NamedTuple):
-    """The values for `QueueDetail.library_pattern`, `spare_prefetch` and `workers_blocked`."""
+    """The values for `QueueDetail.library_pattern`, and for its fields of the same names."""
 
     pattern: LibraryPattern | None
     spare_prefetch: tuple[tuple[int, int], ...] = ()
     workers_blocked: bool = False
+    workers_full: bool = False
 
 
 class LibraryRecognizer:
@@ -74,7 +75,7 @@ class LibraryRecognizer:
 
     def _inspect_celery_workers(self, workers: list[Consumer], stored: QueueDetail) -> LibraryFindings:
         """Celery raises its prefetch limit for each scheduled task, so only due tasks use up the spare prefetch."""
-        before, most, blocked = dict(stored.spare_prefetch), {}, []
+        before, most, blocked, full = dict(stored.spare_prefetch), {}, [], []
         for worker in workers:
             channel = self._channels.get(worker.channel.name or "")
             if channel is None or channel.messages_unacknowledged is None:
@@ -83,4 +84,8 @@ class LibraryRecognizer:
             spare = limit - channel.messages_unacknowledged
             most[key] = max(spare, before.get(key, spare))
             blocked.append(limit > 0 and spare < most[key] - 1 and not channel.stats.ack_rate)
-        return LibraryFindings(CELERY, tuple(sorted(most.items())), bool(blocked) and all(blocked))
+            # Without global QoS, as on RabbitMQ 4.3, a consumer keeps the limit that it started with.
+            full.append(0 < 2 * (worker.prefetch_count or 0) <= limit)
+        return LibraryFindings(
+            CELERY, tuple(sorted(most.items())), bool(blocked) and all(blocked), bool(full) and all(full)
+        )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import TypeVar
@@ -193,6 +193,10 @@ def _encode_queue_details(
     counted = detect_amqp091_only_queues(declared.consumers or ())
     clients = list_clients_by_queue(declared.consumers or (), declared.client_names_by_connection)
     libraries = LibraryRecognizer(declared)
+
+    def was_consumed(queue: ObjectName) -> bool:
+        return queue in clients or bool(_decode_stored_detail(before.get(queue)).last_clients)
+
     details = {}
     for name, draft in drafts.items():
         stored = _decode_stored_detail(before.get(name))
@@ -208,7 +212,7 @@ def _encode_queue_details(
             dead_letters_to=part.targets,
             role_unknown=name in uncertain and (stored.type is None or stored.role_unknown),
             letter_faults=part.faults,
-            waits=part.waits,
+            waits=part.waits or _delays_for_consumed_queues(name, draft, part.targets, was_consumed),
             prefetch=limit,
             prefetch_consumers=None if limit is None else consumers,
             last_clients=clients.get(name, stored.last_clients),
@@ -216,14 +220,28 @@ def _encode_queue_details(
             library_pattern=library.pattern,
             spare_prefetch=library.spare_prefetch,
             workers_blocked=library.workers_blocked,
+            workers_full=library.workers_full,
         )
-        if name in declared.stuck and not draft.delays_in_worker:
+        if name in declared.stuck and not (draft.delays_in_worker or library.workers_full):
             job_s = paces.get_work(before[name].slot, detail).job_s if paces and name in before else None
             stuck, silent = confirm_stuck_consumers(declared.stuck[name], stored.silent_channels, job_s, clock.now_ms())
             names = list_stuck_consumer_names(stuck, declared.client_names_by_connection)
             detail = msgspec.structs.replace(detail, stuck_consumers=names, silent_channels=silent)
         details[name] = _encoder.encode(detail.with_dead_letter_override(overrides.get(name)))
     return details
+
+
+def _delays_for_consumed_queues(
+    name: ObjectName, queue: QueueDetail, targets: Sequence[str], was_consumed: Callable[[ObjectName], bool]
+) -> bool:
+    """Return whether a queue behaves like a delay queue: it never had a subscriber, and expires into work queues."""
+    return (
+        bool(targets)
+        and ("x-message-ttl" in queue.arguments or "message-ttl" in queue.effective_policy)
+        and not any(map(dead_letters.is_named_like_dead_letter_queue, (name.name, *targets)))
+        and not was_consumed(name)
+        and all(was_consumed(ObjectName(name.vhost, target)) for target in targets)
+    )
 
 
 def _get_broker_version(declared: BrokerDefinitions) -> str:

@@ -168,7 +168,7 @@ def _fetch_details(broker: Broker, visible: VisibleQueue) -> FetchedQueueDetails
     # A minute without acks proves nothing if jobs are long. The collector watches such consumers for longer.
     is_slow = bool(get_queue_work(visible.facts.snapshot, visible.slot).job_s) and not visible.detail.stuck_consumers
     reads = (
-        partial(_add_channel_details, stalled=stalled, is_slow=is_slow),
+        partial(_add_channel_details, stalled=stalled, is_slow=is_slow or visible.detail.workers_full),
         _add_bindings,
         _add_policy,
         _add_operator_policy,

@@ -180,9 +180,10 @@ def _describe_delayed_messages(detail: QueueDetail, signs: ConsumerStateMetrics)
     if detail.delays_in_worker:
         tasks = format_quantity(signs.ready + signs.unacked, "delayed task")
         return f"{tasks}. Dramatiq workers hold each task unacked until the task is due."
-    if signs.unacked > 0 and signs.ready == 0:
+    if signs.unacked > 0 and not detail.waits:
         held = format_quantity(signs.unacked, "unacked message")
-        return f"Consumers are holding {held}, such as scheduled tasks. No other messages are waiting."
+        behind = f" {format_quantity(signs.ready, 'message')} waiting behind them." if signs.ready > 0 else ""
+        return f"Consumers are holding {held}, such as scheduled tasks.{behind}"
     number = signs.ready or signs.held_back
     waiting = f"{format_quantity(number, 'message')} {'is' if number == 1 else 'are'} waiting"
     if signs.ready > 0:

@@ -52,6 +52,9 @@ def describe_missed_pace(snapshot: LatestSnapshot, slot: int) -> str:
         parts.append(f"last {verb} {_format_roughly((snapshot.at_ms - work.worked_ms) / 1000)} ago")
     text = "; ".join(filter(None, parts))
     sentences = [f"{text[0].upper()}{text[1:]}."] if text else []
+    is_full = decode_object_detail(table.objects[row].detail, QueueDetail).workers_full
+    if is_full and table.get_metric_values("consumers")[row] > 0:
+        sentences.append("Celery’s scheduled tasks may be filling the prefetch limit, which blocks other tasks.")
     names = sorted(set(map(describe_application, get_queue_traits(table.objects[row]).last_consumers)))
     if names:
         shown = format_truncated_list([formats.isolate_bidi_text(name) for name in names[:3]], len(names))
@@ -80,5 +83,5 @@ def _format_interval(work: QueueWork) -> str:
 
 
 def _format_roughly(seconds: float) -> str:
-    step = 5 if seconds < 115 else 60 if seconds < 3300 else 600 if seconds < 36_000 else 3600
+    step = 5 if seconds < 115 else 30 if seconds < 300 else 60 if seconds < 3300 else 600 if seconds < 36_000 else 3600
     return formats.format_duration(step * max(1, round(seconds / step)))
