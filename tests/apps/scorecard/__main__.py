@@ -8,7 +8,7 @@ import os
 import shutil
 import signal
 import sys
-from functools import partial
+from concurrent.futures import ProcessPoolExecutor, as_completed
 from pathlib import Path
 
 import django
@@ -88,16 +88,27 @@ def _score_broker(options: argparse.Namespace, broker: str) -> tuple[list[Row], 
     return [(score_warren(workload, observer), alerts) for workload in workloads], others
 
 
+def _score_brokers(options: argparse.Namespace) -> list[tuple[list[Row], list[str]]]:
+    """Score each broker in its own process. If one fails, the other stops too."""
+    # The child processes inherit this handler, so they stop what they started.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    with ProcessPoolExecutor(len(options.brokers), multiprocessing.get_context("fork"), os.setpgrp) as pool:
+        futures = [pool.submit(_score_broker, options, broker) for broker in options.brokers]
+        try:
+            return [future.result() for future in as_completed(futures)]
+        except BaseException:
+            for child in multiprocessing.active_children():
+                child.terminate()
+            raise
+
+
 def main() -> int:
     options = _parse_arguments()
     if options.list:
         print("\n".join(f"{one.name:<28}{one.suite:<12}{one.team}" for one in WORKLOADS.values()))
         return 0
     print(f"Writing notifications, problems and a timeline to {options.output}.", file=sys.stderr)
-    # The child processes inherit this handler, so they also stop what they started.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    with multiprocessing.get_context("fork").Pool(len(options.brokers), maxtasksperchild=1) as pool:
-        results = list(pool.imap_unordered(partial(_score_broker, options), options.brokers))
+    results = _score_brokers(options)
     rows = sorted((row for rows, _ in results for row in rows), key=lambda row: row[0].workload.on_cluster)
     others = [line for _, lines in results for line in lines]
     print(f"RabbitMQ {options.version}, {'replayed' if options.replay else 'live'}\n\n{format_report(rows)}")

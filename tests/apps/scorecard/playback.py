@@ -20,6 +20,7 @@ from django.test import Client, override_settings
 from brokers.alerts.delivery import courier
 from brokers.collect import claims, tasks
 from brokers.collect.models import PollState
+from brokers.decoders import warm_up_msgspec_decoders
 from brokers.lag.state import ConsumerState
 from brokers.metrics.current_values import get_metric_column
 from brokers.rabbitmq import http
@@ -64,6 +65,7 @@ def play_recording(
     """Return what the teams received and saw. Raises AssertionError if Warren logs an exception."""
     recorded, clock = RecordedBroker(recording, prometheus=prometheus), _SteppedClock(recording.started_s)
     app.loader.import_default_modules()
+    warm_up_msgspec_decoders()
     with _simulate(recorded, clock):
         token, _ = create_token(make_user("scorecard", Role.ADMINISTRATOR), "scorecard")
         call_api = partial(_call_api, Client(headers={"Authorization": f"Bearer {token}", "Host": "localhost"}))

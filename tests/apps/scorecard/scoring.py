@@ -9,7 +9,7 @@ from typing import Any
 
 from tests.apps.scorecard.observer import Observer
 from tests.apps.scorecard.thresholds import Alert
-from tests.apps.scorecard.workload import FALLBACK, Workload
+from tests.apps.scorecard.workload import Workload
 
 # The incidents that get the credit for an alert on an object that no team owns.
 _UNOWNED_RULES = {"node down": "node-down", "memory": "memory-alarm", "connections": "connection-leak"}
@@ -41,8 +41,7 @@ def score_warren(workload: Workload, observer: Observer) -> Score:
     sent = [one for one in _list_firing(observer) if _is_notification_about(workload, one)]
     shown = [one for one in _list_warnings(observer) if _is_problem_about(workload, one)]
     after = [one for one in sent if workload.is_broken(one["at_s"])]
-    owners = {workload.team, FALLBACK} if workload.unowned else {workload.team}
-    owned = [one for one in after if one["channel"] in owners]
+    owned = [one for one in after if one["channel"] == workload.team]
 
     def find_delay(events: list[dict[str, Any]]) -> float | None:
         return min((one["at_s"] - workload.fault_s for one in events if workload.is_broken(one["at_s"])), default=None)
@@ -96,9 +95,8 @@ def _list_warnings(observer: Observer) -> list[dict[str, Any]]:
 
 
 def _get_evidence(notification: dict[str, Any]) -> str:
-    """Leave out the advice, which may list every possible cause."""
-    text = notification["text"].replace(notification["note"], "")
-    return f"{notification['title']}\n{text}"
+    """Leave out the advice and the nearest changes, which may mention any cause."""
+    return "\n".join([notification["title"], *(subject["line"] for subject in notification["objects"])])
 
 
 def _names_cause(workload: Workload, text: str) -> bool:
