@@ -7,6 +7,9 @@ from collections import Counter
 
 import pytest
 
+from brokers.alerts.backtest import run_backtest
+from brokers.alerts.compiled_rule import compile_rule
+from brokers.alerts.document import RuleDocument, document_to_rule
 from brokers.by_broker import clear_broker_caches
 from brokers.clock import now_ms
 from brokers.health.analysis import analyze_snapshot, clear_analysis_cache
@@ -23,6 +26,7 @@ from brokers.series.metrics import Kind
 from brokers.series.store import save_snapshot
 from dashboard.accounts.models import Role
 from dashboard.pages.broker_metrics import find_indices_of_unhealthiest_queues
+from dashboard.queries.alerts.thresholds import build_metric_choices
 from dashboard.queries.queues.urls import build_queue_url
 from tests.health.test_failure_states import fail, fail_on_poison
 from tests.health.worked_queue import Workload, iter_polls
@@ -95,7 +99,9 @@ def test_api_page_and_metrics_agree_with_the_handler() -> None:
     body = client.get(f"/api/v1/brokers/{broker.pk}/queues/v/work").json()
     assert (body["outcomes"]["acked"], body["outcomes"]["rejected"]) == (truth["ack"], truth["reject"])
     assert body["figures"]["failure_ratio"] == pytest.approx(truth["reject"] / truth.total(), abs=0.001)
-    assert [item["name"] for item in client.get("/api/v1/queues?state=failing").json()["items"]] == ["work"]
+    assert [
+        item["name"] for item in client.get(f"/api/v1/brokers/{broker.pk}/queues?state=failing").json()["items"]
+    ] == ["work"]
     assert client.get(f"/api/v1/brokers/{broker.pk}/queues/v/parked").json()["outcomes"]["other"] is None
     page = client.get(build_queue_url(broker.pk, "v", "work")).context["page"]
     assert (page.status.badges[0].word, page.cells["page.outcomes.rejected"].text) == ("Failing", str(truth["reject"]))
@@ -122,3 +128,16 @@ def test_reading_a_queue_is_recorded_after_its_lock_is_gone() -> None:
     with lock_queue(poll(Workload(), 10), "v", "work"):
         pass
     assert [queue.name for queue in BrokerObject.objects.exclude(last_read_ms=None)] == ["work"]
+
+
+def test_rule_on_failure_ratio_is_offered_and_fires_in_a_backtest() -> None:
+    assert "queue.failure_ratio" in [name for _, options in build_metric_choices(Kind.QUEUE, "") for name, _ in options]
+    broker = poll(Workload(fail(0.4)))
+    rule = document_to_rule(
+        RuleDocument.model_validate({"name": "Failures", "measure": "failure_ratio", "above": "20%"})
+    )
+    rule.save()
+    directory = ObjectIndex(broker.pk)
+    directory.refresh()
+    [alert] = run_backtest(compile_rule(rule), broker, directory, now_ms() - 900_000, now_ms())
+    assert directory.by_slot[Kind.QUEUE][alert.slot].name == "work"

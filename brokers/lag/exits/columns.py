@@ -56,7 +56,7 @@ def judge_latest_reading(
     state = np.where(np.isnan(series["delivered"][-2:] + series["total"][-2:]).any(axis=0), np.nan, 0.0)
     ratio = state.copy()
     republishes = np.isin(slots, [found[0] for found in publishers.values() if len(found) == 1])
-    rows = np.flatnonzero(find_unbalanced_queues(series) | republishes)
+    rows = np.flatnonzero(find_unbalanced_queues(series) | republishes | (before > 0))
     if len(rows):
         own_read_s = np.array([own_reads_ms.get(slot, -np.inf) / 1000 for slot in slots[rows].tolist()])
         ledger = build_ledger(readings, routes, slots[rows], publishers)

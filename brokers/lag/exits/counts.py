@@ -42,7 +42,8 @@ class ExitCounts:
 def count_exits(ledger: Ledger, start: Starts | None = None) -> ExitCounts:
     """Count the outcomes since `start`, or else in each queue's default period."""
     if start is None:
-        start = ledger.find_start(SPAN_S, np.maximum(ledger.delivered, ledger.removed), _MIN_DELIVERIES)
+        undelivered = np.maximum(ledger.removed - ledger.returned, 0)
+        start = ledger.find_start(SPAN_S, ledger.delivered + undelivered, _MIN_DELIVERIES)
     span_s = ledger.times_s[-1] - ledger.times_s[start]
     acked, returned = compute_increase(ledger.acked, start), np.maximum(compute_increase(ledger.returned, start), 0)
     refused = _count_refusals(ledger, start, span_s)

@@ -99,7 +99,12 @@ def find_unbalanced_queues(series: Mapping[str, Floats]) -> Flags:
     """Return a mask of the queues from which a message may have left without an ack. This check is cheap."""
     acked = series["acknowledged"] + series["auto_acked"]
     balances = series["delivered"] - acked - series["unacked"], series["published"] - acked - series["total"]
-    unbalanced: Flags = np.any([np.fmax.reduce(values) > np.fmin.reduce(values) for values in balances], axis=0)
+    # A balance that goes up and down by a small part of one reading's acks shows only sampling error.
+    most = np.fmax(acked[-1] - acked[-2], 0) / 5
+    unbalanced = np.zeros(acked.shape[1], dtype=np.bool_)
+    for values in balances:
+        noise = np.clip(-2 * np.fmin.reduce(np.diff(values, axis=0)), 0, most)
+        unbalanced |= np.fmax.reduce(values) - np.fmin.reduce(values) > noise
     return unbalanced
 
 
