@@ -72,7 +72,10 @@ def group_queues_by_consumer_problem(snapshot: LatestSnapshot) -> dict[ConsumerS
     """
     table = snapshot.table(Kind.QUEUE)
     named = table.get_metric_values("consumer_state")
-    is_due = table.get_metric_values("tentative") != 1
+    tentative = table.get_metric_values("tentative")
+    # A low prefetch limit is only a notice, unless the backlog keeps growing.
+    named = np.where((named == ConsumerState.STARVED) & (tentative == 0), ConsumerState.FALLING_BEHIND, named)
+    is_due = (tentative != 1) | (named == ConsumerState.STARVED)
     by_state = {state: np.flatnonzero((named == state) & is_due) for state in TROUBLES}
     # A newly seen queue has no state yet, so use its consumer count.
     stopped = np.where(np.isnan(named), table.get_metric_values("consumers") == 0, named == ConsumerState.STOPPED)

@@ -92,13 +92,13 @@ def _classify_queues(m: dict[str, Floats], now: QueueChanges, pace: PaceVerdict)
     growing = pace.growing & ~(now.blind & alone) & ~(poll.streams & (now.consumers == 0))
     stalled = pace.stalled & ~poll.streams
     abandoned = pace.abandoned & ~(poll.streams | poll.letters | poll.waits | is_open)
-    named[growing] = ConsumerState.FALLING_BEHIND
+    named[growing & (named != ConsumerState.STARVED)] = ConsumerState.FALLING_BEHIND
     named[stalled] = ConsumerState.STALLED
     named[abandoned] = ConsumerState.STOPPED
     named[(pace.parked & ~poll.streams) | (alone & (poll.letters | poll.waits))] = ConsumerState.IDLE
     if poll.worker_delays is not None:
         named[poll.worker_delays & (now.consumers > 0)] = ConsumerState.IDLE
-    is_trouble = is_open | (named == ConsumerState.FALLING_BEHIND) | (named >= ConsumerState.STALLED)
+    is_trouble = is_open | (named >= ConsumerState.FALLING_BEHIND)
     return named, is_trouble & ~(growing | stalled | abandoned)
 
 

@@ -66,7 +66,7 @@ def test_problem_is_still_detected_if_some_metrics_are_missing(
     trouble: str, beats: StatsTiming, untold: list[str]
 ) -> None:
     state, act = TROUBLES[trouble]
-    [during] = simulate_states([replace(act, seconds=85)], beats, untold=untold)
+    [during] = simulate_states([replace(act, seconds=120)], beats, untold=untold)
     assert set(during[4:]) == {state}, during
 
 

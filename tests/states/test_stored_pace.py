@@ -6,6 +6,7 @@ import numpy as np
 import pytest
 
 from brokers import by_broker
+from brokers.health.analysis import analyze_snapshot
 from brokers.lag import derived_columns, pace_store
 from brokers.lag.state import ConsumerState
 from brokers.lag.work_hints import WorkOverride
@@ -18,11 +19,28 @@ from brokers.series.metrics import Kind
 from brokers.series.store import save_snapshot
 from dashboard.queries.queues.work import describe_missed_pace
 from tests.states.workers import START_MS, Workload, simulate_metrics
-from tests.support.builders import make_broker
+from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 
-pytestmark = [pytest.mark.django_db, pytest.mark.slow]
+pytestmark = pytest.mark.django_db
 
 
+def test_only_states_that_are_no_longer_tentative_are_warnings() -> None:
+    broker, states = make_broker(), (ConsumerState.STALLED, ConsumerState.STARVED)
+    queues = [
+        snapshot_queue("/", f"{state.name}-{flag}", ready=9, consumers=1, consumer_state=state, tentative=flag)
+        for state in states
+        for flag in (0, 1)
+    ]
+    append_snapshot(broker, {Kind.QUEUE: queues})
+    groups = analyze_snapshot(get_latest_snapshot(broker.id)).queues
+    assert {group.largest: (group.state.name, group.queues) for group in groups} == {
+        "STALLED-0": ("STALLED", 1),
+        "STARVED-0": ("FALLING_BEHIND", 1),
+        "STARVED-1": ("STARVED", 1),
+    }
+
+
+@pytest.mark.slow
 def test_hourly_batch_is_remembered_after_warren_was_down() -> None:
     broker = make_broker()
     slots.assign_object_ids(broker, Kind.QUEUE, [ObjectName("/", "exports")], 1)

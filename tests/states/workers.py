@@ -91,6 +91,7 @@ def judge_workloads(
         metrics = {name: np.array([float(row[name]) for row in rows]) for name in names}
         poll = QueuePoll(START_MS + 1000 * second, slots, metrics, no, no, no, hints=hints)
         trends, states = update_consumer_states(trends, poll)
+        states[states == ConsumerState.STARVED] = ConsumerState.FALLING_BEHIND
         warns = np.isin(states, _WARNINGS) & (trends.columns["tentative"] == 0)
         lasted = (lasted + poll_s) * warns
         for row in np.flatnonzero(warns):
