@@ -26,8 +26,8 @@ from dashboard.queries.problems.problem import RANKS
 EVERY_MS, _REST_FACTOR, LONGEST_REST_MS = 300_000, 100, 900_000
 # After a change through Warren, it runs early, aiming at 5% of the time.
 _EARLY_MS, _EARLY_REST_FACTOR, _LONGEST_EARLY_REST_MS = 10_000, 20, 120_000
-# Checks start every 15 seconds, so an urgent check runs every 30 seconds, however long it takes.
-URGENT_EVERY_MS = 23_000
+# Checks start every 15 seconds, so an urgent check runs every 30 or 60 seconds, however long it takes.
+URGENT_EVERY_MS, EVERY_MINUTE_MS = 23_000, 53_000
 # If a check doesn't finish, for example because its process died, it runs again after this time.
 _LEASE_MS, _URGENT_LEASE_MS = 900_000, 60_000
 _AFTER_CHANGE = Q(code__endswith="_after_change")

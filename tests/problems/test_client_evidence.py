@@ -34,10 +34,11 @@ def test_a_publisher_is_named_only_if_its_rate_fits_no_other_exchange():
     assert match_publishers({web: 9, worker: 2}, 3, [2, 4]) == []
 
 
-def find_leak_minute(count_at, minutes=90):
-    history = []
-    for minute in range(minutes):
-        history = add_reading(history, Reading(minute * 60_000, int(count_at(minute))))
+def find_leak_minute(count_at, minutes=90, skipped=()):
+    history, listed_ms = [], 0
+    for minute in sorted(set(range(minutes)) - set(skipped)):
+        history = add_reading(history, Reading(minute * 60_000, int(count_at(minute))), listed_ms)
+        listed_ms = minute * 60_000
         assert len(history) < 80
         if find_steady_growth(history, minute * 60_000):
             return minute
@@ -47,6 +48,7 @@ def find_leak_minute(count_at, minutes=90):
 def test_steady_growth_is_a_leak():
     assert find_leak_minute(lambda minute: 43 + 50 * minute) <= 6
     assert find_leak_minute(lambda minute: 3 + 2 * minute) <= 9
+    assert find_leak_minute(lambda minute: 3 + 2 * minute, skipped=(4, 5, 6, 7)) <= 9
     assert find_leak_minute(lambda minute: 20 + 5 * max(0, minute - 30) + minute % 3) <= 39
     assert find_leak_minute(lambda minute: 3 + minute / 4, 300) <= 240
 

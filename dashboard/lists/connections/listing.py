@@ -9,6 +9,7 @@ from enum import StrEnum
 import numpy as np
 
 from brokers.rabbitmq.clients import ClientConnection, ClientState
+from brokers.usage.names import normalize_client_name
 from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells
@@ -45,7 +46,7 @@ class ConnectionsQuery(ListQuery):
     name: str = declare_text_filter(
         "Part of the client name, user or host, case-insensitive.", "Any client", longest=LONGEST
     )
-    client: str = declare_text_filter("Exact client name.", "Show all clients")
+    client: str = declare_text_filter("Exact client name, or the name that a problem shows for it.", "Show all clients")
     blocked: bool = declare_boolean_filter(
         "Only blocked connections.",
         "Not only blocked",
@@ -126,7 +127,11 @@ class Connections(Listing[ConnectionsQuery, ConnectionRows, ConnectionRowData]):
         matches = [
             line
             for line in rows.singles
-            if line.matches_search_and_vhost(search, query.vhost) and query.client in {"", line.first_connection.client}
+            if line.matches_search_and_vhost(search, query.vhost)
+            and (
+                not query.client
+                or query.client in {line.first_connection.client, normalize_client_name(line.first_connection.client)}
+            )
         ]
         counts = {name: sum(map(test, (line.first_connection for line in matches))) for name, test in _QUICK.items()}
         counts["all"] = len(matches)

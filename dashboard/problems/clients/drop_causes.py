@@ -27,8 +27,8 @@ _MQTT_EXCHANGE: Final = "amq.topic"
 _MAX_EXCHANGES: Final = 10
 _MAX_DELETIONS: Final = 20
 _DELETIONS: Final = ("binding.delete", "queue.delete", "exchange.delete")
-# Earlier releases count a delivered direct reply-to message as dropped by the default exchange.
-_COUNTS_REPLIES_AS_ROUTED: Final = (4, 2)
+# RabbitMQ 3.10 counts a delivered direct reply-to message as dropped by the default exchange, and 4.3 does not.
+_COUNTS_REPLIES_AS_ROUTED: Final = (4, 3)
 
 
 class Routing(msgspec.Struct):

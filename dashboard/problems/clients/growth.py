@@ -12,6 +12,7 @@ from brokers.clock import HOUR_MS, MINUTE_MS
 _PERIODS: Final = ((6 * MINUTE_MS, 100), (9 * MINUTE_MS, 15), (HOUR_MS, 30), (4 * HOUR_MS, 40), (24 * HOUR_MS, 50))
 # Each part of a period must have at least half of its share of the growth.
 _PARTS: Final = 4
+_LONGEST_GAP_MS: Final = 5 * MINUTE_MS
 
 
 class Reading(NamedTuple):
@@ -21,10 +22,19 @@ class Reading(NamedTuple):
     value: int
 
 
-def add_reading(history: list[Reading], reading: Reading) -> list[Reading]:
-    """Return the history with a new reading. Older readings are thinned out, so a day takes fewer than 80."""
+def add_reading(history: list[Reading], reading: Reading, unchanged_ms: int) -> list[Reading]:
+    """Return the history with a new reading. Older readings are thinned out, so a day takes fewer than 80.
+
+    The previous value held until `unchanged_ms`. The change is spread over a short gap since then, such as a restart.
+    """
     if history and history[-1].value == reading.value:
         return history
+    if history and (gap_ms := reading.at_ms - unchanged_ms) <= _LONGEST_GAP_MS:
+        before, steps = history[-1].value, round(gap_ms / MINUTE_MS)
+        history = history + [
+            Reading(unchanged_ms + step * gap_ms // steps, before + step * (reading.value - before) // steps)
+            for step in range(1, steps)
+        ]
     kept: dict[tuple[int, int], Reading] = {}
     for one in history:
         age_ms = reading.at_ms - one.at_ms

@@ -26,13 +26,13 @@ from brokers.usage.names import normalize_client_name
 from brokers.usage.operations import AMQP_091
 from brokers.usage.polling import MAX_CONNECTIONS
 from dashboard import formats
-from dashboard.problems.checks import CheckResult, load_check_state
+from dashboard.problems.checks import EVERY_MINUTE_MS, CheckResult, load_check_state
 from dashboard.problems.clients.growth import Reading, add_reading, find_steady_growth
 from dashboard.problems.clients.queues import find_queues_of_user, pair_with_vhost
 from dashboard.problems.clients.reading import clean_name, get_api, load_definitions, report_failed_request
 
 # Connections are listed after a polled total has risen by this much, about once a minute, or less often if many.
-_RISE, _LIST_EVERY_MS, _MS_PER_CONNECTION = 2, 50_000, 20
+_RISE, _LIST_EVERY_MS, _MS_PER_CONNECTION = 2, 50_000, 12
 # A history is kept for the largest holders, from this number of connections or channels.
 _MIN_TRACKED, _MAX_TRACKED = 3, 300
 _PLATEAU_MS: Final = 15 * MINUTE_MS
@@ -66,6 +66,8 @@ class _Leak(msgspec.Struct):
 
 class _State(msgspec.Struct):
     listed_ms: int = 0
+    # Until then, the totals showed no rise since the last listing.
+    unchanged_ms: int = 0
     # The lowest totals of connections and channels since the last listing.
     lowest: tuple[float, ...] = (0, 0)
     histories: dict[_Holder, list[Reading]] = {}
@@ -77,7 +79,7 @@ class _State(msgspec.Struct):
 def find_leaks(broker: Broker, now_ms: int) -> CheckResult:
     """Return a problem for each leaking client. The broker is queried only if its totals rise or a leak is open."""
     state, snapshot = load_check_state(broker, CheckType.LEAKS, _State), get_latest_snapshot(broker.pk)
-    result = CheckResult(state=state)
+    result = CheckResult(state=state, every_ms=EVERY_MINUTE_MS)
     if snapshot is None:
         return result
     totals = tuple(snapshot.table(Kind.BROKER).get_value(0, name) for name in ("connections", "channels"))
@@ -90,7 +92,9 @@ def find_leaks(broker: Broker, now_ms: int) -> CheckResult:
             state.listed_ms = now_ms
             with report_failed_request(result):
                 _update_leaks(broker, state, now_ms, can_list_channels=totals[1] <= _MAX_CHANNELS)
-                state.lowest = totals
+                state.lowest, state.unchanged_ms = totals, now_ms
+        elif not has_risen:
+            state.unchanged_ms = max(state.unchanged_ms, snapshot.at_ms)
     # A client's instances share one problem, which describes the worst instance.
     worst = {
         _get_problem_key(holder): (holder, leak)
@@ -122,7 +126,10 @@ def _update_leaks(broker: Broker, state: _State, now_ms: int, *, can_list_channe
     groups, list_channels = _group_connections(api.list_connections()), cache(api.list_channel_activity)
     counts = {key: int(group[0].channels or 0) if key.connection else len(group) for key, group in groups.items()}
     tracked = heapq.nlargest(_MAX_TRACKED, (key for key in counts if counts[key] >= _MIN_TRACKED), counts.__getitem__)
-    state.histories = {key: add_reading(state.histories.get(key, []), Reading(now_ms, counts[key])) for key in tracked}
+    state.histories = {
+        key: add_reading(state.histories.get(key, []), Reading(now_ms, counts[key]), state.unchanged_ms)
+        for key in tracked
+    }
     state.in_use_ms = {key: at_ms for key, at_ms in state.in_use_ms.items() if now_ms - at_ms < _RECHECK_USE_MS}
     known, leaks = {_get_problem_key(holder): leak for holder, leak in state.leaks.items()}, {}
     for holder, history in state.histories.items():

@@ -12,14 +12,22 @@ from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
 from brokers.registry.connections import get_http_clients
 from brokers.registry.models import Broker
+from brokers.series.latest_snapshot import LatestSnapshot
+from brokers.series.metrics import Kind
 from brokers.usage.names import replace_nul_characters
 from dashboard.problems.checks import CheckResult
 from dashboard.queries.wording import format_truncated_list
 from dashboard.timeline.models import Baseline
 from dashboard.timeline.state import State, deserialize_state
 
+_MANY_QUEUES: Final = 5_000
 _NAMED: Final = 3
 _NAME_LENGTH: Final = 255
+
+
+def is_large(snapshot: LatestSnapshot) -> bool:
+    """Return whether a broker has so many queues that its counters are polled less often than the checks run."""
+    return len(snapshot.table(Kind.QUEUE).slots) > _MANY_QUEUES
 
 
 def get_api(broker: Broker) -> Management:

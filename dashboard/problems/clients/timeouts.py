@@ -23,9 +23,10 @@ from brokers.series.read import read_series
 from brokers.usage.models import Observation
 from brokers.usage.operations import UsageOperation
 from dashboard import formats
-from dashboard.problems.checks import CheckResult, load_check_state
+from dashboard.problems.checks import EVERY_MINUTE_MS, CheckResult, load_check_state
 from dashboard.problems.clients.reading import (
     get_api,
+    is_large,
     load_definitions,
     load_release,
     quote_names,
@@ -41,6 +42,8 @@ _DEFAULT_TIMEOUT_MS: Final = 30 * MINUTE_MS
 _QUORUM_ONLY: Final = (4, 3)
 # Histories read in one run.
 _MAX_EXAMINED: Final = 10
+# On a large broker, some queue always has a stray redelivery, and reading its history is expensive.
+_MIN_REDELIVERED_IF_LARGE: Final = 4
 _MARGIN_MS: Final = 4 * MINUTE_MS
 # Reports of a timeout that are this close are about the same timeout.
 _SAME_MS: Final = 45_000
@@ -83,7 +86,7 @@ class _State(msgspec.Struct):
 def find_consumer_timeouts(broker: Broker, now_ms: int) -> CheckResult:
     """Return a problem for each queue with a recent consumer timeout, and add new timeouts to the timeline."""
     state, snapshot = load_check_state(broker, CheckType.TIMEOUTS, _State), get_latest_snapshot(broker.pk)
-    result = CheckResult(state=state)
+    result = CheckResult(state=state, every_ms=EVERY_MINUTE_MS if snapshot and is_large(snapshot) else None)
     if snapshot is None:
         return result
     if snapshot.at_ms > state.polled_ms:
@@ -109,6 +112,7 @@ def _update_suspects(snapshot: LatestSnapshot, state: _State) -> None:
     rows = np.flatnonzero((gauges[0] > 0) | np.isin(table.slots, list(state.holding)))
     values = np.column_stack([*gauges, snapshot.get_last_counter_values(Kind.QUEUE, "redelivered")])[rows]
     holding, state.suspects = {}, {}
+    least = _MIN_REDELIVERED_IF_LARGE if is_large(snapshot) else 1
     for slot, (unacked, ready, consumers, redelivered) in zip(table.slots[rows].tolist(), values.tolist(), strict=True):
         since_ms = state.polled_ms
         if before := state.holding.get(slot):
@@ -116,7 +120,7 @@ def _update_suspects(snapshot: LatestSnapshot, state: _State) -> None:
             share = RETURNED_SHARE * before.unacked / max(1, before.consumers)
             is_released = unacked == 0 and ready - before.ready >= share
             has_left = consumers < before.consumers or is_released
-            if not has_left and not redelivered - before.redelivered >= share:
+            if not has_left and not redelivered - before.redelivered >= max(share, least):
                 since_ms = before.since_ms
             # A queue with constant redeliveries never holds its messages for a whole run.
             elif has_left or before.since_ms < state.polled_ms:

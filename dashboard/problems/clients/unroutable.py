@@ -74,6 +74,8 @@ class _Episode(msgspec.Struct):
 
 class _State(msgspec.Struct):
     counted_ms: int = 0
+    # The end of the last gap in polling, during which drops may have continued.
+    resumed_ms: int = 0
     # By exchange ID.
     episodes: dict[int, _Episode] = {}
     channel_counters: ExchangeCounts = {}
@@ -145,12 +147,14 @@ def _count_by_channel(broker: Broker, snapshot: LatestSnapshot, state: _State, r
 
 
 def _update_episodes(state: _State, interval: Interval) -> None:
+    if interval.start_ms > state.counted_ms:
+        state.resumed_ms = interval.start_ms
     for slot, drops in interval.drops.items():
         state.episodes.setdefault(slot, _Episode()).add(_Sample(interval.start_ms, interval.end_ms, drops))
     for slot, episode in list(state.episodes.items()):
         # Messages can be counted as received in one interval, and as routed in the next.
         was_routed_late = slot in interval.surplus and not episode.started_ms
-        if was_routed_late or interval.end_ms - episode.samples[-1].end_ms >= episode.quiet_ms:
+        if was_routed_late or interval.end_ms - max(episode.samples[-1].end_ms, state.resumed_ms) >= episode.quiet_ms:
             del state.episodes[slot]
     state.counted_ms = interval.end_ms
 
