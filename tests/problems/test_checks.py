@@ -130,7 +130,12 @@ def test_a_late_check_is_shown() -> None:
 
 def test_an_alert_on_an_exchanges_drops_shares_the_detected_problems_row() -> None:
     broker = store_poll(snapshot_queue("a", "mail", ready=0, consumers=1))
-    fire_alert(Rule.objects.create(name="Drops", kind="exchange", measure="drop_rate"), broker, "a", "shop")
+    fire_alert(
+        Rule.objects.create(name="Drops", kind="exchange", measure="drop_rate", above=0, changed_ms=0),
+        broker,
+        "a",
+        "shop",
+    )
     record_new_and_resolved_problems(now_ms())
     tasks.check_urgent()
     fault = ProblemIdentity(broker.pk, "exchange", "a", "shop", "unroutable")

@@ -76,9 +76,9 @@ class _State(msgspec.Struct):
 
     polled_ms: int = 0
     holding: dict[int, _Holding] = {}
-    # Queues that may have had a requeue, with the start of the hold and the last poll before the requeue. They are
+    # Queues that may have had a requeue, with the metrics and time of the last run before the requeue. They are
     # examined one run later, when all of their metrics have caught up.
-    suspects: dict[int, tuple[int, int]] = {}
+    suspects: dict[int, tuple[_Holding, int]] = {}
     requeues: dict[int, Requeue] = {}
     timeouts: dict[int, _Timeout] = {}
 
@@ -90,6 +90,7 @@ def find_consumer_timeouts(broker: Broker, now_ms: int) -> CheckResult:
     if snapshot is None:
         return result
     if snapshot.at_ms > state.polled_ms:
+        state.suspects = {slot: one for slot, one in state.suspects.items() if _is_confirmed(snapshot, slot, one[0])}
         _find_new_timeouts(broker, snapshot, state, result)
         _update_suspects(snapshot, state)
     table = snapshot.table(Kind.QUEUE)
@@ -112,7 +113,6 @@ def _update_suspects(snapshot: LatestSnapshot, state: _State) -> None:
     rows = np.flatnonzero((gauges[0] > 0) | np.isin(table.slots, list(state.holding)))
     values = np.column_stack([*gauges, snapshot.get_last_counter_values(Kind.QUEUE, "redelivered")])[rows]
     holding, state.suspects = {}, {}
-    least = _MIN_REDELIVERED_IF_LARGE if is_large(snapshot) else 1
     for slot, (unacked, ready, consumers, redelivered) in zip(table.slots[rows].tolist(), values.tolist(), strict=True):
         since_ms = state.polled_ms
         if before := state.holding.get(slot):
@@ -120,14 +120,24 @@ def _update_suspects(snapshot: LatestSnapshot, state: _State) -> None:
             share = RETURNED_SHARE * before.unacked / max(1, before.consumers)
             is_released = unacked == 0 and ready - before.ready >= share
             has_left = consumers < before.consumers or is_released
-            if not has_left and not redelivered - before.redelivered >= max(share, least):
+            if not has_left and not redelivered - before.redelivered >= share:
                 since_ms = before.since_ms
             # A queue with constant redeliveries never holds its messages for a whole run.
             elif has_left or before.since_ms < state.polled_ms:
-                state.suspects[slot] = before.since_ms, state.polled_ms
+                state.suspects[slot] = before, state.polled_ms
         if unacked > 0:
             holding[slot] = _Holding(since_ms, unacked, ready, consumers, redelivered)
     state.holding, state.polled_ms = holding, snapshot.at_ms
+
+
+def _is_confirmed(snapshot: LatestSnapshot, slot: int, before: _Holding) -> bool:
+    """Return whether a suspect has lost a consumer, or has redelivered the messages."""
+    table = snapshot.table(Kind.QUEUE)
+    if (row := table.find_row(slot)) is None:
+        return False
+    redelivered = float(snapshot.get_last_counter_values(Kind.QUEUE, "redelivered")[row]) - before.redelivered
+    least = _MIN_REDELIVERED_IF_LARGE if is_large(snapshot) else 1
+    return table.get_value(slot, "consumers") < before.consumers or redelivered >= least
 
 
 def _find_new_timeouts(broker: Broker, snapshot: LatestSnapshot, state: _State, result: CheckResult) -> None:
@@ -162,7 +172,7 @@ def _examine(
     setting = get_effective_value("consumer-timeout", detail.arguments, detail.effective_policy, detail.type)
     is_set = isinstance(setting, int) and load_release(broker) >= (3, 12)
     known_ms = setting if is_set else min((one.timeout_ms for one in subscribers if one.timeout_ms), default=0)
-    timeout_ms, (since_ms, after_ms) = known_ms or _DEFAULT_TIMEOUT_MS, state.suspects[queue.slot]
+    timeout_ms, ((since_ms, *_), after_ms) = known_ms or _DEFAULT_TIMEOUT_MS, state.suspects[queue.slot]
     if after_ms - since_ms + _MARGIN_MS < known_ms and not logged:
         return None
     start_ms = max(since_ms, after_ms - timeout_ms) - _MARGIN_MS
