@@ -24,7 +24,11 @@ def track_growth(
     p: dict[str, Floats], now: QueueChanges, backlog: Floats, pace_s: Floats, elapsed_s: float, publish_rate: Floats
 ) -> Flags:
     """Update the growth columns, and return a mask of the queues whose consumers are too slow."""
-    rows = np.flatnonzero(now.has_figures & ((backlog > 0) | (p["peak"] > 0)))
+    # A backlog that was there before the first poll is not a rise.
+    first = np.flatnonzero(now.has_figures & np.isnan(now.grew) & (p["peak"] == 0))
+    for name in ("base", "peak", "step"):
+        p[name][first] = backlog[first]
+    rows = np.flatnonzero(now.has_figures & ((backlog != p["base"]) | (backlog != p["peak"])))
     g = {name: p[name][rows] for name in GROWTH_COLUMNS}
     level, pace, noise, rate = backlog[rows], pace_s[rows], now.noise[rows], np.nan_to_num(publish_rate[rows])
     g["peak_age"] += elapsed_s

@@ -58,13 +58,15 @@ class PaceVerdict:
     parked: Flags
 
 
-def copy_pace_columns(paces: Table | None, slots: Slots) -> dict[str, Floats]:
-    """Return modifiable pace columns for the given queues."""
+def select_pace_columns(paces: Table | None, slots: Slots) -> dict[str, Floats]:
+    """Return writable pace columns for the given queues. They may share their memory with `paces`."""
     known = paces.columns if paces is not None else {}
     if paces is not None and not np.array_equal(paces.slots, slots):
         align = build_reorder_function(paces.slots, slots)
         known = {name: align(values, 0) for name, values in known.items()}
-    return {name: known[name].copy() if name in known else np.zeros(len(slots)) for name in COLUMNS}
+    return {
+        name: np.require(known[name], requirements="W") if name in known else np.zeros(len(slots)) for name in COLUMNS
+    }
 
 
 def keep_missing_queues(before: Table | None, now: Table, at_ms: int) -> Table:
@@ -78,7 +80,7 @@ def keep_missing_queues(before: Table | None, now: Table, at_ms: int) -> Table:
         return now
     slots = np.concatenate([now.slots, before.slots[kept]])
     order = np.argsort(slots)
-    old = copy_pace_columns(before, before.slots[kept])
+    old = select_pace_columns(before, before.slots[kept])
     return Table(slots[order], {name: np.concatenate([now.columns[name], old[name]])[order] for name in COLUMNS})
 
 
@@ -100,8 +102,10 @@ def update_paces(p: dict[str, Floats], m: dict[str, Floats], now: QueueChanges) 
     # Progress shows only when the counters are read.
     reading_s = np.fmax(m["apart_ms"] / 1000, elapsed)
     _advance_clocks(p, now, progress, absent, working, elapsed, reading_s)
-    _learn_from_progress(p, m, now, progress, elapsed, reading_s)
-    _name_patterns(p, m, now, progress)
+    # On a large broker, most polls read only the depths.
+    if progress.any() or now.consumers_told.any():
+        _learn_from_progress(p, m, now, progress, reading_s)
+        _name_patterns(p, m, now, progress)
 
     away_s, job_s = _apply_hints(p, hints)
     away_limit = _allow_absence(away_s) + (away_s > 0) * (reading_s - elapsed)
@@ -157,6 +161,8 @@ def _apply_hints(p: dict[str, Floats], hints: WorkHints) -> tuple[Floats, Floats
     away_s, job_s = _get_away_seconds(p), get_job_seconds(p)
     polled, batch, long_jobs = map(hints.has_pattern, (WorkPattern.POLLED, WorkPattern.BATCH, WorkPattern.LONG_JOBS))
     away_s = np.maximum(away_s, (polled | (p["polled"] >= 1)) * _POLL_S)
+    if not hints.codes.any():
+        return away_s, job_s
     away_s[batch & ((p["away.samples"] < 2) | (p["away.usual"] == 0))] = _ASSUMED_BATCH_S
     job_s[long_jobs & ((p["job.samples"] < 2) | (job_s == 0))] = _ASSUMED_JOB_S
     away_s[hints.has_pattern(WorkPattern.SUBSCRIBED)] = 0
@@ -243,7 +249,7 @@ def _advance_clocks(
 
 
 def _learn_from_progress(
-    p: dict[str, Floats], m: dict[str, Floats], now: QueueChanges, progress: Flags, elapsed: float, reading_s: Floats
+    p: dict[str, Floats], m: dict[str, Floats], now: QueueChanges, progress: Flags, reading_s: Floats
 ) -> None:
     at_ms, away, job = now.tick.at_ms, get_pauses(p, "away"), get_pauses(p, "job")
     shortest = np.maximum(SHORTEST_S + 2, 1.5 * reading_s)
@@ -266,7 +272,8 @@ def _learn_from_progress(
     fell_due = (p["held"] > 0) & (since_s >= 3 * reading_s)
     job.add_steady_time((progress & ~finished & ~fell_due) * since_s)
     # A batch job leaves once the queue is empty. A client that stays is much better evidence of a service.
-    present_s = np.where(now.consumers > 0, elapsed, (progress & ~returned & (now.entered > 0)) * reading_s)
+    counted_s = now.consumers_told * np.fmin((at_ms - m["consumers_ms"]) / 1000, reading_s)
+    present_s = np.where(now.consumers > 0, counted_s, (progress & ~returned & (now.entered > 0)) * reading_s)
     away.add_steady_time(present_s * np.where(now.ready <= np.fmax(2 * m["in_pace"], 0), 1, 0.2))
     p["worked_ms"][progress] = at_ms
     for name in ("away.current", "job.current", "busy", "requeued"):

@@ -11,7 +11,7 @@ import msgspec
 import numpy as np
 
 from brokers.by_broker import BrokerCache
-from brokers.lag.pace import copy_pace_columns, get_job_seconds
+from brokers.lag.pace import get_job_seconds, select_pace_columns
 from brokers.lag.work_hints import CODES, WorkOverride
 from brokers.libraries.work_patterns import CELERY, WorkPattern
 from brokers.registry.details import QueueDetail
@@ -53,7 +53,7 @@ class BrokerPaces:
 
     def __init__(self, learned: Snapshot | None, overrides: Mapping[int, WorkOverride]) -> None:
         table = learned.table(Kind.QUEUE) if learned else Table(np.empty(0, dtype=np.uint32), {})
-        p = copy_pace_columns(table, table.slots)
+        p = select_pace_columns(table, table.slots)
         away_s = np.where((p["cycle"] > 0) & (p["pattern"] == CODES[WorkPattern.BATCH]), p["cycle"], p["away.usual"])
         self._rows = {slot: row for row, slot in enumerate(table.slots.tolist())}
         self._values = np.column_stack([p["pattern"], away_s, get_job_seconds(p), p["worked_ms"]])

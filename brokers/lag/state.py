@@ -14,7 +14,7 @@ from enum import IntEnum
 
 import numpy as np
 
-from brokers.lag.pace import PaceVerdict, copy_pace_columns, keep_missing_queues, update_paces
+from brokers.lag.pace import PaceVerdict, keep_missing_queues, select_pace_columns, update_paces
 from brokers.lag.queue_trends import (
     COUNTERS,
     FORGET_MS,
@@ -60,11 +60,12 @@ SEEN_MS, GROWS_MS = 60_000, 180_000
 def update_consumer_states(memory: QueueTrends, poll: QueuePoll) -> tuple[QueueTrends, Floats]:
     """Return the updated queue trends and each queue's `ConsumerState` after a new poll.
 
-    An unknown state is NaN. The trends are reset if there was a long gap since the previous poll.
+    An unknown state is NaN. The trends are reset if there was a long gap since the previous poll. The paces in
+    `memory` are updated in place.
     """
     with np.errstate(invalid="ignore", divide="ignore", over="ignore"):
         m, now = update_trends(memory, poll)
-        paces = copy_pace_columns(memory.paces, poll.slots)
+        paces = select_pace_columns(memory.paces, poll.slots)
         named, tentative = _classify_queues(m, now, update_paces(paces, m, now))
         m["tentative"] = tentative.astype(np.float64)
         save_poll_values(m, now, named)
