@@ -10,7 +10,8 @@ import numpy as np
 from brokers.health.outcomes import ExitHistory
 from brokers.lag.exits.counts import SPAN_S, count_exits
 from brokers.lag.exits.failure_state import is_significant
-from brokers.lag.exits.ledger import compute_increase
+from brokers.lag.exits.ledger import compute_increase, pick
+from brokers.lag.exits.readings import select_series
 
 # Fewer new messages than this are a trickle, however quiet their source is.
 _MIN_GROWTH = 10
@@ -36,6 +37,8 @@ class _Traffic:
     recent_acked: float = 0
     recent_published: float = 0
     was_reported: bool = False
+    recent_failed: float = 0
+    recent_growth: float = 0
 
 
 def trace_dead_letter_growth(
@@ -46,7 +49,7 @@ def trace_dead_letter_growth(
     involved = {other for slot in grown for other in (slot, *routes.sources.get(slot, ()), *publishers.get(slot, ()))}
     traffic = _measure_traffic(history, involved)
     traced = {}
-    for slot, count in grown.items():
+    for slot, growth in grown.items():
         republishers = publishers.get(slot, [])
         sent = {source: traffic[source].dead_lettered for source in routes.sources.get(slot, ())}
         for source in republishers:
@@ -54,6 +57,9 @@ def trace_dead_letter_growth(
         least = max(1, _MIN_SHARE * max(sent.values(), default=0)) if len(sent) > 1 else 0
         sources = sorted((source for source in sent if sent[source] >= least), key=lambda source: -sent[source])
         is_reported = any(source in reported or traffic[source].was_reported for source in sources[:1])
+        # A source that has just begun to fail gets time to be reported itself.
+        is_pending = any(traffic[source].recent_failed > 0 for source in sources)
+        count = max(0, growth - traffic[slot].recent_growth) if is_pending else growth
         # If the source is uncertain, assume that the quietest candidate is the one that is failing.
         candidates = [traffic[source] for source in sources or republishers or sent]
         acked = [queue.acked for queue in candidates]
@@ -75,9 +81,11 @@ def _measure_traffic(history: ExitHistory, slots: Collection[int]) -> dict[int, 
         [part.failed - part.moved + part.expired + part.over_length_limit for part in (whole, recent)], axis=0
     )
     start = ledger.find_start(SPAN_S, ledger.acked, 0)
+    depths = select_series(history.readings[-1:], ledger.slots)["total"][0]
     columns = (
         *(dead_lettered, whole.moved, whole.acked),
         *(compute_increase(ledger.acked, start), compute_increase(ledger.published, start), ledger.was_reported),
+        *(recent.failed + recent.expired, np.fmax(depths - pick(ledger.total, start), 0)),
     )
     rows = zip(*(values.tolist() for values in columns), strict=True)
     return {slot: _Traffic(*row) for slot, row in zip(ledger.slots.tolist(), rows, strict=True)}

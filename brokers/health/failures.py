@@ -10,11 +10,12 @@ import numpy as np
 from brokers.health.details import get_queue_traits
 from brokers.health.outcomes import Outcomes, compute_outcomes, load_exit_history
 from brokers.lag.exits.failure_state import FailureState
-from brokers.lag.exits.readings import STATE
+from brokers.lag.exits.readings import RATIO, STATE, select_series
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
 
-_NEARLY_ALL = 0.9
+# The failure ratio above which a problem becomes critical, and down to which it stays critical.
+_NEARLY_ALL, _STILL_MOST = 0.9, 0.65
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,6 +24,8 @@ class QueueFailure:
 
     state: FailureState
     outcomes: Outcomes
+    # Whether nearly all attempts are failing.
+    is_total: bool
 
     @property
     def is_critical(self) -> bool:
@@ -32,9 +35,9 @@ class QueueFailure:
             # One message can cause nearly all deliveries while the others succeed.
             return seen.acked == 0
         if self.state is FailureState.EXPIRING:
-            return seen.loses_dead_letters or seen.expired > _NEARLY_ALL * (seen.expired + seen.acked)
+            return seen.loses_dead_letters or self.is_total
         is_lost = seen.loses_dead_letters and seen.rejected + seen.over_delivery_limit > 0.1 * seen.failed
-        return is_lost or seen.failed > _NEARLY_ALL * (seen.failed + seen.acked)
+        return is_lost or self.is_total
 
 
 def find_failing_queues(snapshot: LatestSnapshot, intended: Collection[tuple[str, str]]) -> dict[int, QueueFailure]:
@@ -50,6 +53,10 @@ def find_failing_queues(snapshot: LatestSnapshot, intended: Collection[tuple[str
             and not (state is FailureState.EXPIRING and (queue.vhost, queue.name) in intended)
         ]
         if slots:
-            found = compute_outcomes(load_exit_history(snapshot), slots, of_loops=state is FailureState.REDELIVERY_LOOP)
-            failures |= {slot: QueueFailure(state, outcomes) for slot, outcomes in found.items()}
+            history = load_exit_history(snapshot)
+            ratios = select_series(history.readings, np.array(slots, dtype=np.uint32))[RATIO]
+            since_last_dip = ~np.logical_or.accumulate(ratios[::-1] < _STILL_MOST)
+            are_total = np.any(since_last_dip & (ratios[::-1] > _NEARLY_ALL), axis=0)
+            found = compute_outcomes(history, slots, of_loops=state is FailureState.REDELIVERY_LOOP)
+            failures |= {slot: QueueFailure(state, found[slot], bool(are_total[i])) for i, slot in enumerate(slots)}
     return failures

@@ -116,6 +116,12 @@ def test_loop_replaces_stalled_and_makes_lag_a_lower_bound() -> None:
     assert page.queue.get_metric("lag_source") == LagSource.AT_LEAST
 
 
+def test_severity_stays_critical_while_most_work_still_fails() -> None:
+    poll(Workload(lambda message: "reject" if message.entered_s < 340 or message.luck < 0.8 else "ack"), 480)
+    [warning] = list_warnings()
+    assert re.match(r"critical work: Failing\. [78]\d", warning)
+
+
 def test_expiry_can_be_marked_as_intended() -> None:
     broker = poll(Workload(speed=1, ttl_s=20, target=""))
     assert list_warnings()[0].startswith("critical work: Messages expiring")
@@ -136,6 +142,7 @@ def test_rule_on_failure_ratio_is_offered_and_fires_in_a_backtest() -> None:
     rule = document_to_rule(
         RuleDocument.model_validate({"name": "Failures", "measure": "failure_ratio", "above": "20%"})
     )
+    rule.changed_ms = now_ms()
     rule.save()
     directory = ObjectIndex(broker.pk)
     directory.refresh()

@@ -61,6 +61,7 @@ FAULTS = {
     "loop": (Workload(fail_on_poison("requeue"), speed=18, prefetch=250), LOOP),
     "loop with prefetch 1": (Workload(fail_on_poison("requeue"), speed=18, prefetch=1), LOOP),
     "crash loop": (Workload(fail_on_poison("crash"), prefetch=1), LOOP),
+    "crash loop with prefetch": (Workload(fail_on_poison("crash"), rate=4, restart_s=6), LOOP),
     "slow crash loop": (Workload(fail_on_poison("crash"), restart_s=20), LOOP),
     "expiry": (Workload(fail(1, "hold"), ttl_s=20), EXPIRING),
 }

@@ -73,6 +73,9 @@ def _count_refusals(ledger: Ledger, start: Starts, span_s: Floats) -> Floats:
     totals = ledger.returned - ledger.redelivered
     count, removed = compute_increase(totals, start), compute_increase(ledger.removed, start)
     returned = compute_increase(ledger.returned, start)
+    # In a loop, one lap is always waiting for its redelivery. Only a difference that keeps growing is more than that.
+    is_one_lap = (compute_increase(ledger.redelivered, start) > 3 * count) & ~ledger.is_sustained(totals, start)
+    count = np.where(is_one_lap, 0, count)
     # Messages can have the redelivered flag without a requeue, for example after a broker restart.
     is_flagged = compute_increase(ledger.redelivered, start) >= 0.9 * compute_increase(ledger.delivered, start)
     count = np.where(is_flagged & (abs(removed - returned) <= 0.2 * returned), returned, count)

@@ -24,7 +24,7 @@ logger = logging.getLogger(__name__)
 
 STATE, RATIO = "failure_state", "failure_ratio"
 COUNTERS = ("published", "delivered", "auto_acked", "acknowledged", "redelivered")
-_COLUMNS = (*COUNTERS, *STOCKS, "consumers", STATE)
+_COLUMNS = (*COUNTERS, *STOCKS, "consumers", STATE, RATIO)
 # Only the first reading of each such period is used. RabbitMQ updates its statistics twice in that time.
 STEP_MS = 10_000
 
