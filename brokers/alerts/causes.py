@@ -70,7 +70,7 @@ def iter_possible_causes(
         yield Cause(UNREACHABLE)
     yield from (Cause(f"node:{node}") for node in nodes)
     if fault.code == BACKLOG:
-        yield Cause(f"timeout:{fault.vhost}/{fault.name}", within_ms=SLACK_MS)
+        yield Cause(f"timeout:{fault.vhost}/{fault.name}", within_ms=2 * SLACK_MS)
     if fault.code == Code.PROBE_FAILED or fault.code.endswith(("publish_rate.below", "confirm_rate.below")):
         yield Cause(ALARM)
     elif check in {Code.STALLED, Code.STUCK_CONSUMER}:

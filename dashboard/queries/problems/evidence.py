@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-from brokers.alerts.causes import get_topic
+from brokers.alerts.causes import CONSUMER_TIMEOUT, get_topic
 from brokers.alerts.models import AlertPhase, AlertSeverity, Hold, Rule
 from brokers.alerts.silences import BrokerSilences, is_severity_covered_by_silence
 from brokers.health.problem import Code
@@ -63,7 +63,8 @@ class Evidence:
     def delay_ms(self) -> int:
         if self.alert:
             return 0
-        if self.severity != AlertSeverity.CRITICAL:
+        # A timeout has already happened, so waiting would prove nothing.
+        if self.severity != AlertSeverity.CRITICAL and self.problem.fault.code != CONSUMER_TIMEOUT:
             return WARNING_DELAY_MS
         return OUTAGE_DELAY_MS if self.problem.fault.code in _OUTAGES else CRITICAL_DELAY_MS
 
