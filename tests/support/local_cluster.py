@@ -118,7 +118,9 @@ class LocalCluster:
         """Run rabbitmqctl on the first node and return what it prints."""
         server = self._installation.server
         one = self.nodes[0]
-        environment = self._running[0]._build_environment(one) | {"RABBITMQ_CTL_ERL_ARGS": ""}
+        environment = self._running[0]._build_environment(one) | {
+            "RABBITMQ_CTL_ERL_ARGS": "+S 1 +sbwt none +sbwtdcpu none +sbwtdio none"
+        }
         environment.pop("ERL_AFLAGS")  # rabbitmqctl's own node must be able to look up the others
         done = subprocess.run(
             [str(server.with_name("rabbitmqctl")), "--node", one.node, "--quiet", *arguments],
@@ -126,7 +128,7 @@ class LocalCluster:
             cwd=self.folder,
             capture_output=True,
             text=True,
-            timeout=60,
+            timeout=300,
             check=False,
         )
         assert done.returncode == 0, done.stdout + done.stderr

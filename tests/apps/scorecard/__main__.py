@@ -8,6 +8,7 @@ import os
 import shutil
 import signal
 import sys
+import traceback
 from concurrent.futures import ProcessPoolExecutor, as_completed
 from pathlib import Path
 
@@ -89,13 +90,16 @@ def _score_broker(options: argparse.Namespace, broker: str) -> tuple[list[Row], 
 
 
 def _score_brokers(options: argparse.Namespace) -> list[tuple[list[Row], list[str]]]:
-    """Score each broker in its own process. If one fails, the other stops too."""
+    """Score each broker in its own process. A run that fails is logged and left out."""
     # The child processes inherit this handler, so they stop what they started.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    with ProcessPoolExecutor(len(options.brokers), multiprocessing.get_context("fork"), os.setpgrp) as pool:
+    with ProcessPoolExecutor(len(options.brokers), multiprocessing.get_context("fork"), os.setsid) as pool:
         futures = [pool.submit(_score_broker, options, broker) for broker in options.brokers]
         try:
-            return [future.result() for future in as_completed(futures)]
+            for future in as_completed(futures):
+                if error := future.exception():
+                    traceback.print_exception(error)
+            return [future.result() for future in futures if not future.exception()]
         except BaseException:
             for child in multiprocessing.active_children():
                 child.terminate()
@@ -109,11 +113,14 @@ def main() -> int:
         return 0
     print(f"Writing notifications, problems and a timeline to {options.output}.", file=sys.stderr)
     results = _score_brokers(options)
-    rows = sorted((row for rows, _ in results for row in rows), key=lambda row: row[0].workload.on_cluster)
+    rows = [row for rows, _ in results for row in rows]
     others = [line for _, lines in results for line in lines]
     print(f"RabbitMQ {options.version}, {'replayed' if options.replay else 'live'}\n\n{format_report(rows)}")
     if others:
         print("\nAbout no single workload:\n", *(f"- {line}" for line in others), sep="\n")
+    if len(rows) < sum(map(len, options.brokers.values())):
+        print("\nIncomplete: some workloads failed to run, or are not in the recording.")
+        return 1
     is_noisy = others and not options.replay and not any(score.workload.fault_s for score, _ in rows)
     return int(bool(is_noisy) or not all(score.passed for score, _ in rows))
 
