@@ -56,7 +56,8 @@ NUMBERED_TEMPLATES: tuple[Template, ...] = (
         **{"is": "stalled", "for": "20m"},
     ),
     _build_template(
-        "The oldest message is over 30 minutes old.",
+        "The oldest message is over 30 minutes old. If some queues are meant to wait longer, such as those of offline "
+        "MQTT devices, limit the rule to the other queues.",
         name="Messages wait too long",
         note="Check the queue page for missing or slow consumers, and add more if needed.",
         measure="time_lag",

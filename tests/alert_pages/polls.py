@@ -13,9 +13,9 @@ from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 EVERY_MS = 5_000
 
 
-def begin() -> None:
+def begin(management_url: str) -> None:
     """Store 40 minutes of history with one consumer lag spike, ending five minutes ago."""
-    broker = make_broker("shop")
+    broker = make_broker("shop", management_url=management_url)
     now = time.time_ns() // 1_000_000 - 300_000
     for minute in range(40, -1, -1):
         _store(broker, now - minute * 60_000, 700 if 20 < minute < 31 else 5, every_ms=60_000)

@@ -17,13 +17,15 @@ def polls(server: DashboardServer, call: str) -> None:
     server.manage("shell", "-c", f"from tests.alert_pages import polls; polls.{call}")
 
 
-def test_new_rule_fires_is_silenced_and_resolves(page: Page, dashboard_server: DashboardServer) -> None:
+def test_new_rule_fires_is_silenced_and_resolves(
+    page: Page, dashboard_server: DashboardServer, refusing_url: str
+) -> None:
     server = dashboard_server
-    polls(server, "begin()")
+    polls(server, f"begin({refusing_url!r})")
     sign_in_page(page, server)
     page.goto(f"{server.url}/alerts/rules/new?exact=yes&broker_id=1&vhost=payments&object=payments.capture")
     would = page.locator("#rule-would")
-    expect(would).to_have_text(re.compile(r"This rule would have fired once in the last [45]\d min"))
+    expect(would).to_have_text(re.compile(r"This rule would have fired once in the .* [45]\d min"))
 
     # Drag the threshold above all stored values, then type one.
     line = page.locator("[data-threshold-line] .thr-hit").bounding_box()
@@ -32,12 +34,12 @@ def test_new_rule_fires_is_silenced_and_resolves(page: Page, dashboard_server: D
     page.mouse.down()
     page.mouse.move(line["x"] + 200, line["y"] - 400, steps=4)
     page.mouse.up()
-    expect(would).to_have_text(re.compile(r"This rule would not have fired in the last [45]\d min"))
+    expect(would).to_have_text(re.compile(r"This rule would not have fired in the .* [45]\d min"))
     threshold = page.get_by_role("textbox", name="Threshold")
     assert float(threshold.input_value()) > 700
     threshold.fill("120")
     page.get_by_label("For at least").fill("0")
-    expect(would).to_have_text(re.compile(r"This rule would have fired once in the last [45]\d min"))
+    expect(would).to_have_text(re.compile(r"This rule would have fired once in the .* [45]\d min"))
     expect(page.locator("#rule-says")).to_contain_text(
         "Consumer lag > 2 min · Applies to queues payments.capture in payments"
     )

@@ -9,9 +9,9 @@ from tests.problems.support import queue_without_consumers
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, snapshot_queue
 
 
-def store_node_outage() -> Broker:
+def store_node_outage(**broker_fields: str) -> Broker:
     """Store a poll with a down node, 12 queues on that node, and one unrelated problem."""
-    broker, down = make_broker("shop"), QueueDetail(type="classic", node="rabbit@two", state="down")
+    broker, down = make_broker("shop", **broker_fields), QueueDetail(type="classic", node="rabbit@two", state="down")
     queues = [snapshot_queue(vhost, f"orders.{number}", detail=down) for vhost in "ab" for number in range(6)]
     objects = {
         Kind.NODE: [SnapshotObject("", "rabbit@one", {"running": 1}), SnapshotObject("", "rabbit@two", {"running": 0})],

@@ -12,8 +12,11 @@ from tests.support.dashboard_server import DashboardServer
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(420)]
 
 
-def test_incident_is_expanded_and_acknowledged(page: Page, dashboard_server: DashboardServer) -> None:
-    dashboard_server.manage("shell", "-c", "from tests.problems import outage; outage.store_node_outage()")
+def test_incident_is_expanded_and_acknowledged(
+    page: Page, dashboard_server: DashboardServer, refusing_url: str
+) -> None:
+    code = f"from tests.problems import outage; outage.store_node_outage(management_url={refusing_url!r})"
+    dashboard_server.manage("shell", "-c", code)
     sign_in_page(page, dashboard_server)
     page.goto(f"{dashboard_server.url}/problems")
     page.get_by_role("button", name="Details: Node down").click()

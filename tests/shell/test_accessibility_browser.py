@@ -33,6 +33,7 @@ PAGES = (
     "/replays",
     "/charts",
     "/alerts",
+    "/recommendations",
     "/alerts/rules",
     "/alerts/rules/new",
     "/settings/notifications",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import socket
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
@@ -109,6 +110,14 @@ def new_context(browser: Browser, complaints: BrowserErrors) -> Iterator[Callabl
 def page(new_context: Callable[..., BrowserContext]) -> Page:
     """A page in a new browser context."""
     return new_context().new_page()
+
+
+@pytest.fixture
+def refusing_url() -> Iterator[str]:
+    """A reserved port that refuses connections, for a synthetic broker that a running Warren will try to query."""
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        yield f"http://127.0.0.1:{reserved.getsockname()[1]}"
 
 
 def sign_in_page(page: Page, server: DashboardServer, username: str = ADMIN, password: str | None = None) -> None:

@@ -66,12 +66,12 @@ def select_operable_problems(rights: Rights, problems: Sequence[Problem]) -> lis
     return [problem for problem in problems if problem.fault.vhost in vhosts]
 
 
-def describe_incident(problems: Sequence[Problem], first_detail: str) -> str:
-    """Return the cause's detail, if the cause is listed, and effects such as `No consumers (12 queues).`"""
+def describe_incident(problems: Sequence[Problem]) -> str:
+    """Return an incident's effects, such as `No consumers (12 queues).`"""
     counts = Counter((one.title, one.fault.kind) for one in problems if not is_incident_cause(one))
     effects = [f"{title} ({_count_objects(count, kind)})" for (title, kind), count in counts.items()]
     text = f"{format_truncated_list(effects[:_NAMED_EFFECTS], len(effects))}."
-    return f"{first_detail} Effects: {text}".lstrip() if is_incident_cause(problems[0]) else text
+    return f"Effects: {text}" if is_incident_cause(problems[0]) else text
 
 
 def _count_objects(count: int, kind: str) -> str:

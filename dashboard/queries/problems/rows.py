@@ -254,7 +254,7 @@ def _build_group_row(
         row,
         key=summary.key,
         title=title,
-        detail=describe_incident(group, row.detail) if problem.incident else example,
+        detail=describe_incident(group) if problem.incident else example,
         object=f"{row.object} · {summary.label}" if names_cause else summary.label,
         url=summary.url,
         object_url=summary.url,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import html
 import re
+from collections.abc import Callable
 from typing import Any
 from urllib.parse import quote
 
@@ -133,6 +134,7 @@ def _format_teams_card(teams: Any, links: dict[str, str]) -> None:
     """Wrap the card's title, and turn `links` into Markdown links, the only kind that Adaptive Cards supports."""
     from apprise.conversion import text_to_markdown  # noqa: PLC0415 - importing Apprise is slow
 
+    escape: Callable[[str], str] = text_to_markdown
     generate = teams.gen_payload
 
     def generate_card(body: str, **options: Any) -> Any:
@@ -140,7 +142,7 @@ def _format_teams_card(teams: Any, links: dict[str, str]) -> None:
             if url.startswith(("https://", "http://")):
                 # The links are at the end. The text before them is untrusted and stays escaped.
                 link = f"[{label}]({quote(url, safe=':/?#&=%@+,;')})"
-                body = link.join(body.rsplit(text_to_markdown(url), 1))
+                body = link.join(body.rsplit(escape(url), 1))
         payload = generate(body=body, **options)
         for block in payload["attachments"][0]["content"]["body"]:
             if block["type"] == "TextBlock":
