@@ -141,9 +141,9 @@ def _update_leaks(broker: Broker, state: _State, now_ms: int, *, can_list_channe
                 continue
             if (
                 start
-                and not holder.connection
+                and not is_near_channel_limit(now.value, limit)
                 and can_list_channels
-                and _is_in_use(group, start, list_channels(holder.vhost))
+                and _is_in_use(holder, group, start, list_channels(holder.vhost))
             ):
                 state.in_use_ms[holder] = now_ms
                 continue
@@ -160,8 +160,15 @@ def _update_leaks(broker: Broker, state: _State, now_ms: int, *, can_list_channe
     state.leaks = leaks
 
 
-def _is_in_use(group: Sequence[ConnectionInfo], start: Reading, channels: Sequence[ChannelInfo]) -> bool:
-    """Return whether a client's added connections are working, as those of a pool or of new instances do."""
+def _is_in_use(
+    holder: _Holder, group: Sequence[ConnectionInfo], start: Reading, channels: Sequence[ChannelInfo]
+) -> bool:
+    """Return whether a client's added connections or channels are working, as after a scale-out."""
+    if holder.connection:
+        # A consumer proves nothing here, because a leaked RPC channel keeps its reply consumer.
+        own = [channel.stats for channel in channels if channel.connection == holder.connection]
+        idle = sum(not get_average_rate(one.publish_details, one.deliver_get_details) for one in own)
+        return idle < _IDLE_SHARE * (len(own) - start.value)
     working = {
         channel.connection
         for channel in channels

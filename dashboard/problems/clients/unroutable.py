@@ -125,10 +125,10 @@ def find_unroutable_messages(broker: Broker, now_ms: int) -> CheckResult:
 def _choose_severity(
     broker: Broker, exchange: KnownObject, episode: _Episode, deletion: Deletion, now_ms: int
 ) -> str | None:
-    if drop_causes.may_be_delivered_replies(broker, exchange, episode.routing):
-        return None
     if any(deletion):
         return "warning" if all(sample.drops.is_returned for sample in episode.samples) else "critical"
+    if drop_causes.may_be_delivered_replies(broker, exchange, episode.routing):
+        return None
     return drop_causes.choose_severity(broker, exchange, episode.routing, now_ms) if episode.inspected_ms else None
 
 
