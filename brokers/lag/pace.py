@@ -145,15 +145,15 @@ def get_job_seconds(p: dict[str, Floats]) -> Floats:
 def _get_away_seconds(p: dict[str, Floats]) -> Floats:
     # If messages are rare, they wait for only a part of a batch's cycle.
     cycle = np.minimum(p["cycle"] - p["away.usual_steady"], 4 * p["away.usual"])
-    return np.maximum(p["away.usual"], cycle * (p["pattern"] == CODES[WorkPattern.BATCH]))
+    return np.where(p["pattern"] == CODES[WorkPattern.BATCH], np.maximum(p["away.usual"], cycle), p["away.usual"])
 
 
 def _allow_absence(usual_s: Floats) -> Floats:
-    return (usual_s > 0) * (usual_s + np.minimum(usual_s / 2, 60 + usual_s / 5) + 15)
+    return np.where(usual_s > 0, usual_s + np.minimum(usual_s / 2, 60 + usual_s / 5) + 15, 0)
 
 
 def _allow_job(usual_s: Floats) -> Floats:
-    return (usual_s > 0) * (2 * usual_s + 15)
+    return np.where(usual_s > 0, 2 * usual_s + 15, 0)
 
 
 def _apply_hints(p: dict[str, Floats], hints: WorkHints) -> tuple[Floats, Floats]:
@@ -270,7 +270,7 @@ def _learn_from_progress(
     since_s = np.where(p["worked_ms"] > 0, np.minimum((at_ms - p["worked_ms"]) / 1000, 3 * reading_s), 0)
     # An isolated ack among held messages is a task that fell due.
     fell_due = (p["held"] > 0) & (since_s >= 3 * reading_s)
-    job.add_steady_time((progress & ~finished & ~fell_due) * since_s)
+    job.add_steady_time(np.where(progress & ~finished & ~fell_due, since_s, 0))
     # A batch job leaves once the queue is empty. A client that stays is much better evidence of a service.
     counted_s = now.consumers_told * np.fmin((at_ms - m["consumers_ms"]) / 1000, reading_s)
     present_s = np.where(now.consumers > 0, counted_s, (progress & ~returned & (now.entered > 0)) * reading_s)

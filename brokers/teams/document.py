@@ -56,7 +56,7 @@ def normalize_work_interval(value: object) -> str:
     """Return an interval in its standard notation, or raise ValueError. An empty one stays empty."""
     if value is None or value == "":
         return ""
-    seconds = parse_duration_seconds(value)
+    seconds = parse_duration_seconds(str(value))
     if not 1 <= seconds <= 31 * 86_400:
         raise ValueError("Enter an interval between 1 second and 31 days, such as 15m.")
     return format_rule_duration(1000 * round(seconds))
