@@ -59,7 +59,9 @@ class RecipientList:
                 continue
             is_gone = row.alert_id is None and (row.evidence_id, row.level) not in open_ids
             if is_gone and not has_fresh_data:
-                self.update(row, hold=row.hold or Hold.NO_DATA)
+                self.update(
+                    row, hold=row.hold or Hold.NO_DATA, ended_ms=row.ended_ms if row.hold == Hold.SUPERSEDED else None
+                )
                 continue
             if row.alert_id is None:
                 self.update(row, ended_ms=min(row.ended_ms or self._now_ms, self._now_ms) if is_gone else None)

@@ -205,6 +205,8 @@ def test_silence_and_acknowledgment_hold_notifications_and_reminders(cluster, cl
 def test_problem_is_not_resolved_without_data_but_is_closed_with_its_broker(cluster, clock):
     make_webhook()
     assert cluster.run(180, 60)
+    cluster.faults.clear()
+    assert cluster.run(30) == {}
     for _ in range(3):
         clock.advance(600)
         assert create_due_notifications() == 0
