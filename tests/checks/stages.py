@@ -91,6 +91,7 @@ _REMAINING = "slow or any_broker"
 # Drawing charts keeps a core busy, whereas other slow tests mostly wait. The applications install Debian packages,
 # which only one process can do at a time.
 _WORKERS = {"charts": 2, "apps": 0}
+_WITHOUT_SCORECARD = "--ignore=tests/apps/scorecard"
 _ALL_EXAMPLES = {"WARREN_TEST_ALL_EXAMPLES": "1"}
 # The tests that depend most on the broker's behavior.
 _CONTRACT = (
@@ -117,7 +118,7 @@ RELEASE = (
         Stage(
             name,
             f"Slow tests in {', '.join(folders.split())}",
-            _pytest(*folders.split(), markers=_REMAINING, workers=_WORKERS.get(name, 3)),
+            (*_pytest(*folders.split(), markers=_REMAINING, workers=_WORKERS.get(name, 3)), _WITHOUT_SCORECARD),
             (OLDEST, NEWEST),
             _ALL_EXAMPLES,
         )
@@ -129,6 +130,20 @@ RELEASE = (
         (*_pytest(markers=_REMAINING), *(f"--ignore=tests/{name}" for name in " ".join(FOLDERS.values()).split())),
         (OLDEST, NEWEST),
         _ALL_EXAMPLES,
+    ),
+    Stage(
+        "recordings",
+        "The scorecard's recordings, on a simulated clock",
+        (*_pytest("apps/scorecard/test_recordings.py", markers="slow", workers=2), "--dist=load"),
+    ),
+    *(
+        Stage(
+            f"scorecard-{version}",
+            "Healthy workloads and incidents, against a running Warren",
+            _pytest("apps/scorecard/test_live.py", workers=0),
+            (version,),
+        )
+        for version in (OLDEST, NEWEST)
     ),
     Stage(
         "properties",

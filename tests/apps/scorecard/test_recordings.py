@@ -1,0 +1,47 @@
+"""Recorded brokers, from the poll to the webhook."""
+
+import lzma
+import re
+
+import pytest
+
+from tests.apps.scorecard.catalog import WORKLOADS
+from tests.apps.scorecard.playback import play_recording
+from tests.apps.scorecard.recording import RECORDINGS, decode_series, encode_series, load_recording
+from tests.apps.scorecard.scoring import score_warren
+
+NAMES = ("3.10-node", "4.3-node", "3.10-cluster", "4.3-cluster")
+
+
+@pytest.mark.django_db(transaction=True)
+def test_down_node_reaches_the_owner_of_its_queue():
+    recording, workload = load_recording(RECORDINGS / "4.3-cluster.json.xz"), WORKLOADS["node-down"]
+    recording.polls = [at_s for at_s in recording.polls if -40 < at_s - workload.fault_s < 90]
+    observer = play_recording(recording)
+    assert score_warren(workload, observer).passed
+    assert {one["channel"] for one in observer.notifications} == {workload.team, "fallback"}
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(1200)
+@pytest.mark.django_db(transaction=True)
+@pytest.mark.parametrize("name", NAMES)
+def test_no_unexpected_miss_or_false_alarm(name):
+    recording = load_recording(RECORDINGS / f"{name}.json.xz")
+    observer = play_recording(recording)
+    scores = [score_warren(WORKLOADS[workload], observer) for workload in recording.workloads]
+    assert [score for score in scores if not score.is_expected_on(name.partition("-")[0])] == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", NAMES)
+def test_recording_has_all_workloads_and_no_local_details(name):
+    path = RECORDINGS / f"{name}.json.xz"
+    expected = {one.name for one in WORKLOADS.values() if one.on_cluster == name.endswith("cluster")}
+    assert set(load_recording(path).workloads) == expected
+    assert not re.findall(rb'/(?:tmp|home|root|usr|var)/|"password_hash"', lzma.decompress(path.read_bytes()))
+
+
+def test_encoding_keeps_values_and_missing_fields():
+    values = [{"a": 5, "b": {"c": "x"}}, {}, {"a": 2, "b": {"c": None, "d": [1]}}, {"a": 9, "e": 0.5}]
+    assert decode_series(encode_series(values), len(values)) == values
