@@ -28,6 +28,7 @@ NAMES = (
     "live_viewers",
     "load_pace",
     "many_connections",
+    "poll_cost",
     "poll_cpu",
     "probe_agreement",
     "problem_list",

@@ -31,8 +31,9 @@ def run_side_by_side(queues: int, against: str | None) -> Iterator[tuple[TestBro
         stack.enter_context(Traffic(broker, vhosts[0], fetch_queue_names(broker, vhosts[0], 40)))
         servers, urls = [], (f"{broker.management_url}#bench",)
         for number, root in enumerate(checkouts.values()):
-            servers.append(start_dashboard(folder / f"data-{number}", brokers=urls, root=root))
+            servers.append(start_dashboard(folder / f"data-{number}", brokers=urls, root=root, wait=False))
             stack.callback(servers[-1].stop)
+            servers[-1].wait_for(seconds=600)
         for server in servers:
             wait_for_brokers(server, 1, queues)
         time.sleep(12)  # Rates need two polls.
@@ -41,10 +42,18 @@ def run_side_by_side(queues: int, against: str | None) -> Iterator[tuple[TestBro
 
 def measure_polling(servers: list[DashboardServer], seconds: int) -> dict[tuple[str, str], list[float]]:
     """Lift the polling budgets, and return each server's polling cost, by name and unit."""
+    lift_budgets(servers, seconds)
+    return measure_polls(servers, seconds)
+
+
+def lift_budgets(servers: list[DashboardServer], seconds: int) -> None:
     for server in servers:
         budget = {"budget_percent": 50, "budget_kb_s": 100_000}
         server.api(server.token()).patch(f"{server.url}/api/v1/brokers/1", json=budget, timeout=60).raise_for_status()
     time.sleep(min(90, seconds))  # Polling speeds up to its new budget.
+
+
+def measure_polls(servers: list[DashboardServer], seconds: int) -> dict[tuple[str, str], list[float]]:
     before = [_read_background_cpu_s(server) for server in servers]
     seen: list[dict[int, dict[str, Any]]] = [{} for _ in servers]
     end = time.monotonic() + seconds
