@@ -11,7 +11,7 @@ GROWTH_COLUMNS = (
     *("base", "peak", "peak_age", "peak_gap"),
     # The number of clear steps upward, and the backlog, age and publish rate of the last one.
     *("steps", "step", "step_age", "step_rate"),
-    # The size and publish rate of the last rise that ended because publishers slowed down.
+    # The size and publish rate of the largest recent rise that ended because publishers slowed down.
     *("burst", "burst_rate"),
     "growing",
 )
@@ -37,6 +37,8 @@ def track_growth(
     drained = (level <= g["base"]) | (level <= 0.1 * g["peak"])
     drained |= (g["steps"] >= _STEPS) & (g["growing"] == 0) & (level <= (g["base"] + g["peak"]) / 2)
     burst = drained & (g["steps"] >= _STEPS - 1) & (rate < g["step_rate"] / 2)
+    g["burst"][burst] *= 0.995
+    burst &= g["peak"] - g["base"] > g["burst"]
     g["burst"][burst], g["burst_rate"][burst] = (g["peak"] - g["base"])[burst], g["step_rate"][burst]
     reset = drained | (g["peak_age"] > np.maximum(_FORGET_S, 3 * pace))
     for name in ("base", "peak", "step"):
@@ -48,7 +50,9 @@ def track_growth(
     g["peak_gap"][higher] = np.maximum(g["peak_age"], 0.95 * g["peak_gap"])[higher]
     g["peak"][higher], g["peak_age"][higher] = level[higher], 0
     # Growth while nothing is consumed is a different problem.
-    consumed = (now.tick.at_ms - p["worked_ms"][rows] < 1000 * g["step_age"]) | (now.blind | now.tick.streams)[rows]
+    silent_s = np.where((now.blind | now.tick.streams)[rows], 0, (now.tick.at_ms - p["worked_ms"][rows]) / 1000)
+    # A consumer that is normally prompt may now be too slow to ack once per step.
+    consumed = (silent_s < g["step_age"]) | ((pace == 0) & now.attended[rows] & (silent_s < _STEPS * _STEP_S))
     is_due = (g["steps"] == 0) | (consumed & (g["step_age"] >= np.maximum(_STEP_S, 0.8 * pace)))
     step = higher & is_due & (level - g["step"] >= np.floor(noise))
     # Unacked messages that accumulate slowly are being held, and say nothing about capacity.
@@ -57,7 +61,7 @@ def track_growth(
     g["step"][step], g["step_age"][step], g["step_rate"][step] = level[step], 0, rate[step]
 
     is_usual = (level - g["base"] <= 1.5 * g["burst"]) & (rate >= g["burst_rate"] / 2)
-    g["growing"][step & (g["steps"] >= _STEPS) & ~is_usual] = 1
+    g["growing"][step & (g["steps"] >= _STEPS) & ~is_usual & (silent_s < np.maximum(2 * _STEP_S, 2 * pace))] = 1
     gap = np.maximum(g["peak_gap"], pace)
     shrinks = (g["peak_age"] > np.maximum(12, 2 * gap)) & (level < g["peak"] - 2 * noise)
     g["growing"][shrinks | (g["peak_age"] > np.maximum(90, 4 * gap))] = 0

@@ -110,15 +110,18 @@ def update_paces(p: dict[str, Floats], m: dict[str, Floats], now: QueueChanges) 
     away_s, job_s = _apply_hints(p, hints)
     away_limit = _allow_absence(away_s) + (away_s > 0) * (reading_s - elapsed)
     job_limit = _allow_job(job_s)
+    has_long_jobs = hints.has_pattern(WorkPattern.LONG_JOBS)
+    is_declared_slow = has_long_jobs | hints.has_pattern(WorkPattern.BATCH) | (hints.interval_s > 0)
     is_prompt = hints.has_pattern(WorkPattern.SUBSCRIBED) | (hints.interval_s > 0)
 
     def is_overdue(pauses: Pauses, seconds: Floats, limit: Floats) -> Flags:
+        limit = np.where(is_declared_slow, limit, np.minimum(limit, pauses.longest_s))
         return seconds >= np.maximum(limit, np.where(is_prompt, GRACE_S, pauses.grace_s))
 
     unread_s = np.where(now.counted | now.restarted, 0, (at_ms - m["told_ms"]) / 1000)
     # A worker shares its prefetch limit between queues, so only a queue that it normally acks promptly is to blame.
     excused = only_held | (now.ready == 0) & (
-        (now.unacked <= p["held"] + now.consumers) | (schedules & ~has_prompt_work)
+        (now.unacked <= p["held"] + now.consumers * ~has_long_jobs) | (schedules & ~has_prompt_work)
     )
     is_optional = hints.has_pattern(WorkPattern.INTERMITTENT) & (now.consumers == 0)
     pace_s = np.maximum(np.where(p["pattern"] == CODES[WorkPattern.BATCH], away_s, 0), job.usual)

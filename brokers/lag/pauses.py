@@ -38,6 +38,12 @@ class Pauses:
         is_known = (self.samples >= 2) | ((self.samples == 0) & (self.steady >= 15))
         return np.where(is_known, GRACE_S, FIRST_GRACE_S)
 
+    @property
+    def longest_s(self) -> Floats:
+        """The longest pause to allow. Rare short pauses, such as deploys, must not delay the report of an outage."""
+        is_rare = (self.usual <= FIRST_GRACE_S) & (self.usual_steady > 4 * self.usual)
+        return np.where(is_rare, FIRST_GRACE_S + SHORTEST_S, np.inf)
+
     def learn(self, ended: Flags, allowed_s: Floats) -> Flags:
         """Learn from the pauses that have just ended, and return a mask of those that were outages."""
         outages = np.zeros(len(ended), dtype=np.bool_)

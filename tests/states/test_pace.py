@@ -81,6 +81,9 @@ FAULTS = {
     "missed batch": (break_later(BATCHES, workers=0), STOPPED, FAULT_S + 180 + 120),
     "too slow": (break_later(FAST, job_s=0.5), BEHIND, FAULT_S + 120),
     "too slow at a low rate": (break_later(Workload(0.3, prefetch=1), job_s=8), BEHIND, FAULT_S + 120),
+    "one ack per timeout": (break_later(FAST, job_s=80), BEHIND, FAULT_S + 120),
+    "declared job hangs": (Workload(0, math.inf, prefill=1, hint=LONG_JOBS, interval_s=100), STALLED, 240),
+    "crash after two deploys": (replace(FAST, workers=lambda s: s < 1700 and s % 800 < 660), STOPPED, 1870),
     "far too slow": (break_later(FAST, job_s=20), BEHIND, FAULT_S + 120),
     "too slow with prefetch 1": (break_later(Workload(5, 0.1, prefetch=1), rate=20), BEHIND, FAULT_S + 120),
     "too slow for the bursts": (break_later(Workload(every(60, 1, 100), 0.2), job_s=1), BEHIND, FAULT_S + 260),
@@ -121,7 +124,9 @@ def test_large_broker_with_infrequent_counters_gets_the_same_verdicts() -> None:
     outcomes = judge_workloads([case[0] for case in cases.values()], END_S, poll_s=10, counters_s=60, depth_age=2)
     found = dict(zip(cases, outcomes, strict=True))
     noisy = [name for name in HEALTHY if max(found[name].problems, default=0) > 1200]
-    missed = [name for name in FAULTS if set(range(1400, END_S, 10)) - found[name].problems.keys()]
+    missed = [
+        name for name in FAULTS if set(range(max(1400, FAULTS[name][2] + 60), END_S, 10)) - found[name].problems.keys()
+    ]
     assert not noisy + missed, str((noisy, missed))
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from brokers.clock import HOUR_MS
 from brokers.collect.definitions.clients import get_channel_key
 from brokers.collect.definitions.fetch import BrokerDefinitions
 from brokers.libraries import celery, symfony
@@ -52,9 +53,11 @@ class LibraryRecognizer:
         if queue.delays_in_worker:
             return LibraryFindings(DRAMATIQ)
         is_temporary = bool(queue.auto_delete or queue.exclusive or "x-expires" in queue.arguments)
+        expires_ms = queue.effective_policy.get("expires")
+        expires_soon = isinstance(expires_ms, int) and (expires_ms <= HOUR_MS or not queue.durable)
         if own := recognize_client_queue(
             name.name,
-            is_temporary=is_temporary or "expires" in queue.effective_policy,
+            is_temporary=is_temporary or expires_soon,
             # A policy that cleans up all unused queues says nothing about this one.
             is_broadcast=is_temporary and name in self._broadcast,
         ):
