@@ -43,7 +43,7 @@ class QueueFailure:
 def find_failing_queues(snapshot: LatestSnapshot, intended: Collection[tuple[str, str]]) -> dict[int, QueueFailure]:
     """Return each queue's failure by queue ID. The queues in `intended` let messages expire on purpose."""
     table = snapshot.table(Kind.QUEUE)
-    failures = {}
+    failures: dict[int, QueueFailure] = {}
     for state in (FailureState.FAILING, FailureState.REDELIVERY_LOOP, FailureState.EXPIRING):
         queues = [table.objects[row] for row in np.flatnonzero(table.get_metric_values(STATE) == state).tolist()]
         slots = [

@@ -99,7 +99,7 @@ def _estimate_loss_from_counters(snapshot: LatestSnapshot, rows: Rows, slack: Fl
         # Ignore differences that the counters' update cycles could cause in steady traffic.
         sure = np.where(went > 0, (came + went) / 2 * _BEAT_MS / span_ms, 0.0)
         lost = np.where((went >= 0) & (missing > sure), missing / span_ms * 1000.0, 0.0)
-        return np.where((span_ms >= _LEAST_MS) & ~np.isnan(missing), lost, np.where(alone, by_rate, 0.0))
+        return np.where((span_ms >= _LEAST_MS) & ~np.isnan(missing), lost, np.where(alone, by_rate, np.nan))
 
 
 def _estimate_loss_from_rates(snapshot: LatestSnapshot, table: LatestMetrics, rows: Rows) -> Floats:

@@ -52,7 +52,7 @@ def test_queue_list_includes_metrics(admin: Api, shop: Broker) -> None:
     assert (told["total"], told["next"]) == (3, None)
     orders = told["items"][1]
     derived = ("time_lag", "lag_source", "growth", "drain_time", "consumer_state", "redeliver_ratio", "prefetch_used")
-    measured = ("capacity", "memory", "message_bytes")
+    measured = ("capacity", "memory", "message_bytes", "failure_ratio")
     assert (orders["vhost"], orders["type"], orders["durable"], orders["state"]) == ("blue", "classic", True, "new")
     assert orders["figures"] | {"publish_rate": None} == {
         "ready": 5,

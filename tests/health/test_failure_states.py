@@ -68,7 +68,14 @@ FAULTS = {
 
 
 def judge(
-    load: Workload, seconds: int, seed: int = 0, *, every_s: int = 10, by_warren: bool = False, reset_s: int = 0
+    load: Workload,
+    seconds: int,
+    seed: int = 0,
+    *,
+    every_s: int = 10,
+    by_warren: bool = False,
+    reset_s: int = 0,
+    unknown: range = range(0),
 ) -> dict[int, float]:
     """Return the work queue's state by second, and check that no other queue ever has one."""
     queues = [
@@ -79,11 +86,12 @@ def judge(
     readings, states, by_second, lost = [], np.zeros(len(queues)), {}, {}
     for second, columns in iter_polls(replace(load, log=[]), seconds, seed, every_s):
         lost = {name: columns[name] for name in COUNTERS} if second == reset_s else lost
+        lost = dict.fromkeys(COUNTERS, np.nan) if second in unknown else lost if reset_s else {}
         table = Table(slots, {name: values - lost.get(name, 0) for name, values in columns.items()})
         readings = [*readings[-600 // every_s :], extract_reading(Snapshot(second * 1000, {Kind.QUEUE: table}))]
         if len(readings) >= 3:
             states = judge_latest_reading(readings, routes, states, {0: second * 1000} if by_warren else {})[STATE]
-            assert not states[1:].any()
+            assert not (states[1:] > 0).any()
             by_second[second] = states[0]
     return by_second
 
@@ -116,6 +124,14 @@ def test_one_message_that_cycles_forever_is_failing() -> None:
 
 def test_failure_is_detected_if_counters_are_read_once_a_minute() -> None:
     assert judge(Workload(fail(0.5)), 420, every_s=60)[420] == FAILING
+
+
+def test_state_lasts_while_counters_are_unknown() -> None:
+    assert collect_states(judge(Workload(fail(1)), 400, unknown=range(300, 370)), 280) == {FAILING}
+
+
+def test_rare_messages_that_all_fail_are_failing() -> None:
+    assert FAILING in judge(Workload(fail(1), rate=0.007), 1200, every_s=60).values()
 
 
 def test_counter_reset_neither_starts_nor_ends_a_state() -> None:

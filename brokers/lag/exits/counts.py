@@ -96,7 +96,9 @@ def _count_refusals(ledger: Ledger, start: Starts, span_s: Floats) -> Floats:
     # in most readings.
     is_plain = np.isinf(np.minimum(ledger.get_setting("ttl_s"), ledger.get_setting("max_length")))
     together = np.minimum(np.diff(totals, axis=0), np.diff(ledger.removed, axis=0)) > 0
-    is_plain &= ledger.select_since(together * 1.0, start).sum(axis=0) >= np.maximum(4, 0.65 * (len(together) - start))
+    is_plain &= ledger.select_since(together.astype(np.float64), start).sum(axis=0) >= np.maximum(
+        4, 0.65 * (len(together) - start)
+    )
     is_plain &= removed > 2 * _measure_noise(ledger, ledger.removed, start)
     return np.maximum(np.where(count > error, count, 0), np.where(is_plain, np.minimum(removed, returned), 0))
 

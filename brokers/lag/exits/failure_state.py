@@ -62,7 +62,11 @@ def classify_failures(ledger: Ledger, before: Floats, own_read_s: Floats) -> tup
     failed += counts.requeued * (state == FailureState.REDELIVERY_LOOP)
     failed += counts.expired * (state == FailureState.EXPIRING)
     ratio = np.round(is_worked * failed / np.maximum(failed + counts.acked, 1), 3)
-    return np.where(ledger.is_known, state, np.nan), np.where(ledger.is_known, ratio, np.nan)
+    # Missing counters are no evidence of a recovery, so a state lasts as long as its evidence is in the ledger.
+    has_evidence = (before > 0) & (ledger.delivered[-1] + ledger.removed[-1] > 0)
+    return np.where(ledger.is_known, state, np.where(has_evidence, before, np.nan)), np.where(
+        ledger.is_known, ratio, np.nan
+    )
 
 
 def _find_failing(ledger: Ledger, counts: ExitCounts, was_failing: Flags, own_read_s: Floats) -> Flags:
@@ -72,8 +76,14 @@ def _find_failing(ledger: Ledger, counts: ExitCounts, was_failing: Flags, own_re
     )
     # When Warren moves messages to an error queue, it acks and republishes them just as a library does.
     by_consumers = failed - counts.moved * (own_read_s > ledger.times_s[start])
-    begins = is_significant(by_consumers, total) & ledger.is_sustained(ledger.returned + ledger.moved, start)
-    return begins | (was_failing & (failed > 0) & (failed >= _STILL_FAILED * total))
+    all_fail = (counts.acked == 0) & (by_consumers >= np.maximum(3, 0.75 * total))
+    begins = (is_significant(by_consumers, total) | all_fail) & ledger.is_sustained(
+        ledger.returned + ledger.moved, start
+    )
+    # Late statistics can hide rejections in the sampling error, but only acks show that the failures have ended.
+    at_most = np.maximum(failed, compute_increase(ledger.returned - ledger.redelivered, start) - counts.retried)
+    failing: Flags = begins | (was_failing & (at_most > 0) & (at_most >= _STILL_FAILED * total))
+    return failing
 
 
 def _find_retry_cycles(ledger: Ledger, counts: ExitCounts, was_failing: Flags) -> Flags:
@@ -95,8 +105,9 @@ def _find_retry_cycles(ledger: Ledger, counts: ExitCounts, was_failing: Flags) -
         ledger.returned + ledger.republished, start
     )
     is_piled_up = ledger.retrying[-3:].max(axis=0) >= np.maximum(1, 0.8 * ledger.retrying.max(axis=0))
-    continues: Flags = was_failing & (retried > 0) & ((retried >= _STILL_RETRIED * total) | is_piled_up)
-    return np.logical_or(begins, continues)
+    continues = was_failing & (retried > 0) & ((retried >= _STILL_RETRIED * total) | is_piled_up)
+    cycling: Flags = begins | continues
+    return cycling
 
 
 def _find_constant_retries(ledger: Ledger, counts: ExitCounts) -> Flags:

@@ -112,24 +112,40 @@ def find_publishers(readings: Sequence[Reading], routes: ExitRoutes) -> dict[int
     """Return, for each error or retry queue that was published to, the queues whose consumers may have done so."""
     slots = np.array(list(routes.republishers), dtype=np.uint32)
     published, acked = _count_traffic(readings, slots)
-    # A queue such as `orders.failed` that has its own consumer carries events, not failed messages.
-    active = {
-        slot: count
-        for slot, count, taken in zip(slots.tolist(), published.tolist(), acked.tolist(), strict=True)
-        if count > 0 and (taken < count / 2 or slot in routes.sources)
-    }
-    workers = sorted({worker for slot in active for worker in routes.republishers[slot]})
-    acks = dict(zip(workers, _count_traffic(readings, np.array(workers, dtype=np.uint32))[1].tolist(), strict=True))
-    # A library acks each message that it republishes.
-    return {
-        slot: [worker for worker in routes.republishers[slot] if acks[worker] >= 0.75 * count]
-        for slot, count in active.items()
-    }
+    active = {}
+    for column in np.flatnonzero(published.any(axis=0)).tolist():
+        slot, is_consumed = int(slots[column]), acked[:, column].sum() >= published[:, column].sum() / 2
+        # A queue such as `orders.failed` that has its own consumer carries events, not failed messages.
+        if not (is_consumed and slot not in routes.sources and routes.queues[slot].name.endswith("failed")):
+            active[slot] = published[:, column]
+    workers = np.array(sorted({worker for slot in active for worker in routes.republishers[slot]}), dtype=np.uint32)
+    acks = _count_traffic(readings, workers)[1]
+    found = {}
+    for slot, counts in active.items():
+        columns = np.searchsorted(workers, routes.republishers[slot])
+        found[slot] = workers[columns[_match_acks(counts, acks[:, columns])]].tolist()
+    return found
+
+
+def _match_acks(published: Floats, acks: Floats) -> Flags:
+    """Return a mask of the queues whose acks can explain the publishes. A library acks what it republishes."""
+    least = 0.75 * published.sum()
+    if acks.shape[1] == 1:
+        return np.array([acks.sum() >= least])
+    covered = np.minimum(acks, published[:, None]).sum(axis=0)
+    matches: Flags = covered >= least
+    # Don't blame one busy queue for what several quiet ones could have done together.
+    is_blamed = matches.sum() == 1 and published.sum() >= 0.02 * acks[:, matches].sum()
+    if is_blamed and np.minimum(acks[:, ~matches].sum(axis=1), published).sum() >= least:
+        matches[np.argmax(covered * ~matches)] = True
+    return matches
 
 
 def _count_traffic(readings: Sequence[Reading], slots: NDArray[np.uint32]) -> tuple[Floats, Floats]:
+    """Return each queue's publishes and acks between consecutive readings."""
     series = select_series(readings if len(slots) else (), slots)
-    return _accumulate(series["published"])[-1], _accumulate(series["acknowledged"] + series["auto_acked"])[-1]
+    acked = series["acknowledged"] + series["auto_acked"]
+    return np.fmax(np.diff(series["published"], axis=0), 0), np.fmax(np.diff(acked, axis=0), 0)
 
 
 def build_ledger(
