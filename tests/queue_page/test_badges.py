@@ -11,13 +11,16 @@ import pytest
 
 from brokers.alerts.models import Alert, AlertPhase, Rule
 from brokers.messages.unacked import HOW_TO_FREE
+from brokers.registry.details import QueueDetail
 from brokers.registry.models import BrokerObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, AuditStep, Role
+from dashboard.notifying.compose import create_due_notifications
 from dashboard.queries.queue_page import status
 from dashboard.queries.queue_page.read_consumers_and_bindings import FetchedQueueDetails
 from dashboard.queries.queues.badges import BadgeInputs, ConsumerPresence, classify_consumer_presence, select_badges
 from dashboard.queries.queues.states import State
+from tests.alerts.rows import make_webhook
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.cases import all_cases
 from tests.support.pages import Page
@@ -56,7 +59,16 @@ def test_no_green_badge_is_shown_next_to_a_problem() -> None:
 def test_queue_with_a_firing_alert_is_listed_first(client, is_suppressed: bool) -> None:
     broker = make_broker()
     queues = [
-        snapshot_queue("shop", name, ready=0, unacked=0, consumers=1, consumer_state=1) for name in ("calm", "loud")
+        snapshot_queue(
+            "shop",
+            name,
+            detail=QueueDetail(type="classic", node="rabbit@a"),
+            ready=0,
+            unacked=0,
+            consumers=1,
+            consumer_state=1,
+        )
+        for name in ("calm", "loud")
     ]
     append_snapshot(broker, {Kind.QUEUE: queues})
     slot = BrokerObject.objects.get(broker=broker, name="loud").slot
@@ -69,12 +81,14 @@ def test_queue_with_a_firing_alert_is_listed_first(client, is_suppressed: bool) 
         down = Rule.objects.create(name="Node stopped", kind="node", measure="running", below=1, changed_ms=1)
         node = {"broker": broker, "kind": "node", "slot": 0, "object": "rabbit@a"}
         Alert.objects.create(rule=down, severity="critical", state=AlertPhase.FIRING, began_ms=1, fired_ms=1, **node)
+        make_webhook(fallback=True)
+        assert create_due_notifications() == 1
     client.force_login(make_user("v", Role.VIEWER))
 
     page = client.get(f"/brokers/{broker.pk}/queue?vhost=shop&name=loud").content.decode()
     assert "Alert firing" in page
     assert ">Too few consumers</a>" in page
-    assert ("Suppressed by the alert “Node stopped”" in page) == is_suppressed
+    assert ("Suppressed by “Node stopped”" in page) == is_suppressed
     assert "Keeping up" not in page
 
     listed = client.get(f"/brokers/{broker.pk}/queues").content.decode().partition("<tbody")[2]
