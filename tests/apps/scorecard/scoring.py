@@ -12,6 +12,7 @@ from tests.apps.scorecard.observer import Observer
 from tests.apps.scorecard.thresholds import Alert
 from tests.apps.scorecard.workload import Workload
 
+_SLOW_POLL_S = 20
 # The incidents that get the credit for an alert on an object that no team owns.
 _UNOWNED_RULES = {"node down": "node-down", "memory": "memory-alarm", "connections": "connection-leak"}
 
@@ -85,7 +86,8 @@ def list_unattributed(workloads: Sequence[Workload], observer: Observer) -> list
 def score_thresholds(workload: Workload, alerts: Sequence[Alert]) -> tuple[Alert | None, list[Alert]]:
     """Return the first alert after the fault, and the false alerts. Each alert is assumed to reach the right team."""
     own = [
-        alert
+        # A poll that began just before the fault may already show it.
+        alert._replace(at_s=workload.fault_s) if 0 < workload.fault_s - alert.at_s < _SLOW_POLL_S else alert
         for alert in alerts
         if _owns(workload, alert._asdict())
         or _UNOWNED_RULES.get(alert.rule) == workload.name

@@ -6,6 +6,7 @@ The values and durations are those of the RabbitMQ rules in https://github.com/s
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import NamedTuple
 
 from tests.apps.scorecard.recording import Recording
@@ -24,6 +25,9 @@ class Alert(NamedTuple):
 
 def evaluate_thresholds(recording: Recording, limit: int) -> list[Alert]:
     """Return an alert for each time that a rule starts firing."""
+    # A request that the recorder lost must not restart a rule's duration.
+    responses = {url: [one for one in each if one["status"] == 200] for url, each in recording.responses.items()}
+    recording = replace(recording, responses=responses)
     alerts, since_s, firing = [], {}, set()
     for at_s in recording.polls:
         since_s = {breach: since_s.get(breach, at_s) for breach in _list_breaches(recording, limit, at_s)}
