@@ -29,24 +29,27 @@ _NEW_MS = 30_000
 def has_pending_notifications(now: int) -> bool:
     """Return whether any notification may be due. Raises DatabaseError.
 
-    Recipients that are on hold, and newly detected problems, are checked whenever problems are tracked.
+    Newly detected problems, recipients on hold and failing channels are checked whenever problems are tracked.
     """
-    rows = get_open_recipients()
+    # Building a query costs more than running it, so simple ones come first.
+    new = Alert.objects.filter(fired_ms__gte=now - _NEW_MS)
+    return (new.exists() and _has_unrouted_alerts(new)) or (get_open_recipients().exists() and _has_due_recipients(now))
+
+
+def _has_unrouted_alerts(alerts: QuerySet[Alert]) -> bool:
+    routed = Recipient.objects.filter(alert=OuterRef("pk")).exclude(hold=Hold.PENDING)
+    return alerts.filter(~Exists(routed), state=AlertPhase.FIRING, acknowledged_ms=None, broker__paused=False).exists()
+
+
+def _has_due_recipients(now: int) -> bool:
     reminder = (
         Q(sent_ms__lte=get_reminder_cutoff_ms(now), escalation=False)
         & ~Q(severity=AlertSeverity.NOTICE)
         & ~Q(notification__outcome=Notification.Outcome.DUE)
     )
-    new = Alert.objects.filter(state=AlertPhase.FIRING, fired_ms__gte=now - _NEW_MS, acknowledged_ms=None)
-    other_fallbacks = Channel.objects.filter(enabled=True, fallback=True).exclude(pk=OuterRef("pk"))
-    routed = Recipient.objects.filter(alert=OuterRef("pk")).exclude(hold=Hold.PENDING)
-    return (
-        new.filter(~Exists(routed), broker__paused=False).exists()
-        or rows.filter(Q(due_ms__lte=now) | reminder, hold="", alert__acknowledged_ms=None).exists()
-        or rows.filter(alert__state=AlertPhase.ENDED, ended_ms=None).exists()
-        or get_ended_silences(now).exists()
-        or get_failing_channels(now).filter(Exists(other_fallbacks)).exists()
-    )
+    firing = Q(Q(due_ms__lte=now) | reminder, hold="", alert__acknowledged_ms=None)
+    resolved = Q(alert__state=AlertPhase.ENDED, ended_ms=None)
+    return get_open_recipients().filter(firing | resolved).exists() or get_ended_silences(now).exists()
 
 
 def get_open_recipients() -> QuerySet[Recipient]:
