@@ -50,7 +50,7 @@ def _notify_about_problems(
     for facts in problems.facts:
         own = [problem for problem in problems.all if problem.fault.broker_id == facts.id]
         found = list_evidence(facts, own, BrokerSilences(silences, facts.name), now)
-        audience = Audience(facts.id, owners, channels)
+        audience = Audience(facts.snapshot, owners, channels)
         recipients = RecipientList(facts.id, audience, now)
         entries = recipients.match(found)
         recipients.retire_others(found, entries, has_fresh_data=facts.has_fresh_data)

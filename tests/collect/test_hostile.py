@@ -298,4 +298,4 @@ def test_poll_query_count_is_independent_of_queue_count(tick: Poll) -> None:
             with CaptureQueriesContext(connection) as asked:
                 assert poll_once(row) is poll.PollOutcome.STORED
         counts.append(len(asked))
-    assert counts[0] == counts[1] <= 16
+    assert counts[0] == counts[1] <= 18

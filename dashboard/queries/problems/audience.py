@@ -8,6 +8,7 @@ from functools import cached_property
 from brokers.alerts.models import Channel, Rule
 from brokers.health.analysis import analyze_snapshot
 from brokers.health.problem import Code
+from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
 from brokers.teams.models import Team
 from brokers.teams.ownership import Owners
@@ -23,8 +24,8 @@ _AFFECT_ALL_QUEUES = frozenset({Code.UNREACHABLE, Code.PARTITION, Code.MEMORY_AL
 class Audience:
     """Routes the evidence of one broker."""
 
-    def __init__(self, broker_id: int, owners: Owners, channels: Sequence[Channel]) -> None:
-        self.owners, self.dependencies = owners, Dependencies(broker_id)
+    def __init__(self, snapshot: LatestSnapshot | None, owners: Owners, channels: Sequence[Channel]) -> None:
+        self.owners, self.dependencies = owners, Dependencies(snapshot)
         self._channels = channels
         self._routes: dict[tuple[Rule | str, Team | None], NotificationRoute] = {}
 

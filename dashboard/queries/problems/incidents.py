@@ -12,7 +12,7 @@ from brokers.health.details import decode_object_detail, describe_application, g
 from brokers.health.problem import Code
 from brokers.problems.faults import BACKLOG
 from brokers.registry.details import QueueDetail
-from brokers.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
+from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
 from dashboard import formats
 from dashboard.queries.problems.problem import Incident, Problem, ProblemStatus
@@ -21,12 +21,8 @@ from dashboard.queries.problems.problem import Incident, Problem, ProblemStatus
 class Dependencies:
     """Looks up the nodes and applications that a broker's queues depend on."""
 
-    def __init__(self, broker_id: int) -> None:
-        self._broker_id = broker_id
-
-    @cached_property
-    def snapshot(self) -> LatestSnapshot | None:
-        return get_latest_snapshot(self._broker_id)
+    def __init__(self, snapshot: LatestSnapshot | None) -> None:
+        self.snapshot = snapshot
 
     @cached_property
     def nodes_by_queue(self) -> dict[tuple[str, str], tuple[str, ...]]:
@@ -52,11 +48,11 @@ class Dependencies:
         return {(one.vhost, one.name): get_queue_traits(one).last_consumers for one in queues}
 
 
-def assign_incidents(broker_id: int, problems: Sequence[Problem], now_ms: int) -> None:
+def assign_incidents(snapshot: LatestSnapshot | None, problems: Sequence[Problem], now_ms: int) -> None:
     """Set `incident` on those problems of one broker that share a cause."""
     current = [one for one in problems if one.status is not ProblemStatus.PENDING and not one.is_recommendation]
     if len(current) > 1:
-        dependencies = Dependencies(broker_id)
+        dependencies = Dependencies(snapshot)
         _group_by_outage(current, dependencies, now_ms)
         _group_by_application([one for one in current if one.incident is None], dependencies, now_ms)
 

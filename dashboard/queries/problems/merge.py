@@ -10,7 +10,6 @@ from brokers.problems.faults import ProblemIdentity
 from brokers.problems.models import CHECKED_SOURCES, Occurrence, Source
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights
-from dashboard.queries.problems.incidents import assign_incidents
 from dashboard.queries.problems.problem import RANKS, SEVERITIES, AlertReport, HealthReport, Problem, ProblemStatus
 from dashboard.queries.problems.sources import (
     ProblemSelection,
@@ -26,7 +25,6 @@ def merge_problems_from_all_sources(
     health: Iterable[tuple[ProblemIdentity, HealthReport]],
     selection: ProblemSelection,
     silences: Sequence[Silence],
-    now_ms: int,
 ) -> list[Problem]:
     """Build one list of a broker's problems from failed health checks, alerts and database records.
 
@@ -52,9 +50,7 @@ def merge_problems_from_all_sources(
     index = BrokerSilences(silences, broker.name) if silences else None
     for fault, problem in problems.items():
         _set_severity_and_status(problem, index.find_silences_for_problem(fault) if index else ())
-    merged = list(problems.values())
-    assign_incidents(broker.pk, merged, now_ms)
-    return merged
+    return list(problems.values())
 
 
 def _select_worst_report_per_problem(

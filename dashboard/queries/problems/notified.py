@@ -10,6 +10,7 @@ from django.db.models import Q
 from brokers.alerts.causes import ALARM
 from brokers.alerts.models import Channel, Hold, Notification, Recipient
 from brokers.health.problem import Code
+from brokers.series.latest_snapshot import get_latest_snapshot
 from brokers.teams.ownership import load_owners
 from dashboard import formats
 from dashboard.queries.problems.audience import Audience
@@ -75,7 +76,7 @@ def _describe_recipient(row: Recipient, now_ms: int) -> tuple[str, str]:
 
 def _explain_missing_recipients(problem: Problem, now_ms: int) -> str:
     channels, found = list(Channel.objects.filter(enabled=True)), list(iter_evidence(problem, now_ms))
-    audience = Audience(problem.broker.pk, load_owners(), channels)
+    audience = Audience(get_latest_snapshot(problem.broker.pk), load_owners(), channels)
     if problem.status is ProblemStatus.RESOLVED:
         return "Nobody was notified before the problem was resolved."
     if not channels:

@@ -27,6 +27,7 @@ from dashboard.queries.attention.broker import build_duplicate_broker_notices
 from dashboard.queries.batch import can_share_results_with_many_pages, run_query_once_per_batch
 from dashboard.queries.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.queries.problems.filters import collapse_incidents
+from dashboard.queries.problems.incidents import assign_incidents
 from dashboard.queries.problems.merge import merge_problems_from_all_sources
 from dashboard.queries.problems.problem import RANKS, SEVERITIES, Problem, ProblemStatus, StoredProblem
 from dashboard.queries.problems.sources import (
@@ -246,7 +247,8 @@ def _load_open_problems(
         health = iter_failed_health_checks(facts, selection)
         if duplicate := duplicates.get(facts.id):
             health = chain([convert_notice_to_health_report(duplicate)], health if among_all else ())
-        own = merge_problems_from_all_sources(rights, found[facts.id], health, selection, in_force, now_ms)
+        own = merge_problems_from_all_sources(rights, found[facts.id], health, selection, in_force)
+        assign_incidents(facts.snapshot, own, now_ms)
         # The other broker of this cluster already lists the same advice and findings.
         problems += [one for one in own if one.health or one.alerts] if duplicate and not among_all else own
     _assign_owners(problems).sort(key=_problem_sort_key)
