@@ -6,7 +6,6 @@ import numpy as np
 
 from benchmarks.cpu import REPEATS, measure_median_ms
 from benchmarks.results import Result
-from brokers.alerts.models import Recipient
 
 EVERY_MS = 5_000
 FIRING = 1_000
@@ -14,7 +13,7 @@ FIRING = 1_000
 
 def measure_teams(queues: int, teams: int, rules: int) -> list[Result]:
     from brokers.alerts.evaluate import evaluate_rules
-    from brokers.alerts.models import Channel, Notification, Rule
+    from brokers.alerts.models import Channel, Notification, Recipient, Rule
     from brokers.clock import now_ms
     from brokers.registry import slots
     from brokers.registry.models import Broker
