@@ -77,7 +77,7 @@ def play_recording(
             for number, at_s in enumerate(at_s for at_s in recording.polls if at_s <= seconds):
                 recorded.at_s = at_s
                 clock.freeze(round((recording.started_s + at_s) * 1000))
-                _poll(broker_id, clock.now_ms, number)
+                _poll(broker_id, clock.now_ms, due_s, at_s)
                 _run_due_tasks(due_s, at_s, clock.now_ms)
                 before, states = states, _read_states(broker_id)
                 observer.timeline += [(at_s, "state {}: {}".format(*one)) for one in states.items() - before.items()]
@@ -108,12 +108,13 @@ def _call_api(client: Client, method: str, path: str, body: Any) -> Any:
     return response.json()
 
 
-def _poll(broker_id: int, now_ms: int, number: int) -> None:
+def _poll(broker_id: int, now_ms: int, due_s: dict[str, float], at_s: float) -> None:
     PollState.objects.filter(broker_id=broker_id).update(next_due_ms=now_ms)
     if claim := claims.claim_poll(broker_id, now_ms):
         tasks.poll(broker_id, claim.token)
     # A recorded response costs nothing, so the polling budget would allow a refresh after every poll.
-    if number % 6 == 0 and (claim := claims.claim_poll(broker_id, now_ms, claims.PollType.DEFINITIONS)):
+    if due_s["definitions"] <= at_s and (claim := claims.claim_poll(broker_id, now_ms, claims.PollType.DEFINITIONS)):
+        due_s["definitions"] = at_s + 30
         tasks.definitions(broker_id, claim.token)
 
 
