@@ -255,7 +255,7 @@ NUMBERED_TEMPLATES: tuple[Template, ...] = (
     _build_template(
         "More than half of a queue's deliveries are redeliveries.",
         name="High redelivery ratio",
-        note="Check the consumer logs for messages that are requeued. Set a delivery limit and a dead-letter exchange.",
+        note="Check the consumer logs for messages that are requeued. Dead-letter them after a few attempts.",
         measure="redeliver_ratio",
         **{"above": 0.5, "for": "10m", "clear": 0.25},
     ),

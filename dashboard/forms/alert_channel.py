@@ -27,7 +27,7 @@ class ChannelForm(Form):
     """
 
     name = fields.Name("Name", mono=False, attrs={"maxlength": 200})
-    least = fields.OpenChoice("Send", choices=_LEAST)
+    least = fields.OpenChoice("Severities", choices=_LEAST)
     problems = fields.Checkbox(
         "Send problem notifications",
         "Notify about the problems that Warren detects without a rule, such as failing consumers or a down node.",

@@ -90,7 +90,7 @@ class FiringMessageBuilder:
             name, detail = self._describe_detection(problems[one.problem_key])
             if problems[one.problem_key].fault.code == Code.UNREACHABLE and _is_limited_to_teams(one):
                 detail = "Warren can’t monitor your queues, and clients may be unable to connect."
-            return f"{name} since {since} UTC. {detail}".strip()
+            return f"{name} (detected at {since} UTC). {detail}".strip()
 
         path = get_problem_url(evidence.problem.fault)
         # A team's members may not be allowed to open a node's problem.
@@ -136,13 +136,8 @@ class FiringMessageBuilder:
                     events[event.position] = event
         # Consumers that come and go must not push a deploy off the list.
         nearest = sorted(events.values(), key=lambda one: (one.category is Category.CONSUMERS, -one.at_ms))
-        lines = [
-            truncate_as_single_line(
-                f"- {one.lead_time}: {one.title}{f' ({one.who})' if one.who else ''}", _LONGEST_LINE
-            )
-            for one in sorted(nearest[:_MOST_CHANGES], key=lambda one: -one.at_ms)
-        ]
-        return ["", "Nearest changes:", *lines] if lines else []
+        lines = [_describe_change(one) for one in sorted(nearest[:_MOST_CHANGES], key=lambda one: -one.at_ms)]
+        return ["", "What changed just before:", *lines] if lines else []
 
     def _get_ownership(self, entry: Entry) -> Ownership:
         row, problem, owners = entry.row, entry.evidence.problem, self.audience.owners
@@ -161,6 +156,13 @@ class FiringMessageBuilder:
 def _is_limited_to_teams(row: Recipient) -> bool:
     """Return whether a node's or broker's problem goes to a channel whose readers may not see the whole broker."""
     return not row.vhost and bool(row.team_id or row.alert_id) and not row.channel.fallback
+
+
+def _describe_change(event: Event) -> str:
+    text = f"- {event.lead_time}: {event.title}{f' ({event.who})' if event.who else ''}"
+    # Restoring a binding requires its routing key.
+    has_key = event.action.startswith("binding.") and event.detail
+    return truncate_as_single_line(f"{text}. {event.detail}" if has_key else text, _LONGEST_LINE)
 
 
 def _format_name(name: str) -> str:

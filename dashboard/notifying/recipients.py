@@ -147,6 +147,9 @@ class RecipientList:
             return row
         # A problem that gets worse before it is sent doesn't start its delay again.
         waiting = [one.due_ms for one in own if one.due_ms and one.due_ms > self._now_ms and one.level < evidence.level]
+        if not escalation:  # Nor does one that gets a new owner.
+            same = (one for one in self.get_open_rows(evidence) if one.level == evidence.level and not one.escalation)
+            waiting += [one.first_sent_ms or one.due_ms or due_ms for one in same]
         has_changed = any(one.level != evidence.level and one.began_ms >= evidence.began_ms for one in own)
         return Recipient(
             broker_id=self._broker_id,

@@ -56,6 +56,13 @@ def test_one_channel_gets_the_evidence_the_deploy_and_advice(cluster, clock):
     assert [one["labels"] for one in build_alerts(resolved, 0)] == [one["labels"] for one in build_alerts(firing, 0)]
 
 
+def test_new_owner_does_not_restart_the_delay(cluster):
+    make_webhook("ops", fallback=True)
+    assert cluster.run(120) == {}
+    Team.objects.create(name="Pay", queues=[{"name": "pay.*"}], notify=[make_webhook("pay").name])
+    assert cluster.run_for_titles(30) == {"pay": [NO_CONSUMERS]}
+
+
 def test_restarts_do_not_notify(cluster):
     make_webhook()
     for fault in ("stopped", "ok") * 2:

@@ -195,7 +195,7 @@ def _explain(exchange: KnownObject, routing: Routing, deletion: Deletion) -> tup
     if deletion.unbound:
         return (
             f"The binding to {quote_names(deletion.unbound)} was deleted.",
-            "Restore the binding. If it was deleted on purpose, stop publishing these messages.",
+            "Restore the binding with its routing key. If it was deleted on purpose, stop publishing these messages.",
         )
     if names := deletion.deleted:
         return (

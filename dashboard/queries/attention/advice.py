@@ -34,7 +34,8 @@ ADVICE = {
     Code.FALLING_BEHIND: "Add consumers, or find out what is slowing them down.",
     Code.DEAD_LETTERS_GROW: "Open the failure groups to see why the messages failed. Replay them after the fix.",
     Code.FAILING: "Check the consumer’s errors, and fix or roll back the cause. Then replay any dead letters.",
-    Code.REDELIVERY_LOOP: "Make the consumer reject the failing message without requeuing it, or set a delivery "
-    "limit on a quorum queue. Restarting the consumer won’t help.",
+    Code.REDELIVERY_LOOP: "Make the consumer reject the failing message without requeuing it. To keep the message, "
+    "the queue needs a dead-letter exchange. A quorum queue’s delivery limit also ends a loop, but RabbitMQ 4.3 "
+    "doesn’t count basic.nack toward it. Restarting the consumer won’t help.",
     Code.EXPIRING: "Start or add consumers, or raise the message TTL.",
 }
