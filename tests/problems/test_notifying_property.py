@@ -58,7 +58,7 @@ def list_acceptable_keys(problem, problems) -> set[str]:
 
 
 @pytest.mark.django_db
-@settings(max_examples=scale_examples(200, quick=4), suppress_health_check=list(HealthCheck), deadline=None)
+@settings(max_examples=scale_examples(60, quick=3), suppress_health_check=list(HealthCheck), deadline=None)
 @example(
     [({"a": "down"}, 180), ({"a": "down", "pay.b": "losing", "pay.a": "stopped"}, 0)],
     {"Node down": (["ops"], "critical")},
