@@ -4,7 +4,12 @@ from __future__ import annotations
 
 from unittest.mock import Mock
 
-from brokers.collect.definitions.clients import confirm_stuck_consumers, find_stuck_consumers, list_stuck_consumer_names
+from brokers.collect.definitions.clients import (
+    confirm_stuck_consumers,
+    find_queues_without_channel_statistics,
+    find_stuck_consumers,
+    list_stuck_consumer_names,
+)
 from brokers.rabbitmq.channels import ChannelInfo, ChannelStats, ConnectionRef, Rate
 from brokers.rabbitmq.structs import ChannelDetails, Consumer, QueueRef
 from brokers.registry.slots import ObjectName
@@ -46,3 +51,15 @@ def test_consumer_with_long_jobs_is_stuck_only_after_two_jobs_without_an_ack() -
         verdicts.append(bool(stuck))
     assert verdicts == [False] * 8 + [True]
     assert confirm_stuck_consumers(suspects, (), 0, 0)[0] == suspects
+
+
+def test_missing_channel_statistics_are_not_a_recovery() -> None:
+    consumers = [
+        Consumer(queue=QueueRef(vhost="shop", name=name), channel_details=ChannelDetails(name=name))
+        for name in ("measured", "blank", "unlisted")
+    ]
+    channels = [make_channel_info("measured", 0), ChannelInfo(name="blank")]
+    assert {queue.name for queue in find_queues_without_channel_statistics(consumers, channels)} == {
+        "blank",
+        "unlisted",
+    }

@@ -60,6 +60,16 @@ def find_stuck_consumers(
     return found
 
 
+def find_queues_without_channel_statistics(
+    consumers: Iterable[Consumer] | None, channels: Iterable[ChannelInfo] | None
+) -> set[ObjectName]:
+    """Return the queues with a consumer whose channel statistics are missing, as happens on an overloaded broker."""
+    if consumers is None or channels is None:
+        return set()
+    known = {channel.name for channel in channels if channel.messages_unacknowledged is not None}
+    return {ObjectName(one.queue.vhost, one.queue.name) for one in consumers if one.channel.name not in known}
+
+
 def get_channel_key(channel: ChannelInfo) -> int:
     """Return a short ID for a channel that doesn't reveal the client's address."""
     return zlib.crc32(channel.name.encode(errors="replace"))
