@@ -12,6 +12,7 @@ import sys
 from typing import Any
 
 import django
+from django.urls import reverse
 
 django.setup()
 
@@ -24,6 +25,7 @@ from dashboard.notifying.compose import create_due_notifications  # noqa: E402 -
 def main(kills: int) -> None:
     # Release a killed process's leases quickly.
     delivery.LEASE_MS = 50
+    reverse("pages:problems")  # Load the URLs once, instead of in every child.
     chance = random.Random(kills)
     for number in range(kills):
         steps, step = os.pipe()
