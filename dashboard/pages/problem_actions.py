@@ -25,7 +25,7 @@ from dashboard.in_place import get_dialog_parent_url
 from dashboard.pages.problems import get_problem_or_404
 from dashboard.pages.responses import sanitize_local_path
 from dashboard.queries.problems.filters import Filters, filter_by_owner
-from dashboard.queries.problems.groups import select_operable_problems
+from dashboard.queries.problems.groups import hash_members, select_operable_problems
 from dashboard.queries.problems.open_problems import list_open_problems
 from dashboard.queries.problems.page import build_problem_page
 from dashboard.queries.problems.problem import Problem, ProblemStatus
@@ -43,7 +43,8 @@ def acknowledge(request: HttpRequest, broker_id: int, key: str = "", group: str 
     """
     problems = _get_requested_problems(request, broker_id, key, group)
     form = AcknowledgeForm(request.POST if request.method == "POST" else None)
-    if form.is_valid() and group:
+    # A problem is listed before its start is recorded, so start times matter only if the group has changed.
+    if form.is_valid() and group and request.POST.get("members") != hash_members(problems):
         until_ms = form.cleaned_data["until"] or clock.now_ms()
         problems = [problem for problem in problems if (problem.since_ms or 0) <= until_ms]
     if not problems:

@@ -16,6 +16,7 @@ from brokers.problems.faults import ProblemIdentity
 from brokers.registry.details import QueueDetail
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.notifying.compose import create_due_notifications
+from dashboard.problems.tracking import record_new_and_resolved_problems
 from dashboard.queries.alerts.problem_urls import get_problem_url
 from dashboard.queries.problems.filters import LISTED_SINGLY
 from tests.alerts.rows import make_rule, make_webhook
@@ -70,6 +71,14 @@ def test_acknowledging_a_problem_stops_its_notifications(mara: Client) -> None:
     assert notify() == [alert]
     assert get_problem_statuses() == {"Slow on orders": "unacknowledged"}
     assert AuditEntry.objects.filter(action__startswith="problem.", subject="orders", outcome="done").count() == 3
+
+
+def test_group_that_was_listed_before_it_was_tracked_can_be_acknowledged(mara: Client) -> None:
+    store_poll(*(queue_without_consumers("a", f"q{number}") for number in range(12)))
+    form = find_acknowledge_form(mara)
+    record_new_and_resolved_problems(now_ms() + 5_000)
+    mara.post(*form)
+    assert set(get_problem_statuses().values()) == {"acknowledged"}
 
 
 def test_more_severe_alert_needs_a_new_acknowledgment(mara: Client) -> None:

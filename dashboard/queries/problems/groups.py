@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import zlib
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -26,6 +27,7 @@ class ProblemGroup:
 
     key: str
     count: int
+    members: str
     label: str
     severity: Severity
     status: ProblemStatus
@@ -46,6 +48,7 @@ def summarize_group(problems: Sequence[Problem], filters: Mapping[str, str]) -> 
     return ProblemGroup(
         key="-".join((group_id, *state.values())),
         count=len(problems),
+        members=hash_members(problems),
         label=_count_objects(len(problems), "problem" if first.incident else first.fault.kind),
         severity=min({problem.severity for problem in problems}, key=RANKS.__getitem__),
         status=ProblemStatus.OPEN if any(one.status is ProblemStatus.OPEN for one in problems) else first.status,
@@ -57,6 +60,11 @@ def summarize_group(problems: Sequence[Problem], filters: Mapping[str, str]) -> 
         action_base_url=f"{reverse('pages:broker_problems', args=[first.broker.pk])}/groups/{group_id}",
         action_query_string=f"?{urlencode(query | state)}" if query or state else "",
     )
+
+
+def hash_members(problems: Sequence[Problem]) -> str:
+    """Return a value that changes when a problem joins or leaves a group."""
+    return str(sum(zlib.crc32("\0".join(problem.fault[1:]).encode(errors="replace")) for problem in problems))
 
 
 def select_operable_problems(rights: Rights, problems: Sequence[Problem]) -> list[Problem]:
