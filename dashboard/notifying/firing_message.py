@@ -30,6 +30,8 @@ from dashboard.queries.problems.problem import Problem
 from dashboard.queries.problems.wording import describe_detection, get_advice, load_occurrence
 from dashboard.queries.timeline import Category, Event, TimelineTarget, list_changes_in_preceding_hour
 from dashboard.queries.wording import format_truncated_list
+from dashboard.timeline.compare import CONSUMER_EXITED
+from dashboard.timeline.models import AffectedObject
 
 _MOST_CHANGES, _MOST_EXPLAINED, _MOST_QUEUES, _LONGEST_LINE = 3, 3, 5, 600
 # Anyone may read a channel, so it gets only the changes that a viewer can see.
@@ -107,7 +109,18 @@ class FiringMessageBuilder:
 
     def _describe_detection(self, problem: Problem) -> tuple[str, str]:
         title, detail = describe_detection(self._facts, problem, load_occurrence(problem))
+        if problem.failed_health_check is Code.NO_CONSUMER:
+            detail = f"{detail} {self._describe_exit(problem)}".strip()
         return truncate_as_single_line(title, _LONGEST_LINE), truncate_as_single_line(detail, _LONGEST_LINE)
+
+    def _describe_exit(self, problem: Problem) -> str:
+        """Return how a queue's last consumer left, if it still held messages."""
+        broker_id, kind, vhost, name, _ = problem.fault
+        exits = AffectedObject.objects.filter(
+            broker=broker_id, kind=kind, vhost=vhost, name=name, action=CONSUMER_EXITED
+        )
+        recent = exits.filter(at_ms__gte=(problem.since_ms or self._now_ms) - 2 * SLACK_MS).order_by("-at_ms")
+        return recent.values_list("change__detail", flat=True).first() or ""
 
     def _describe_affected_queues(self, entry: Entry) -> Iterator[str]:
         """List the queues on a down node. A team's channel gets only the queues of the teams that use it."""

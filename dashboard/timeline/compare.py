@@ -15,6 +15,7 @@ LAST_CONSUMER_LEFT: Final = "consumers.gone"
 CONSUMERS_LEFT: Final = "consumers.fewer"
 CONSUMERS_RETURNED: Final = "consumers.back"
 CONSUMER_TIMEOUT: Final = "consumers.timeout"
+CONSUMER_EXITED: Final = "consumers.exit"
 NEW_CLIENT_VERSION: Final = "consumers.version"
 _LISTED_SETTINGS: Final = 6
 _VALUE_LENGTH: Final = 80

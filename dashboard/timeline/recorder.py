@@ -11,6 +11,7 @@ from django.db import transaction
 from brokers import clock
 from brokers.collect.definitions.fetch import BrokerDefinitions
 from brokers.registry.models import Broker, BrokerObject
+from brokers.registry.slots import KnownObject
 from brokers.series.metrics import Kind
 from dashboard.timeline import compare
 from dashboard.timeline.authors import record_change_authors
@@ -74,12 +75,12 @@ def record_changes(broker: Broker, definitions: BrokerDefinitions, began_ms: int
         record_change_authors(broker.pk, now_ms)
 
 
-def record_consumer_timeout(broker: Broker, vhost: str, queue: str, title: str, detail: str, at_ms: int) -> None:
-    """Add a consumer timeout to the timeline, unless it is already there."""
-    action = compare.CONSUMER_TIMEOUT
-    if not AffectedObject.objects.filter(broker=broker, at_ms=at_ms, action=action, vhost=vhost, name=queue).exists():
+def record_requeue(broker: Broker, queue: KnownObject, action: str, title: str, detail: str, at_ms: int) -> None:
+    """Add a consumer's timeout or exit to the timeline, unless it is already there."""
+    vhost, name = queue.vhost, queue.name
+    if not AffectedObject.objects.filter(broker=broker, at_ms=at_ms, action=action, vhost=vhost, name=name).exists():
         with transaction.atomic():
-            _store_change(broker, DetectedChange(vhost, action, title, (("queue", queue),), detail), at_ms, at_ms)
+            _store_change(broker, DetectedChange(vhost, action, title, (("queue", name),), detail), at_ms, at_ms)
 
 
 def _restore_queues_missed_by_pagination(broker: Broker, before: State, after: State) -> None:

@@ -164,4 +164,7 @@ def test_the_default_timeout_is_inferred_from_polls(clock):
     assert poll(930, tasks=(12, 0), deployed=(12, 0)) == []
     assert poll(60, tasks=(0, 12), deployed=(0, 12)) == ["tasks"]
     assert poll(300, tasks=(0, 0), deployed=(0, 0)) == []
-    assert [change.title for change in ObservedChange.objects.all()] == ["Probable consumer timeout on tasks"]
+    assert {change.title for change in ObservedChange.objects.all()} == {
+        "Probable consumer timeout on tasks",
+        "Consumer of deployed exited with unacked messages",
+    }

@@ -35,7 +35,7 @@ _SIGN_IN = "demo-sign-in"
 # Settings that point to a real installation's data. The demo ignores them.
 _SHARED = ("WARREN_DATABASE_URL", "WARREN_REDIS_URL", "WARREN_REDIS_SENTINELS")
 TO_TRY = (
-    "A bad deploy stalls payments.capture in one minute: watch Problems. "
+    "A bad deploy breaks payments.capture in one minute: watch Problems. "
     "Until then, open payments.payout.dlq under Dead letters and replay the failed payouts."
 )
 

@@ -34,7 +34,8 @@ from dashboard.problems.clients.reading import (
 )
 from dashboard.problems.clients.requeues import METRICS, RETURNED_SHARE, Requeue, find_requeue
 from dashboard.queries.wording import format_quantity
-from dashboard.timeline.recorder import record_consumer_timeout
+from dashboard.timeline.compare import CONSUMER_EXITED, CONSUMER_TIMEOUT
+from dashboard.timeline.recorder import record_requeue
 from dashboard.timeline.state import State, Subscriber
 
 _DEFAULT_TIMEOUT_MS: Final = 30 * MINUTE_MS
@@ -182,14 +183,8 @@ def _examine(
     if requeue is None:
         return None
     state.requeues[queue.slot] = requeue
-    for entry in logged:
-        own = [one for one in subscribers if one.user == entry.user]
-        if (
-            entry.vhost == queue.vhost
-            and own
-            and entry.first_ms - _SAME_MS <= requeue.at_ms <= entry.last_ms + _SAME_MS
-        ):
-            return msgspec.structs.replace(_describe_logged(entry, own), at_ms=requeue.at_ms)
+    if timeout := _find_logged(logged, queue.vhost, subscribers, requeue.at_ms):
+        return timeout
     if requeue.matches_timeout(timeout_ms, is_exact=is_exact):
         evidence = f"at the consumer timeout of {_format_ms(timeout_ms)}"
     elif known_ms or not requeue.held_ms or requeue.held_ms[0] + requeue.error_ms < MINUTE_MS:
@@ -202,10 +197,33 @@ def _examine(
         timeout_ms = requeue.held_ms[0]
         evidence = f"after {_format_ms(timeout_ms)}. The consumer is gone but still connected, as after a timeout"
     else:
+        if requeue.is_abandoned:
+            _record_exit(broker, queue, subscribers, requeue)
         return None
     messages = format_quantity(requeue.messages, "message")
     text = f"RabbitMQ requeued {messages} that {_name_consumer(subscribers)} had not acked {evidence}."
     return _Timeout(requeue.at_ms, timeout_ms, text, is_logged=False)
+
+
+def _find_logged(
+    logged: Sequence[Observation], vhost: str, subscribers: Sequence[Subscriber], at_ms: int
+) -> _Timeout | None:
+    for entry in logged:
+        own = [one for one in subscribers if one.user == entry.user]
+        if entry.vhost == vhost and own and entry.first_ms - _SAME_MS <= at_ms <= entry.last_ms + _SAME_MS:
+            return msgspec.structs.replace(_describe_logged(entry, own), at_ms=at_ms)
+    return None
+
+
+def _record_exit(broker: Broker, queue: KnownObject, subscribers: Sequence[Subscriber], requeue: Requeue) -> None:
+    """Record an exit that may have followed a timeout. It is only evidence, because a deploy looks the same."""
+    detail = (
+        f"RabbitMQ requeued {format_quantity(requeue.messages, 'message')} that {_name_consumer(subscribers)} had held "
+        f"for up to {_format_ms(requeue.held_ms[0])}. Unless it was stopped, the consumer crashed or hit the consumer "
+        "timeout, which this broker doesn’t report."
+    )
+    title = f"Consumer of {queue.name} exited with unacked messages"
+    record_requeue(broker, queue, CONSUMER_EXITED, title, detail, requeue.at_ms)
 
 
 def _get_subscribers(definitions: State, queue: KnownObject) -> Sequence[Subscriber]:
@@ -246,7 +264,7 @@ def _record_timeout(broker: Broker, state: _State, queue: KnownObject, timeout: 
     earlier = state.timeouts.get(queue.slot)
     if earlier is None or timeout.at_ms - earlier.at_ms > _SAME_MS:
         state.timeouts[queue.slot], title = timeout, f"{_get_title(timeout)} on {queue.name}"
-        record_consumer_timeout(broker, queue.vhost, queue.name, title, timeout.detail, timeout.at_ms)
+        record_requeue(broker, queue, CONSUMER_TIMEOUT, title, timeout.detail, timeout.at_ms)
 
 
 def _build_problem_record(broker: Broker, queue: KnownObject, timeout: _Timeout) -> Occurrence:

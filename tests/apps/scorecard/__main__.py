@@ -1,4 +1,4 @@
-"""Runs workloads on a new RabbitMQ with a new Warren, and prints the scorecard. Exits with 1 on an unexpected miss."""
+"""Runs workloads on a new RabbitMQ with a new Warren, and prints the scorecard. Exits with 1 on any miss."""
 
 from __future__ import annotations
 
@@ -122,7 +122,7 @@ def main() -> int:
         print("\nIncomplete: some workloads failed to run, or are not in the recording.")
         return 1
     is_noisy = others and not options.replay and not any(score.workload.fault_s for score, _ in rows)
-    return int(bool(is_noisy) or not all(score.is_expected_on(options.version) for score, _ in rows))
+    return int(bool(is_noisy) or not all(score.passed for score, _ in rows))
 
 
 if __name__ == "__main__":

@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from tests.apps.scorecard.catalog import UNKNOWN_CAUSES
 from tests.apps.scorecard.observer import Observer
 from tests.apps.scorecard.thresholds import Alert
 from tests.apps.scorecard.workload import Workload
@@ -35,16 +34,8 @@ class Score:
 
     @property
     def passed(self) -> bool:
-        return self._passes_with(self.cause_named_s)
-
-    def is_expected_on(self, version: str) -> bool:
-        """Return whether the workload passed, or only lacks a cause that this RabbitMQ version doesn't report."""
-        is_cause_unknown = self.workload.name in UNKNOWN_CAUSES.get(version, ())
-        return self._passes_with(self.notified_s) if is_cause_unknown else self.passed
-
-    def _passes_with(self, delay_s: float | None) -> bool:
         is_quiet = not self.false_notifications and not self.false_warnings
-        return is_quiet and (not self.workload.fault_s or self.is_in_time(delay_s))
+        return is_quiet and (not self.workload.fault_s or self.is_in_time(self.cause_named_s))
 
 
 def score_warren(workload: Workload, observer: Observer) -> Score:

@@ -26,11 +26,11 @@ def test_down_node_reaches_the_owner_of_its_queue():
 @pytest.mark.timeout(1200)
 @pytest.mark.django_db(transaction=True)
 @pytest.mark.parametrize("name", NAMES)
-def test_no_unexpected_miss_or_false_alarm(name):
+def test_no_miss_or_false_alarm(name):
     recording = load_recording(RECORDINGS / f"{name}.json.xz")
     observer = play_recording(recording)
     scores = [score_warren(WORKLOADS[workload], observer) for workload in recording.workloads]
-    assert [score for score in scores if not score.is_expected_on(name.partition("-")[0])] == []
+    assert [score for score in scores if not score.passed] == []
 
 
 @pytest.mark.slow
