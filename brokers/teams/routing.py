@@ -72,7 +72,6 @@ class ProblemRouter:
         if not self._catch_all:
             reserved = {name for team in teams for name in (*team.notify, *team.escalate_to)}
             reserved.update(*Rule.objects.values_list("escalate_to", flat=True))
-            reserved.update(*Rule.objects.exclude(broker="", vhost="", object="").values_list("notify", flat=True))
             is_only_channel = Channel.objects.count() == 1
             self._catch_all = [one for one in self._channels if one.name not in reserved or is_only_channel]
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from django.db import transaction
+from django.db.models import Q
 
 from brokers.alerts.channels import services
 from brokers.alerts.delivery import DeliveryResult, send_test
@@ -42,8 +43,17 @@ def save_channel(
 
 
 def enable_problem_notifications(actor: Actor) -> None:
-    """Let every channel receive the problems that Warren detects without a rule."""
-    for channel in Channel.objects.filter(problems=False):
+    """Let channels receive the problems that Warren detects without a rule.
+
+    A channel that only serves rules with a limited scope is left out, unless all enabled channels do.
+    """
+    unlimited, limited = Q(broker="", vhost="", object=""), set[str]()
+    limited.update(*Rule.objects.exclude(unlimited).values_list("notify", flat=True))
+    limited.difference_update(*Rule.objects.filter(unlimited).values_list("notify", flat=True))
+    limited.difference_update(*([*team.notify, *team.escalate_to] for team in Team.objects.all()))
+    general = Channel.objects.exclude(fallback=False, name__in=limited)
+    channels = general if general.filter(enabled=True).exists() else Channel.objects.all()
+    for channel in channels.filter(problems=False):
         save_channel(actor, channel.name, channel.kind, None, {"problems": True}, channel)
 
 

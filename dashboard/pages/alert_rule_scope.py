@@ -10,6 +10,7 @@ from django.http import HttpRequest
 from brokers.alerts.models import Rule
 from brokers.alerts.silences import escape_glob
 from brokers.registry.models import Broker
+from dashboard.accounts.rights import Role
 from dashboard.formats import format_display_name
 from dashboard.queries.alerts.rule_access import RuleAccess, is_rule_applicable
 from dashboard.shell import menu
@@ -30,7 +31,9 @@ class EditorScope:
             return cls()
         brokers = {broker.pk: broker for broker in access.brokers.values()}
         scope = restrict_scope_to_user_access(remembered, access.rights, brokers)
-        broker = brokers.get(scope.broker_id or 0)
+        # The only broker is selected automatically, and a new rule should also cover the next one.
+        is_automatic = len(brokers) == 1 and not scope.vhost and access.rights.has_role(Role.OPERATOR)
+        broker = None if is_automatic else brokers.get(scope.broker_id or 0)
         for vhost in (scope.vhost, ""):
             if rule is None or is_rule_applicable(rule, broker, vhost):
                 return cls(broker, vhost)

@@ -183,9 +183,16 @@ def test_unowned_problem_goes_to_a_teams_channel_only_if_there_is_no_other_chann
     assert cluster.run_for_titles(180, 60) == {"ship": [NO_CONSUMERS]}
 
 
+def test_adding_a_rule_does_not_stop_a_channels_problems(cluster):
+    channels = [make_webhook(name).name for name in ("chat", "mail")]
+    make_rule("Long", measure="ready", above=99, broker="shop", notify=channels)
+    assert cluster.run_for_titles(180, 60) == {name: [NO_CONSUMERS] for name in channels}
+
+
 def test_existing_installation_opts_in_with_one_click(cluster, admin):
     make_webhook("old", problems=False, fallback=True)
     assert not make_webhook("added").problems
+    make_rule("Staging", measure="ready", above=99, vhost="staging", notify=[make_webhook("staging").name])
     assert cluster.run(180, 60) == {}
     assert "problem notifications are disabled" in Page.open(admin, get_url(cluster)).text
     assert "Enable problem notifications" in Page.open(admin, "/settings/notifications").text
