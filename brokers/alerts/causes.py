@@ -24,6 +24,7 @@ OF_A_QUEUE = ("consumer_state", "growth", "time_lag")
 # Topics are stored in `Recipient.topic`.
 UNREACHABLE, ALARM = "unreachable", "alarm"
 CONSUMER_TIMEOUT = "consumer_timeout"
+_ALARMS = frozenset({Code.MEMORY_ALARM, Code.DISK_ALARM, Code.PUBLISHERS_BLOCKED})
 _LOSS_CODES = frozenset({Code.LOSING_MESSAGES, Code.EXPIRING, Code.FAILING, "unroutable"})
 _LOSS_METRICS = frozenset({"drop_rate", "return_rate", "unroutable_rate", "failure_ratio"})
 
@@ -52,7 +53,7 @@ def get_topic(fault: ProblemIdentity, check: Code | None, rule: Rule | None) -> 
         return _get_queue_topic(fault, rule, rule.measure) if rule.measure in OF_A_QUEUE[:-1] else ""
     if (rule and rule.self_service) or check is Code.LATE:
         return ""
-    if check in {Code.MEMORY_ALARM, Code.DISK_ALARM} or (rule and rule.measure in {"memory_alarm", "disk_alarm"}):
+    if check in _ALARMS or (rule and rule.measure in {"memory_alarm", "disk_alarm"}):
         return ALARM
     if fault.code == Code.NODE_DOWN:
         return f"node:{fault.name}"

@@ -147,7 +147,11 @@ def get_problem(request: HttpRequest, broker_id: int, key: str) -> ProblemWithAd
     """
     reject_unknown_params(request)
     rights, now = get_api_rights(request), clock.now_ms()
-    row = build_problem_page(rights, _get_problem_or_404(request, broker_id, key), now).row
+    problem = _get_problem_or_404(request, broker_id, key)
+    # An incident only shows among all of the broker's problems.
+    listed = list_open_problems(rights, broker_id, None, now, live=True).all
+    problem.incident = next((one.incident for one in listed if one.fault == problem.fault), None)
+    row = build_problem_page(rights, problem, now).row
     details = build_problem_details(rights, row, now)
     return ProblemWithAdvice(
         **dict(_serialize_problem(row)), advice=details.advice, notifications=list(details.notifications)

@@ -35,7 +35,7 @@ from dashboard.actions import messages
 from dashboard.assistants.caller import CALLER, ToolCallError, build_queue_api_path, mark_as_untrusted
 from dashboard.queries.access.all_brokers import OBJECT_OPERATIONS, check_access_on_all_brokers, list_visible_brokers
 from dashboard.queries.find.objects import search_objects
-from dashboard.queries.problems.filters import group_similar_problems
+from dashboard.queries.problems.filters import collapse_incidents, group_similar_problems
 from dashboard.queries.problems.open_problems import list_open_problems
 from dashboard.queries.problems.page import EXPANDED_MEMBERS, PER_PAGE
 from dashboard.queries.problems.problem import Problem
@@ -90,7 +90,9 @@ def attention(recommendation: bool | None = None) -> str:
         headline = format_recommendation_headline(problems.active)
     else:
         headline = (
-            f"{format_severity_counts(problems.active)}." if problems.active else format_problem_headline(problems)
+            f"{format_severity_counts(collapse_incidents(problems.active))}."
+            if problems.active
+            else format_problem_headline(problems)
         )
     lines = [headline, describe_broker_reachability(problems.facts)]
     # An assistant can't expand an incident's row.
@@ -111,7 +113,8 @@ def attention(recommendation: bool | None = None) -> str:
         text = f"{row.severity}: {row.title}: {row.object} ({place}). {row.detail}"
         lines.append(" ".join(["-", text, *filter(None, notes), asker.build_url(row.object_url)]))
     if more := len(problems.active) - sum(row.count for row in listed):
-        lines.append(f"{more} more on {asker.build_url(reverse('pages:problems'))}")
+        page = "pages:recommendations" if recommendation else "pages:problems"
+        lines.append(f"{more} more on {asker.build_url(reverse(page))}")
     return mark_as_untrusted(lines)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from http import HTTPStatus
 
@@ -14,6 +15,7 @@ from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST
 
 from brokers import clock
+from brokers.health.problem import Severity
 from brokers.teams.ownership import get_user_team_ids
 from dashboard import formats
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
@@ -28,7 +30,7 @@ from dashboard.queries.problems.filters import Filters, filter_by_owner
 from dashboard.queries.problems.groups import hash_members, select_operable_problems
 from dashboard.queries.problems.open_problems import list_open_problems
 from dashboard.queries.problems.page import build_problem_page
-from dashboard.queries.problems.problem import Problem, ProblemStatus
+from dashboard.queries.problems.problem import RANKS, Problem, ProblemStatus
 from dashboard.queries.wording import format_quantity
 
 _GONE = "These problems have changed or are resolved. Nothing was changed."
@@ -43,10 +45,8 @@ def acknowledge(request: HttpRequest, broker_id: int, key: str = "", group: str 
     """
     problems = _get_requested_problems(request, broker_id, key, group)
     form = AcknowledgeForm(request.POST if request.method == "POST" else None)
-    # A problem is listed before its start is recorded, so start times matter only if the group has changed.
-    if form.is_valid() and group and request.POST.get("members") != hash_members(problems):
-        until_ms = form.cleaned_data["until"] or clock.now_ms()
-        problems = [problem for problem in problems if (problem.since_ms or 0) <= until_ms]
+    if form.is_valid() and group:
+        problems = _select_seen_problems(request, problems, form.cleaned_data["until"])
     if not problems:
         messages.info(request, _GONE)
     elif not form.is_valid():
@@ -80,6 +80,11 @@ def unacknowledge(request: HttpRequest, broker_id: int, key: str = "", group: st
 def silence(request: HttpRequest, broker_id: int, key: str = "", group: str = "") -> HttpResponse:
     """Silence notifications for one problem, or for all problems that share its object, vhost or broker."""
     problems = _get_requested_problems(request, broker_id, key, group)
+    seen = AcknowledgeForm(request.POST)
+    if seen.is_valid() and request.POST.get("scope") == acting.SilenceScope.PROBLEM:
+        worst = RANKS[seen.cleaned_data["severity"] or Severity.CRITICAL]
+        problems = _select_seen_problems(request, problems, seen.cleaned_data["until"])
+        problems = [problem for problem in problems if RANKS[problem.severity] >= worst]
     if not problems or problems[0].status is ProblemStatus.RESOLVED:
         messages.info(request, "This problem is already resolved." if problems else _GONE)
         return _redirect_back(request, broker_id)
@@ -91,6 +96,14 @@ def silence(request: HttpRequest, broker_id: int, key: str = "", group: str = ""
     around = list_open_problems(get_request_rights(request), broker_id, vhost, clock.now_ms()).active
     count = sum(not vhost or problem.fault.vhost == vhost for problem in around)
     return _render_dialog(request, "problems/silence.html", form, problems, scopes=scopes, open_count=count)
+
+
+def _select_seen_problems(request: HttpRequest, problems: Sequence[Problem], until_ms: int | None) -> Sequence[Problem]:
+    """Leave out the problems that began after the page or dialog was shown."""
+    # A problem is listed before its start is recorded, so start times matter only if the group has changed.
+    if not until_ms or request.POST.get("members") == hash_members(problems):
+        return problems
+    return [problem for problem in problems if (problem.since_ms or math.inf) <= until_ms]
 
 
 def _get_requested_problems(request: HttpRequest, broker_id: int, key: str, group: str) -> Sequence[Problem]:
@@ -135,6 +148,8 @@ def _render_dialog(
         "problem_title": title,
         "common_vhost": first.fault.vhost if len({problem.fault.vhost for problem in problems}) == 1 else "",
         "count": len(problems),
+        "members": hash_members(problems),
+        "now_ms": clock.now_ms(),
         "base_url": request.path.rpartition("/")[0],
         "back": _get_back_url(request, first.broker.pk),
     }

@@ -10,7 +10,7 @@ from django.test import Client
 from brokers.clock import now_ms
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Grant, Role
-from dashboard.problems.tracking import EVERYTHING
+from dashboard.problems.tracking import EVERYTHING, record_new_and_resolved_problems
 from dashboard.queries.problems.open_problems import list_open_problems
 from tests.api.test_alerts import api_for
 from tests.problems.outage import store_node_outage
@@ -56,6 +56,8 @@ def test_api_lists_each_problem_with_its_incident() -> None:
     [node] = [item for item in api.get("/problems")["items"] if item["kind"] == "node"]
     assert node["incident"]["cause"] == node["key"]
     assert api.get(f"/problems?incident={node['incident']['key']}")["total"] == 13
+    record_new_and_resolved_problems(now_ms())
+    assert api.get(node["url"])["incident"] == node["incident"]
 
 
 def test_acknowledging_covers_only_the_listed_problems(mara: Client) -> None:

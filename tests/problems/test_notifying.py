@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from brokers.alerts.channels.alertmanager.transport import build_alerts
@@ -148,6 +150,19 @@ def test_application_leaving_is_one_notification(cluster):
     assert cluster.run_for_titles(240, 60) == {
         "pay": ["Warning: No consumers since pay-worker left (2 queues on shop)"]
     }
+
+
+def test_incident_outlasts_its_first_queue_and_its_silence_skips_later_problems(db, clock, admin):
+    cluster = Cluster(clock, ("pay.a", "pay.b", "pay.c", "pay.d"))
+    cluster.faults = dict.fromkeys(cluster.queues[:3], "stopped")
+    cluster.run(60)
+    url = f"{admin.get('/problems').context['page'].rows[0].action_base_url}/silence"
+    hidden = dict(re.findall(r'type="hidden" name="(\w+)" value="(.*?)"', admin.get(url).text))
+    cluster.faults |= {"pay.a": "ok", "pay.d": "stopped"}
+    cluster.run(30)
+    admin.post(url, hidden | {"scope": "problem", "minutes": "60", "reason": "Deploy"})
+    cluster.run(30)
+    assert [problem.fault.name for problem in cluster.problems.active] == ["pay.d"]
 
 
 def test_built_in_rule_does_not_repeat_a_problem_but_a_threshold_notifies(cluster):

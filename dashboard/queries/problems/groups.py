@@ -38,8 +38,13 @@ class ProblemGroup:
     action_query_string: str
 
 
-def summarize_group(problems: Sequence[Problem], filters: Mapping[str, str]) -> ProblemGroup:
-    """Summarize a group. Its URLs include `filters`, so that an action covers only the problems that were listed."""
+def summarize_group(
+    problems: Sequence[Problem], operable: Sequence[Problem], filters: Mapping[str, str]
+) -> ProblemGroup:
+    """Summarize a group. Its URLs include `filters`, so that an action covers only the problems that were listed.
+
+    `operable` has those problems that the user may acknowledge.
+    """
     first, group_id = problems[0], compute_group_id(problems[0])
     state = {} if first.incident else {"severity": first.severity.value, "status": first.status.value}
     vhost = first.fault.vhost if len({problem.fault.vhost for problem in problems}) == 1 else ""
@@ -48,7 +53,7 @@ def summarize_group(problems: Sequence[Problem], filters: Mapping[str, str]) -> 
     return ProblemGroup(
         key="-".join((group_id, *state.values())),
         count=len(problems),
-        members=hash_members(problems),
+        members=hash_members(operable),
         label=_count_objects(len(problems), "problem" if first.incident else first.fault.kind),
         severity=min({problem.severity for problem in problems}, key=RANKS.__getitem__),
         status=ProblemStatus.OPEN if any(one.status is ProblemStatus.OPEN for one in problems) else first.status,

@@ -10,7 +10,7 @@ from brokers.alerts.causes import CONSUMER_TIMEOUT, SLACK_MS, Cause, get_topic, 
 from brokers.alerts.models import Rule
 from brokers.health.details import decode_object_detail, describe_application, get_queue_traits
 from brokers.health.problem import Code
-from brokers.problems.faults import BACKLOG
+from brokers.problems.faults import BACKLOG, ProblemIdentity
 from brokers.registry.details import QueueDetail
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
@@ -91,12 +91,12 @@ def _group_by_application(problems: Sequence[Problem], dependencies: Dependencie
         if is_backlog and (names := dependencies.departed_applications.get((fault.vhost, fault.name))):
             by_application[min(names)].append(problem)
     for name, own in by_application.items():
-        for members in _split_by_start(own, now_ms):
-            if len(members) > 1:
-                title = f"No consumers since {formats.isolate_bidi_text(describe_application(name))} left"
-                incident = Incident(members[0].fault.key, title)
-                for problem in members:
-                    problem.incident = incident
+        for number, members in enumerate(group for group in _split_by_start(own, now_ms) if len(group) > 1):
+            title = f"No consumers since {formats.isolate_bidi_text(describe_application(name))} left"
+            # The key doesn't depend on the members, so links keep working while the queues recover one by one.
+            incident = Incident(ProblemIdentity(own[0].fault.broker_id, "client", "", name, str(number)).key, title)
+            for problem in members:
+                problem.incident = incident
 
 
 def _split_by_start(problems: Sequence[Problem], now_ms: int) -> list[list[Problem]]:

@@ -243,7 +243,8 @@ def _build_row(
 def _build_group_row(
     rights: Rights, row: ProblemRow, group: Sequence[Problem], filters: Mapping[str, str]
 ) -> ProblemRow:
-    problem, summary = row.problem, summarize_group(group, filters)
+    operable = select_operable_problems(rights, group)
+    problem, summary = row.problem, summarize_group(group, operable, filters)
     title = problem.incident.title if problem.incident else problem.title
     names_cause = is_incident_cause(problem) and problem.fault.kind != Kind.BROKER
     example = f"{formats.isolate_bidi_text(row.object)}: {row.detail}" if row.detail else ""
@@ -260,7 +261,7 @@ def _build_group_row(
         object_url=summary.url,
         group=summary,
         acknowledgment=None if summary.status is ProblemStatus.OPEN else row.acknowledgment,
-        may_operate=bool(select_operable_problems(rights, group)),
+        may_operate=bool(operable),
         command="",
         links=(),
         may_end_silence=False,
