@@ -9,15 +9,16 @@ import numpy as np
 
 from brokers.clock import MINUTE_MS
 from brokers.collect.definitions.dead_letter_overrides import load_vhost_overrides
+from brokers.health.outcomes import compute_outcomes, load_exit_history
 from brokers.health.queues import group_rows_by_vhost
 from brokers.metrics.read import read_metrics
 from brokers.problems.faults import ADVICE_PREFIX, ProblemIdentity
-from brokers.problems.models import Occurrence, Source
+from brokers.problems.models import CheckType, Occurrence, Source
 from brokers.rabbitmq.errors import BrokerError, NotFoundError
 from brokers.rabbitmq.management import Management
 from brokers.registry.connections import get_http_clients
 from brokers.registry.models import Broker
-from brokers.series.latest_snapshot import get_latest_snapshot
+from brokers.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 from brokers.series.metrics import Kind
 from brokers.topology.advice import Advice, AdviceItem, get_topology_advice
 from brokers.topology.clients import Client, fetch_clients
@@ -25,7 +26,7 @@ from brokers.topology.live_advice import LiveMetrics, get_advice_from_live_metri
 from brokers.topology.reading import Topology, fetch_topology
 from dashboard.problems.advice_fixes import build_fix_links
 from dashboard.problems.advice_text import describe_advice
-from dashboard.problems.checks import CheckResult
+from dashboard.problems.checks import CheckResult, select_open_problems
 
 # The median of five minutes ignores a deploy, after which all clients connect at once.
 _MINUTES = 5
@@ -50,6 +51,7 @@ def collect_configuration_advice(broker: Broker, now_ms: int) -> CheckResult:
     queues = snapshot.table(Kind.QUEUE)
     rows, nodes = group_rows_by_vhost(snapshot, range(len(queues.objects))), len(snapshot.table(Kind.NODE).objects)
     open_rate, publish_rate = _compute_metric_medians(broker.pk, ("connection_open_rate", "publish_rate"), now_ms)
+    broken_routes = []
     for vhost in sorted({*rows, *(entry.name for entry in snapshot.table(Kind.VHOST).objects)}):
         try:
             topology = fetch_topology(broker, vhost)
@@ -66,8 +68,30 @@ def collect_configuration_advice(broker: Broker, now_ms: int) -> CheckResult:
         overrides = load_vhost_overrides(broker, vhost)
         evidence = LiveMetrics(clients.get(vhost, ()), ready, consumers, nodes, open_rate, publish_rate, overrides)
         advice = get_topology_advice(topology) + get_advice_from_live_metrics(topology, evidence)
-        result.found += [_build_problem_record(broker, vhost, topology, item) for item in advice]
+        for item in advice:
+            result.found.append(_build_problem_record(broker, vhost, topology, item))
+            if item.advice is Advice.LOST:
+                broken_routes.append(result.found[-1])
+    if broken_routes:
+        _mark_actual_losses(broker, snapshot, broken_routes)
     return result
+
+
+def _mark_actual_losses(broker: Broker, snapshot: LatestSnapshot, broken_routes: Sequence[Occurrence]) -> None:
+    """Make a broken dead-letter route critical once its queue rejects messages, until the route is fixed."""
+    names = {(one.vhost, one.name) for one in broken_routes}
+    queues = {one.slot: name for one in snapshot.table(Kind.QUEUE).objects if (name := (one.vhost, one.name)) in names}
+    outcomes = compute_outcomes(load_exit_history(snapshot), queues)
+    losing = {queues[slot] for slot, one in outcomes.items() if one.rejected > 0 or one.over_delivery_limit > 0}
+    losing.update(
+        select_open_problems(broker, CheckType.ADVICE).filter(severity="critical").values_list("vhost", "name")
+    )
+    for record in broken_routes:
+        if (record.vhost, record.name) in losing:
+            record.severity, record.title = "critical", "Dead letters are being lost"
+            record.advice = (
+                "Declare the dead-letter exchange if it is missing, and bind a queue with a matching routing key."
+            )
 
 
 def _build_problem_record(broker: Broker, vhost: str, topology: Topology, item: AdviceItem) -> Occurrence:

@@ -37,7 +37,7 @@ def build_fix_links(broker_id: int, vhost: str, topology: Topology, advised: Adv
     def build_page_url(view: str, /, *args: str, **query: object) -> str:
         return f"{reverse(f'pages:{view}', args=[broker_id, *args])}?{urlencode({'vhost': vhost, **query}, doseq=True)}"
 
-    queue, fault, back = next(iter(advised.queues), ""), advised.fault, build_page_url("broker_problems")
+    queue, fault, back = next(iter(advised.queues), ""), advised.fault, build_page_url("broker_recommendations")
     match advised.advice:
         case Advice.LOST if fault and fault.code is Code.NO_EXCHANGE:
             address = build_page_url("operation", "exchange.declare", name=fault.exchange, type="topic", back=back)

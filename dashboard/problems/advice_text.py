@@ -9,7 +9,7 @@ from dashboard.queries.topology.words import join_names
 
 # Severity, title and reason. Advice can be minutes old, so it has no message counts.
 _WORDS = {
-    Advice.LOST: ("warning", "Dead letters are being lost", "{fault}"),
+    Advice.LOST: ("warning", "Broken dead-letter route", "{fault}"),
     Advice.ENDLESS: (
         "warning",
         "Messages are retried indefinitely",

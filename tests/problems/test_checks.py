@@ -38,7 +38,7 @@ def test_findings_are_listed_until_fixed_or_accepted(any_broker: TestBroker, vho
         any_broker.api("DELETE", f"users/{user}")
     rows = {row.problem.source: row for row in list_problem_rows() if row.problem.fault.vhost == vhost}
     advice, finding = rows[Source.ADVICE], rows[Source.PERMISSIONS]
-    assert (advice.title, advice.object, finding.object) == ("Dead letters are being lost", "mail", user)
+    assert (advice.title, advice.object, finding.object) == ("Broken dead-letter route", "mail", user)
     client = signed_in(make_user(None, Role.ADMINISTRATOR))
     assert advice.title in Page.open(client, f"/brokers/{broker.pk}/queue", vhost=vhost, name="mail").text
     assert "gone" in client.get(advice.fix_link[1]).text

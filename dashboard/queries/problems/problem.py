@@ -151,11 +151,13 @@ class Problem:
     @property
     def is_recommendation(self) -> bool:
         """Whether the problem needs no action today. Recommendations never notify."""
-        if self.alerts:
+        if self.notifying or self.source == Source.ALERT:
             return False
         if self.source == Source.PERMISSIONS:
             return not self.fault.code.endswith("_after_change")
-        return self.source == Source.ADVICE or (self.source != Source.ALERT and self.severity is Severity.NOTICE)
+        if self.source == Source.ADVICE:
+            return self.severity is not Severity.CRITICAL
+        return self.severity is Severity.NOTICE
 
     @property
     def active(self) -> bool:
