@@ -87,7 +87,7 @@ def delete_channel(request: HttpRequest, channel_id: int) -> HttpResponse:
 @require_POST
 @require_global_admin
 def enable_problem_notifications(request: HttpRequest) -> HttpResponse:
-    """Opt in to notifications about detected problems, for all channels."""
+    """Opt in to notifications about detected problems."""
     acting.enable_problem_notifications(get_request_actor(request))
     messages.success(request, "Problem notifications are enabled.")
     return redirect("pages:alert_channels")

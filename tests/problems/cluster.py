@@ -32,7 +32,7 @@ class Cluster:
     def __init__(self, clock, queues=QUEUES) -> None:
         clock.freeze()
         self.clock, self.queues, self.broker, self.faults = clock, queues, make_broker("shop"), {}
-        self._published = 0
+        self._published, self.failing_channel = 0, ""
 
     def run(self, seconds: int, step: int = 30) -> dict[str, list[Message]]:
         """Poll and notify for some time, and return the messages that each channel got."""
@@ -51,6 +51,7 @@ class Cluster:
         due, received = Notification.objects.filter(outcome="due"), {}
         for channel, message in due.order_by("pk").values_list("channel__name", "message"):
             received.setdefault(channel, []).append(deserialize_notification(message))
+        due.filter(channel__name=self.failing_channel).update(outcome=Notification.Outcome.GIVEN_UP, next_try_ms=None)
         due.update(outcome="sent", tries=1, next_try_ms=None)
         return received
 

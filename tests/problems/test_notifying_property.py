@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from brokers.alerts.silences import create_silence
 from brokers.by_broker import clear_broker_caches
-from tests.alerts.rows import make_rule
+from tests.alerts.rows import make_rule, make_webhook
 from tests.problems.cluster import QUEUES, Cluster, create_teams
 from tests.support.examples import scale_examples
 
@@ -42,6 +42,11 @@ def list_recipients(problem) -> set[str]:
     for alert in problem.alerts:
         if alert.state == "firing" and alert.severity == "critical":
             channels |= set(alert.rule.notify or ["ops" if is_node else get_owner(name)])
+    is_owned = any(
+        one.rule.notify_owners and one.state == "firing" and one.severity == "critical" for one in problem.alerts
+    )
+    if get_owner(name) == "pay" and (is_owned or (problem.health and problem.health.severity == "critical")):
+        channels.add("manager")  # by escalation
     return channels
 
 
@@ -63,8 +68,9 @@ def list_acceptable_keys(problem, problems) -> set[str]:
     [({"a": "down"}, 180), ({"a": "down", "pay.b": "losing", "pay.a": "stopped"}, 0)],
     {"Node down": (["ops"], "critical")},
     {"rabbit@b"},
+    "pay",
 )
-@example([({"a": "down", "pay.a": "stopped"}, 0)], {"Long queue": (["ship"], "critical")}, {"rabbit@a"})
+@example([({"a": "down", "pay.a": "stopped"}, 0)], {"Long queue": (["ship"], "critical")}, {"rabbit@a"}, "")
 @given(
     phases=st.lists(st.tuples(FAULTS, st.sampled_from([0, 60, 180])), min_size=1, max_size=3),
     rules=st.dictionaries(
@@ -72,11 +78,12 @@ def list_acceptable_keys(problem, problems) -> set[str]:
         st.tuples(st.lists(st.sampled_from(CHANNELS), max_size=1), st.sampled_from(["critical", "warning"])),
     ),
     silenced=st.sets(st.sampled_from([*QUEUES, "rabbit@a", "rabbit@b"]), max_size=2),
+    failing=st.sampled_from(["", *CHANNELS]),
 )
-def test_each_recipient_of_a_critical_problem_gets_it_or_its_cause(clock, phases, rules, silenced):
+def test_each_recipient_of_a_critical_problem_gets_it_or_its_cause(clock, phases, rules, silenced, failing):
     with transaction.atomic():
-        create_teams()
-        cluster, known, names = Cluster(clock), defaultdict(set), {}
+        create_teams(escalate_to=[make_webhook("manager").name], escalate_after_ms=60_000)
+        cluster, known, names, undelivered = Cluster(clock), defaultdict(set), {}, defaultdict(set)
         clear_broker_caches(cluster.broker.pk)
         for name, (notify, severity) in rules.items():
             make_rule(
@@ -86,7 +93,7 @@ def test_each_recipient_of_a_critical_problem_gets_it_or_its_cause(clock, phases
             create_silence(reason="Known", ends_ms=clock.now_ms + 3_600_000, by_whom="ada", object_=name)
         # The last faults outlast every delay: recovery, a cause that has just ended, and batching.
         for faults, seconds in [*phases, (phases[-1][0], 600)]:
-            cluster.faults = faults
+            cluster.faults, cluster.failing_channel = faults, failing if seconds < 600 else ""
             for channel, messages in cluster.run(seconds, 60).items():
                 for message in messages:
                     reported = {
@@ -96,10 +103,15 @@ def test_each_recipient_of_a_critical_problem_gets_it_or_its_cause(clock, phases
                     assert message.is_resolved or not reported & known[channel], "sent twice"
                     names |= {one.problem: one.name for one in message.objects}
                     assert not silenced & {one.name for one in message.objects}
+                    if channel == cluster.failing_channel and not message.is_resolved:
+                        undelivered[channel] |= {one.problem for one in message.objects}
+                        continue
                     known[channel] = known[channel] - reported if message.is_resolved else known[channel] | reported
         for problem in cluster.problems.all:
             for channel in () if problem.fault.name in silenced else list_recipients(problem):
                 told = {key for key, _, severity, _ in known[channel] if severity == "critical"}
+                # A delivery that failed counts for its own problem, but never as the cause of another.
+                told |= undelivered[channel] & {problem.fault.key}
                 assert told & list_acceptable_keys(problem, cluster.problems.all), (channel, problem.fault)
         # Whatever a channel still takes for critical is, so that the next occurrence will be news.
         critical = {one.fault.name for one in cluster.problems.all if one.severity == "critical"}
