@@ -232,8 +232,8 @@ def _drop_outdated_alerts(notification: Notification, message: Message) -> tuple
         return message, not rows.filter(group=notification.group, sent_ms__gt=notification.created_ms).exists()
     if notification.kind != Notification.Kind.FIRING:
         return message, True
-    firing = {alert or key for alert, key in rows.filter(notification=notification).values_list("alert", "problem_key")}
-    objects = tuple(subject for subject in message.objects if (subject.alert or subject.problem) in firing)
+    firing = {alert or -pk for alert, pk in rows.filter(notification=notification).values_list("alert", "pk")}
+    objects = tuple(subject for subject in message.objects if subject.alert in firing)
     return msgspec.structs.replace(message, objects=objects, count=len(firing)), bool(firing)
 
 

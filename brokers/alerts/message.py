@@ -11,8 +11,9 @@ MOST_OBJECTS = 100
 class AlertedObject(msgspec.Struct, frozen=True, omit_defaults=True):
     """A queue, node or other object that a notification is about. Times are Unix milliseconds."""
 
-    # The alert's ID, or None for a problem that Warren detected without a rule.
-    alert: int | None
+    # The alert's ID. A problem that Warren detected without a rule has a negative one, because released receivers
+    # use this number to match a resolution with its notification.
+    alert: int
     kind: str
     name: str
     # A one-line description of the problem.

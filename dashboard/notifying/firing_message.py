@@ -155,7 +155,7 @@ class FiringMessageBuilder:
     def _get_ownership(self, entry: Entry) -> Ownership:
         row, problem, owners = entry.row, entry.evidence.problem, self.audience.owners
         own = owners.get_object_ownership(problem.broker, *problem.fault[1:4])
-        team = owners.teams.get(row.team_id)
+        team = own.team if row.alert_id and own.team else owners.teams.get(row.team_id)
         return Ownership(team, runbook=team.runbook) if team and team != own.team else own
 
     def _name_incident(self, entry: Entry, group: str) -> str:

@@ -80,7 +80,7 @@ def describe_problems(
     """Describe problems that Warren detected without a rule."""
     objects = [
         AlertedObject(
-            alert=None,
+            alert=-row.pk,
             problem=row.problem_key,
             kind=row.kind,
             vhost=row.vhost,

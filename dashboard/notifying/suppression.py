@@ -5,9 +5,10 @@ from __future__ import annotations
 import math
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
+from functools import cached_property
 
 from brokers.alerts.causes import QUEUE_SLACK_MS, SLACK_MS, Cause, is_message_loss
-from brokers.alerts.models import Hold, Recipient
+from brokers.alerts.models import Channel, Hold, Recipient
 from brokers.alerts.templates import NUMBERED_TEMPLATES
 from brokers.problems.faults import BACKLOG
 from dashboard.notifying.recipients import Entry
@@ -18,6 +19,8 @@ from dashboard.queries.problems.problem import RANKS
 _BUILT_IN_RULES = frozenset(
     (one.document.name, one.document.measure) for one in NUMBERED_TEMPLATES if one.duplicates_health_check
 )
+# Programs that receive these notifications act on a rule's name, so a detected problem can't replace its alert.
+_AUTOMATED_CHANNELS = frozenset({"webhook", "alertmanager"})
 _BUILT_IN_NAMES = frozenset(name for name, _ in _BUILT_IN_RULES)
 
 
@@ -59,12 +62,18 @@ class Suppression:
                 hold = Hold.BATCHED
         return hold, None
 
+    @cached_property
+    def _automated(self) -> set[int]:
+        return set(Channel.objects.filter(kind__in=_AUTOMATED_CHANNELS).values_list("pk", flat=True))
+
     def _is_received(self, row: Recipient) -> bool:
         return row.sent_ms is not None and row.notification_id not in self._failed
 
     def _iter_matches(self, row: Recipient, causes: Iterable[Cause]) -> Iterator[Recipient]:
         for cause in causes:
             for other in self._rows.get((row.channel_id, cause.topic), ()):
+                if row.alert_id and not other.alert_id and row.channel_id in self._automated:
+                    continue
                 is_as_urgent = RANKS[other.severity] <= RANKS[row.severity] and other.escalation >= row.escalation
                 if is_as_urgent and cause.explains(row.began_ms, other.began_ms, other.ended_ms, self._now_ms):
                     yield other

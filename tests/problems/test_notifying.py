@@ -55,6 +55,7 @@ def test_one_channel_gets_the_evidence_the_deploy_and_advice(cluster, clock):
     [resolved] = cluster.run(90)["on-call"]
     assert (resolved.title, resolved.incidents) == ("Resolved: No consumers (pay.a on shop)", firing.incidents)
     assert "Start the application" not in resolved.text
+    assert resolved.objects[0].alert == firing.objects[0].alert < 0
     assert [one["labels"] for one in build_alerts(resolved, 0)] == [one["labels"] for one in build_alerts(firing, 0)]
 
 
@@ -165,15 +166,17 @@ def test_incident_outlasts_its_first_queue_and_its_silence_skips_later_problems(
     assert [problem.fault.name for problem in cluster.problems.active] == ["pay.d"]
 
 
-def test_built_in_rule_does_not_repeat_a_problem_but_a_threshold_notifies(cluster):
+@pytest.mark.parametrize(("kind", "repeated"), [("slack", []), ("webhook", ["Backlog without consumers"])])
+def test_built_in_rule_repeats_a_problem_only_for_programs_and_a_threshold_always(cluster, kind, repeated):
     create_teams()
+    Channel.objects.update(kind=kind)
     common = {"for_ms": 240_000, "notify_owners": True}
     make_rule("Backlog without consumers", measure="consumer_state", states=["stopped"], **common)
     make_rule("Long", measure="ready", above=10, note="Call Ada.", **common)
-    first, second = cluster.run(420, 60)["pay"]
-    assert (first.title, second.rule) == (NO_CONSUMERS, "Long")
+    messages = {one.rule: one for one in cluster.run(420, 60)["pay"]}
+    assert set(messages) == {"No consumers", "Long", *repeated}
     for part in ("Detected on pay.a: No consumers", "Start the application", "Call Ada."):
-        assert part in second.text
+        assert part in messages["Long"].text
 
 
 def test_problem_of_a_user_goes_to_the_owner_of_its_queues_and_escalates(cluster, clock):

@@ -9,6 +9,7 @@ from django.db import transaction
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
+from brokers.alerts.models import Channel
 from brokers.alerts.silences import create_silence
 from brokers.by_broker import clear_broker_caches
 from tests.alerts.rows import make_rule, make_webhook
@@ -83,6 +84,7 @@ def list_acceptable_keys(problem, problems) -> set[str]:
 def test_each_recipient_of_a_critical_problem_gets_it_or_its_cause(clock, phases, rules, silenced, failing):
     with transaction.atomic():
         create_teams(escalate_to=[make_webhook("manager").name], escalate_after_ms=60_000)
+        Channel.objects.exclude(name="ship").update(kind="slack")
         cluster, known, names, undelivered = Cluster(clock), defaultdict(set), {}, defaultdict(set)
         clear_broker_caches(cluster.broker.pk)
         for name, (notify, severity) in rules.items():
@@ -97,7 +99,7 @@ def test_each_recipient_of_a_critical_problem_gets_it_or_its_cause(clock, phases
             for channel, messages in cluster.run(seconds, 60).items():
                 for message in messages:
                     reported = {
-                        (one.problem, one.alert, one.severity or message.severity, message.rule)
+                        (one.problem, max(one.alert, 0), one.severity or message.severity, message.rule)
                         for one in message.objects
                     }
                     assert message.is_resolved or not reported & known[channel], "sent twice"
