@@ -61,7 +61,6 @@ _OF_RULES: dict[tuple[str, str, str], str] = {
     ("queue", "losing_messages", "above"): Code.LOSING_MESSAGES.value,
     ("queue", "failure_ratio", "above"): Code.FAILING.value,
     ("queue", "down", "above"): Code.QUEUE_DOWN.value,
-    **{("exchange", metric, "above"): "unroutable" for metric in ("drop_rate", "return_rate", "unroutable_rate")},
     ("node", "running", "below"): Code.NODE_DOWN.value,
     **{("node", metric, "above"): "memory" for metric in ("memory_alarm", "memory_share", "memory_used")},
     ("node", "disk_alarm", "above"): "disk",

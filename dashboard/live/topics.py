@@ -138,7 +138,7 @@ def _build_problems_view(rights: Rights, params: Params, _zone: dt.tzinfo, now_m
         filters,
         number,
         now_ms,
-        recommendations=bool(params.get("recommendations")),
+        recommendations=bool(params["recommendations"]) if "recommendations" in params else None,
         expanded=_get_text_param(params, "expanded"),
     )
     if page is None:

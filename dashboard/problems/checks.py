@@ -13,7 +13,7 @@ from django.db.models import Q, QuerySet
 
 from brokers import clock
 from brokers.problems.faults import ProblemIdentity
-from brokers.problems.models import CHECKED_SOURCES, ROUTINE_CHECKS, URGENT_CHECKS, Check, CheckType, Occurrence, Source
+from brokers.problems.models import ROUTINE_CHECKS, URGENT_CHECKS, Check, CheckType, Occurrence, Source
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
@@ -149,9 +149,7 @@ def _store_result(check: Check, result: CheckResult, now_ms: int) -> None:
     for stored in select_open_problems(check.broker, check.source):
         current = found.pop(stored.problem_identity, None)
         if current is None:
-            # A problem that only an alert has reported is resolved with that alert.
-            is_own = stored.source in CHECKED_SOURCES
-            if is_own and stored.vhost not in result.unread_vhosts and stored.problem_identity not in over_limit:
+            if stored.vhost not in result.unread_vhosts and stored.problem_identity not in over_limit:
                 ended.append(stored.pk)
             continue
         values = {name: getattr(current, name) for name in _UPDATED_FIELDS}

@@ -6,18 +6,16 @@ from typing import Any
 
 import pytest
 
-from brokers.alerts.models import Rule
 from brokers.clock import now_ms
-from brokers.problems.faults import ProblemIdentity
+from brokers.problems.faults import ProblemIdentity, get_problem_code_for_alert_rule
 from brokers.problems.models import URGENT_CHECKS, Check, CheckType, Occurrence, Source
 from brokers.rabbitmq.errors import ErrorKind, ResponseError
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.problems import tasks
 from dashboard.problems.checks import EVERY_MS, LONGEST_REST_MS, CheckResult, list_due_checks, run_check
-from dashboard.problems.tracking import record_new_and_resolved_problems
 from tests.collect.conftest import register
-from tests.problems.support import fire_alert, get_problem_statuses, list_problem_rows, store_poll
+from tests.problems.support import get_problem_statuses, list_problem_rows, store_poll
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user, snapshot_queue
 from tests.support.clock import Clock
@@ -128,19 +126,5 @@ def test_a_late_check_is_shown() -> None:
     assert "The leak check is late on “shop”. Its results are from" in Page.open(client, "/problems").text
 
 
-def test_an_alert_on_an_exchanges_drops_shares_the_detected_problems_row() -> None:
-    broker = store_poll(snapshot_queue("a", "mail", ready=0, consumers=1))
-    fire_alert(
-        Rule.objects.create(name="Drops", kind="exchange", measure="drop_rate", above=0, changed_ms=0),
-        broker,
-        "a",
-        "shop",
-    )
-    record_new_and_resolved_problems(now_ms())
-    tasks.check_urgent()
-    fault = ProblemIdentity(broker.pk, "exchange", "a", "shop", "unroutable")
-    found = Occurrence.from_identity(fault, source=Source.CLIENTS, severity="warning", detail="A binding was deleted.")
-    run_check(Check.objects.get(source=CheckType.UNROUTABLE), lambda *_: CheckResult([found]), now_ms())
-    [row] = list_problem_rows()
-    assert (len(row.problem.alerts), Occurrence.objects.count()) == (1, 1)
-    assert found.detail in row.detail
+def test_exchange_rules_keep_the_code_that_released_silences_store() -> None:
+    assert get_problem_code_for_alert_rule("exchange", "drop_rate", "above") == "exchange.drop_rate.above"

@@ -106,16 +106,19 @@ def build_problem_list_page(
     number: str,
     now_ms: int,
     *,
-    recommendations: bool = False,
+    recommendations: bool | None = False,
     expanded: str = "",
 ) -> ProblemsPage | None:
-    """Return a page of the list, or None if the broker does not exist or is hidden from the user."""
+    """Return a page of the list, or None if the broker does not exist or is hidden from the user.
+
+    If `recommendations` is None, the list has the problems of both tabs.
+    """
     problems = list_open_problems(rights, broker_id, vhost, now_ms, live=True)
     if broker_id is not None and not problems.facts:
         return None
     my_teams, on_both_tabs = get_user_team_ids(rights.user_id), filter_problems(rights, problems, vhost, filters)
-    matching = [problem for problem in on_both_tabs if problem.is_recommendation == recommendations]
-    tab = problems.select(recommendations=recommendations)
+    matching = [problem for problem in on_both_tabs if recommendations in {None, problem.is_recommendation}]
+    tab = problems if recommendations is None else problems.select(recommendations=recommendations)
     listed = filter_by_owner(matching, filters.owner, my_teams)
     is_unfolded = filters.group or filters.rule or filters.status == ProblemStatus.RESOLVED
     page = Paginator([(one,) for one in listed] if is_unfolded else group_similar_problems(listed), PER_PAGE).get_page(

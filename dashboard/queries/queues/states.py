@@ -214,8 +214,10 @@ def compute_state_ranks(facts: StateInputs) -> Floats:
     # For a newly seen queue, all that is known is that it has no consumers.
     rank[alone & unnamed & facts.defined] = _RANKS[State.STOPPED]
     rank[alone & facts.waits] = _RANKS[State.WAITING]
+    # If messages expire because nobody consumes them, the cause is the more useful state.
+    is_explained = (rank == _RANKS[State.STOPPED]) & (facts.failure == FailureState.EXPIRING)
     for state, failure in FAILURE_STATES.items():
-        rank[facts.failure == failure] = _RANKS[state]
+        rank[(facts.failure == failure) & ~is_explained] = _RANKS[state]
     # LavinMQ's paused state, in which consumers intentionally receive nothing.
     rank[facts.paused] = _RANKS[State.PAUSED]
     rank[facts.losing] = _RANKS[State.LOSING]
