@@ -39,7 +39,7 @@ class Condition:
     predict_ms: int = 0
     # The thresholds are multiples of the usual range: `above` of its upper bound, `below` of its lower bound.
     usual: bool = False
-    # The values are averages over this time, which counts toward `for_ms`.
+    # Each value is that of the busiest minute in this time, which counts toward `for_ms`.
     window_ms: int = 0
 
     def is_met(self, values: Values) -> Flags:
@@ -98,9 +98,9 @@ def build_condition(rule: Rule) -> Condition:
 
 
 def get_window_ms(rule: Rule) -> int:
-    """Return the time over which a rule averages its metric, or 0.
+    """Return the time in which a rule looks for the busiest minute, or 0.
 
-    A rate is zero between bursts, so only its average can show whether it is below usual.
+    A rate is zero between bursts, so the current rate alone would never resolve an alert.
     """
     metric = get_metric_definition(Kind(rule.kind), rule.measure) if rule.usual and rule.below is not None else None
     if metric is None or not metric.unit.endswith("/s"):

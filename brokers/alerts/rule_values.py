@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from functools import partial
+from functools import partial, reduce
 
 import numpy as np
 from numpy.typing import NDArray
@@ -191,7 +191,7 @@ class RuleSampleReader:
         )
 
     def _read_window_ratios(self, rule: CompiledRule, slots: Slots) -> MetricSamples:
-        """Return the average over the rule's window at the end of each minute, as a multiple of what is usual."""
+        """Return the rate in the window's busiest minute at the end of each minute, as a multiple of what is usual."""
         times = np.arange(self.after_ms // MINUTE_MS + 1, self.until_ms // MINUTE_MS + 1, dtype=np.int64) * MINUTE_MS
         if not len(times):
             return MetricSamples(times, slots, np.empty((len(slots), 0)))
@@ -202,11 +202,12 @@ class RuleSampleReader:
         )
         values, add_up = series.values[rule.measure], partial(_sum_between, series.times_ms)
         known = (~np.isnan(values)).astype(np.float64)
-        # The average is unknown during a gap in the data, and until the data reaches back to the window's start.
+        # The rate is unknown during a gap in the data, and until the data reaches back to the window's start.
         is_covered = add_up(known, times - MINUTE_MS, times) * add_up(known, starts - lead_ms, starts + MINUTE_MS) > 0
-        counts = np.where(is_covered, add_up(known, starts, times), np.nan)
-        averages = MetricSamples(times, slots, add_up(values, starts, times) / counts)
-        ratios = compute_ratios_to_usual_range(self.broker_id, rule, averages, self.after_ms, self.until_ms)
+        offsets = range(0, rule.condition.window_ms, MINUTE_MS)
+        busiest = reduce(np.maximum, (add_up(values, starts + ms, starts + ms + MINUTE_MS) for ms in offsets))
+        rates = MetricSamples(times, slots, np.where(is_covered, busiest, np.nan))
+        ratios = compute_ratios_to_usual_range(self.broker_id, rule, rates, self.after_ms, self.until_ms)
         return MetricSamples(times, slots, ratios)
 
     def _read_forecast(self, kind: Kind, slots: Slots, name: str, predict_ms: int) -> MetricSamples:

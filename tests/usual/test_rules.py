@@ -66,6 +66,16 @@ def test_silent_publisher_alert_resolves_when_bursts_resume(shop):
     assert states.index("1 firing") == 10
 
 
+def test_pause_shorter_than_the_rules_duration_does_not_fire(shop):
+    store_weeks(shop, START, publish_rate=[[1, 0, 0]])
+    make_rule(measure="publish_rate", usual=True, below=0.5, for_ms=300_000)
+    for minute in range(15):
+        queues = [snapshot_queue("shop", "orders", published=60 * min(minute, 7))]
+        append_snapshot(shop, {Kind.QUEUE: queues}, at_ms=START + minute * 60_000, cadence_ms=60_000)
+        evaluate_rules(shop.id)
+    assert Alert.objects.get().fired_ms >= START + 12 * 60_000
+
+
 def test_silent_publisher_is_detected_with_polls_two_minutes_apart(shop):
     store_weeks(shop, START, publish_rate=[[1, 0, 0]])
     make_rule(measure="publish_rate", usual=True, below=0.1, for_ms=600_000)

@@ -78,7 +78,7 @@ def _read_current_metric_values(
     if (kind, rule.measure) in PROBLEMS:
         return compute_problem_flags(snapshot, kind, rule.measure, slots)
     if (rule.condition.predict_ms or rule.condition.window_ms) and len(slots):
-        # Forecasts and averages are recomputed every minute.
+        # Forecasts and windows are recomputed every minute.
         moments = RuleSampleReader(snapshot.broker_id, now_ms - 2 * LINE_STEP_MS, now_ms).read_samples(rule, slots)
         return moments.values[:, -1] if len(moments.times_ms) else np.full(len(slots), np.nan)
     table, values = snapshot.table(kind), get_metric_column(snapshot, kind, rule.measure)

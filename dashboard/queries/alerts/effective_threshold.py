@@ -51,7 +51,11 @@ def _get_noise_floor(rule: Rule) -> float | None:
 
 def _describe_window(rule: Rule) -> str:
     window_ms = get_window_ms(rule)
-    return f" The rate is averaged over {formats.format_duration(window_ms / 1000)}." if window_ms else ""
+    return (
+        f" The rule compares the busiest minute of the last {formats.format_duration(window_ms / 1000)}."
+        if window_ms
+        else ""
+    )
 
 
 def _format_value(rule: Rule, value: float) -> str:
