@@ -1,6 +1,6 @@
 """CPU time that a poll of a real broker costs Warren and the broker, including all background checks.
 
-The versions take turns polling one broker, each with its polling budget lifted. The
+The versions take turns polling one broker, each with one channel and no polling budget. The
 broker's cost is its CPU time above that of the idle periods before and after a turn.
 """
 
@@ -16,6 +16,7 @@ import requests
 from benchmarks import cpu
 from benchmarks.baseline import add_against_argument
 from benchmarks.side_by_side import lift_budgets, measure_polls, run_side_by_side
+from tests.alerts.receivers import http_receiver
 from tests.support.dashboard_server import DashboardServer
 
 
@@ -27,9 +28,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(options: argparse.Namespace) -> None:
-    with run_side_by_side(options.queues, options.against) as (broker, servers):
+    with http_receiver() as receiver, run_side_by_side(options.queues, options.against) as (broker, servers):
         pid = cpu.find_listening_pid(urlsplit(broker.management).port or 0)
         sessions = [server.api(server.token()) for server in servers]
+        channel = {"name": "on-call", "kind": "webhook", "settings": {"url": receiver.url}, "fallback": True}
+        for server, session in zip(servers, sessions, strict=True):
+            session.post(f"{server.url}/api/v1/alerts/channels", json=channel, timeout=60).raise_for_status()
         lift_budgets(servers, options.seconds)
         for server, session in zip(servers, sessions, strict=True):
             _post(server, session, "pause")
@@ -53,6 +57,7 @@ def run(options: argparse.Namespace) -> None:
         cells = [f"{statistics.mean(own):.0f} ({', '.join(f'{value:.0f}' for value in own)})" for own in values]
         ratios = [f"{sum(values[0]) / sum(other):.2f}" for other in values[1:]]
         print(f"{name:<46}", *(f"{cell:<22}" for cell in cells), *ratios)
+    print(f"Notifications received: {len(receiver.requests)}")
 
 
 def _post(server: DashboardServer, session: requests.Session, action: str) -> None:
