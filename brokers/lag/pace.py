@@ -277,6 +277,8 @@ def _learn_from_progress(
     # A batch job leaves once the queue is empty. A client that stays is much better evidence of a service.
     counted_s = now.consumers_told * np.fmin((at_ms - m["consumers_ms"]) / 1000, reading_s)
     present_s = np.where(now.consumers > 0, counted_s, (progress & ~returned & (now.entered > 0)) * reading_s)
+    # On a large broker, readings are minutes apart, and a single one may have caught a batch.
+    present_s = np.minimum(present_s, _POLL_S)
     away.add_steady_time(present_s * np.where(now.ready <= np.fmax(2 * m["in_pace"], 0), 1, 0.2))
     p["worked_ms"][progress] = at_ms
     for name in ("away.current", "job.current", "busy", "requeued"):

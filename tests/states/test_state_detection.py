@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from brokers.lag.state import METRICS, ConsumerState, QueuePoll, QueueTrends, update_consumer_states
@@ -177,6 +177,7 @@ def make_periodic_job(seconds: float, every_s: float = 240.0) -> Sequence[Traffi
 @pytest.mark.slow
 @pytest.mark.parametrize("every", [1, 6, 30])
 @settings(max_examples=6, deadline=None)
+@example(beats=StatsTiming(queue_s=1.0, publisher_s=0.0, consumer_s=0.0, polled_s=1.0, live=False))
 @given(beats=beats)
 def test_periodic_job_is_not_reported_once_its_pace_is_known(beats: StatsTiming, every: int) -> None:
     states = [state for act in simulate_states(make_periodic_job(2400), beats, every=every) for state in act]
