@@ -175,6 +175,8 @@ class KnownLoad:
     def _handle_consumer_method(self, channel: int, method: Any, header: Any, body: bytes) -> None:
         if isinstance(method, spec.Basic.Deliver):
             self._count_delivery(method.consumer_tag, redelivered=method.redelivered)
+            if method.consumer_tag == MESSAGES:
+                self._increment("queue", MESSAGES, "auto_acked")
             self._to_ack.append(method.delivery_tag)
             self._delivered += 1
 
@@ -187,7 +189,9 @@ class KnownLoad:
                 got = wire.call_method(1, spec.Basic.Get(0, CLASSIC, no_ack), spec.Basic.GetOk, spec.Basic.GetEmpty)
                 if isinstance(got, spec.Basic.GetOk):
                     self._count_delivery(CLASSIC, redelivered=got.redelivered)
-                    if not no_ack:
+                    if no_ack:
+                        self._increment("queue", CLASSIC, "auto_acked")
+                    else:
                         wire.send(1, spec.Basic.Ack(got.delivery_tag))
                         self._count_for_queue("acknowledged", CLASSIC)
         self._delivered = 0
@@ -231,6 +235,9 @@ class KnownLoad:
     def _count_publish(self, exchange: str, queue: str, *, confirm: bool) -> None:
         self._count_for_exchange("published", exchange)
         self._increment("queue", queue, "published")
+        # Newer releases count each exchange's drops, so Warren doesn't need this metric from them.
+        if self.broker.release < (4, 0):
+            self._increment("exchange", exchange, "routed")
         if confirm:
             self._increment("broker", "", "received_confirm")
 
