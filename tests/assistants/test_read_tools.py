@@ -26,6 +26,7 @@ from dashboard.assistants import server
 from dashboard.assistants.tools import _CODES, _describe_metric
 from tests.alerts.histories import make_rule
 from tests.collect.conftest import Poll, read, register, tick
+from tests.problems.support import queue_without_consumers, store_advice, store_poll
 from tests.support.brokers import TestBroker
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.letters import Shop, register_test_broker, replay
@@ -92,6 +93,14 @@ def test_tools_are_marked_read_only_or_destructive(assistant: Assistant) -> None
     assert destructive == {"purge_queue", "replay_messages"}
     refused = post("wrn_wrong", "tools/list")
     assert (refused.status_code, refused.json()["error"]) == (401, "invalid_token")
+
+
+def test_attention_includes_recommendations_unless_filtered() -> None:
+    store_advice(store_poll(queue_without_consumers("a", "orders")), "a", "orders")
+    assistant = make_assistant(make_user("bo", Role.VIEWER))
+    texts = [assistant.ask("attention", **only) for only in ({}, {"recommendation": False}, {"recommendation": True})]
+    assert ["No consumers" in text for text in texts] == [True, True, False]
+    assert ["not replicated" in text for text in texts] == [True, False, True]
 
 
 def test_tools_return_only_visible_vhosts() -> None:

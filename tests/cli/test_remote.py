@@ -17,6 +17,7 @@ from dashboard.cli import client
 from dashboard.cli.main import run_command_if_remote
 from dashboard.data_folder import BASE_DIR
 from tests.api.conftest import make_api_client
+from tests.problems.support import queue_without_consumers, store_advice, store_poll
 from tests.replays.conftest import shop, watched_broker, worker
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 
@@ -37,6 +38,13 @@ def warren(live_server, monkeypatch, capsys):
         return status, *capsys.readouterr()
 
     return run
+
+
+def test_problems_include_recommendations_unless_filtered(warren):
+    store_advice(store_poll(queue_without_consumers("a", "orders")), "a", "orders")
+    for option, expected in (("include", [False, True]), ("exclude", [False]), ("only", [True])):
+        items = json.loads(warren("problems", "shop", "--json", "--recommendations", option)[1])
+        assert [item["recommendation"] for item in items] == expected
 
 
 def test_cli_fetches_every_page_of_a_list(warren, monkeypatch, tmp_path):

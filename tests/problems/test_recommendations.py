@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+from datetime import UTC
+
 import pytest
 
+from brokers.clock import now_ms
 from dashboard.accounts.models import Role
+from dashboard.live.topics import TOPICS
+from dashboard.problems.tracking import EVERYTHING
 from tests.problems.support import queue_without_consumers, store_advice, store_poll
 from tests.support.builders import make_user
 from tests.support.pages import Page, signed_in
@@ -24,6 +29,12 @@ def test_advice_is_listed_and_counted_only_on_its_tab() -> None:
     nav = response.context["nav"]
     assert [(tab.label, tab.count) for tab in nav.tabs[:2]] == [("Open", "1"), ("Recommendations", "1")]
     assert [link.count for link in nav.links if link.current] == ["1"]
+
+
+def test_released_live_subscription_gets_both_tabs() -> None:
+    store_advice(store_poll(queue_without_consumers("a", "orders")), "a", "orders")
+    views = [TOPICS["problems"].view(EVERYTHING, params, UTC, now_ms()) for params in ({}, {"recommendations": False})]
+    assert [view.cells["page.open"].text for view in views] == ["2", "1"]
 
 
 def test_saved_filters_lead_to_recommendations() -> None:
