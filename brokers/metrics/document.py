@@ -74,12 +74,12 @@ minute or less often, so a burst that was consumed immediately appears as steady
 
 | `consumer_state` | Name | Condition |
 |---|---|---|
-| 0 | idle | There is nothing to consume: the queue is empty and inactive, or holds only delayed or dead-lettered messages |
+| 0 | idle | There is nothing to consume: the queue is empty and inactive, or holds only delayed or dead-lettered messages, or those of an [intermittent](work-patterns.md) client |
 | 1 | ok | Consumers are keeping up or reducing the backlog |
 | 2 | falling behind | Consumers are acking, but the backlog has been growing for several polls and exceeds its normal fluctuation |
 | 3 | starved by prefetch (*Limited by prefetch*) | Messages are waiting, consumers are at their prefetch limit, and each message is held for only about one round trip |
 | 4 | stalled | Messages are waiting and consumers are subscribed, but nothing is being acked. Redeliveries don't count as progress |
-| 5 | stopped (*No consumers*) | Messages are waiting, there are no consumers, and no client is using `basic.get` |
+| 5 | stopped (*No consumers*) | Messages are waiting, there are no consumers, and no poll or batch is expected |
 
 Warren usually detects a state within three polls, occasionally four or five. There is no threshold to configure. RabbitMQ updates each metric
 on its own 5 s cycle, so one sample without activity must be confirmed by the queue depth or by a second sample. With automatic acknowledgment,

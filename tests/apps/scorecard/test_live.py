@@ -12,5 +12,5 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]
 
 
 @pytest.mark.parametrize("version", list_selected_versions())
-def test_no_unexpected_miss_or_false_alarm(version):
+def test_no_miss_or_false_alarm(version):
     subprocess.run([sys.executable, "-m", "tests.apps.scorecard", "--version", version], cwd=ROOT, check=True)
