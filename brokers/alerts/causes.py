@@ -10,7 +10,7 @@ from django.db.models import Exists, OuterRef
 
 from brokers.alerts.models import Hold, Recipient, Rule
 from brokers.health.problem import Code
-from brokers.problems.faults import BACKLOG, ProblemIdentity
+from brokers.problems.faults import ADVICE_PREFIX, BACKLOG, ProblemIdentity
 from brokers.series.metrics import Kind
 
 # An effect can appear before its cause, because metrics are polled at different intervals. It can also outlast the
@@ -84,7 +84,12 @@ def iter_possible_causes(
 
 def is_message_loss(fault: ProblemIdentity, rule: Rule | None) -> bool:
     """Return whether messages may be lost. No cause suppresses such a notification."""
-    return fault.code in _LOSS_CODES or (rule is not None and rule.measure in _LOSS_METRICS)
+    # The only advice that notifies is about lost dead letters.
+    return (
+        fault.code in _LOSS_CODES
+        or fault.code.startswith(ADVICE_PREFIX)
+        or (rule is not None and rule.measure in _LOSS_METRICS)
+    )
 
 
 def find_suppressed_alerts(broker_ids: Iterable[int]) -> dict[int, str]:

@@ -37,18 +37,22 @@ def problem_list_page(
     vhost, filters = request.GET.get("vhost", ""), Filters.from_query_params(request.GET)
     other_tab_url = (menu.OPEN_PROBLEMS if recommendations else menu.RECOMMENDATIONS).build_url(Scope(broker_id))
     other_tab_source = Source.ALERT if recommendations else Source.ADVICE
-    if filters.source == other_tab_source:
-        return redirect(f"{other_tab_url}?{request.GET.urlencode()}")
     number, expanded = request.GET.get("page", ""), request.GET.get("open", "")
     page = build_problem_list_page(
         rights, broker_id, vhost, filters, number, now_ms, recommendations=recommendations, expanded=expanded
     )
     if page is None:
         raise build_broker_not_found_error()
+    if filters.source == other_tab_source and not page.rows:
+        return redirect(f"{other_tab_url}?{request.GET.urlencode()}")
     opened = next((row for row in page.rows if row.key == expanded), None)
     selects = (
         ("severity", "All severities", _SEVERITIES),
-        ("source", "All sources", [choice for choice in Source.choices if choice[0] != other_tab_source]),
+        (
+            "source",
+            "All sources",
+            [choice for choice in Source.choices if choice[0] != other_tab_source or choice[0] == filters.source],
+        ),
         ("status", "Open", ProblemStatus.choices),
     )
     context = {

@@ -14,6 +14,7 @@ from brokers.health.queues import group_rows_by_vhost
 from brokers.metrics.read import read_metrics
 from brokers.problems.faults import ADVICE_PREFIX, ProblemIdentity
 from brokers.problems.models import CheckType, Occurrence, Source
+from brokers.rabbitmq.dead_letter_problems import Code
 from brokers.rabbitmq.errors import BrokerError, NotFoundError
 from brokers.rabbitmq.management import Management
 from brokers.registry.connections import get_http_clients
@@ -70,7 +71,7 @@ def collect_configuration_advice(broker: Broker, now_ms: int) -> CheckResult:
         advice = get_topology_advice(topology) + get_advice_from_live_metrics(topology, evidence)
         for item in advice:
             result.found.append(_build_problem_record(broker, vhost, topology, item))
-            if item.advice is Advice.LOST:
+            if item.fault and item.fault.code in {Code.NO_EXCHANGE, Code.NO_ROUTE} and not item.fault.kept:
                 broken_routes.append(result.found[-1])
     if broken_routes:
         _mark_actual_losses(broker, snapshot, broken_routes)
@@ -78,11 +79,15 @@ def collect_configuration_advice(broker: Broker, now_ms: int) -> CheckResult:
 
 
 def _mark_actual_losses(broker: Broker, snapshot: LatestSnapshot, broken_routes: Sequence[Occurrence]) -> None:
-    """Make a broken dead-letter route critical once its queue rejects messages, until the route is fixed."""
+    """Make a dead-letter route that reaches no queue critical once messages are rejected, until it is fixed."""
     names = {(one.vhost, one.name) for one in broken_routes}
     queues = {one.slot: name for one in snapshot.table(Kind.QUEUE).objects if (name := (one.vhost, one.name)) in names}
     outcomes = compute_outcomes(load_exit_history(snapshot), queues)
-    losing = {queues[slot] for slot, one in outcomes.items() if one.rejected > 0 or one.over_delivery_limit > 0}
+    losing = {
+        queues[slot]
+        for slot, one in outcomes.items()
+        if not one.dead_letter_queues and (one.rejected > 0 or one.over_delivery_limit > 0)
+    }
     losing.update(
         select_open_problems(broker, CheckType.ADVICE).filter(severity="critical").values_list("vhost", "name")
     )
