@@ -45,14 +45,16 @@ def save_channel(
 def enable_problem_notifications(actor: Actor) -> None:
     """Let channels receive the problems that Warren detects without a rule.
 
-    A channel that only serves rules with a limited scope is left out, unless all enabled channels do.
+    A channel that only serves rules with a limited scope is left out, unless nobody else would be notified.
     """
     unlimited, limited = Q(broker="", vhost="", object=""), set[str]()
     limited.update(*Rule.objects.exclude(unlimited).values_list("notify", flat=True))
     limited.difference_update(*Rule.objects.filter(unlimited).values_list("notify", flat=True))
     limited.difference_update(*([*team.notify, *team.escalate_to] for team in Team.objects.all()))
     general = Channel.objects.exclude(fallback=False, name__in=limited)
-    channels = general if general.filter(enabled=True).exists() else Channel.objects.all()
+    escalations = set[str]().union(*Rule.objects.values_list("escalate_to", flat=True))
+    has_general = general.filter(enabled=True).exclude(fallback=False, name__in=escalations).exists()
+    channels = general if has_general else Channel.objects.all()
     for channel in channels.filter(problems=False):
         save_channel(actor, channel.name, channel.kind, None, {"problems": True}, channel)
 

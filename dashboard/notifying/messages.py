@@ -104,7 +104,6 @@ def describe_resolved_problems(rows: Sequence[Recipient], ending: str = "") -> S
     """Describe resolved problems. `ending` describes those that ended without being resolved."""
     # A problem that got worse, or that escalated, has several rows.
     began_ms = {row.problem_key: row.began_ms for row in sorted(rows, key=lambda row: -row.began_ms)}
-    distinct = list({(row.problem_key, row.severity): row for row in rows}.values())
     others = Recipient.objects.filter(broker_id=rows[0].broker_id, closed_ms=None, ended_ms=None, alert=None)
     names = {row.name for row in rows[:MOST_OBJECTS]}
     remaining = {(one.kind, one.vhost, one.name): one for one in others.filter(name__in=names).order_by("level")}
@@ -120,7 +119,7 @@ def describe_resolved_problems(rows: Sequence[Recipient], ending: str = "") -> S
     path = reverse("pages:broker_problems", args=[first.broker_id])
     path += f"/{first.problem_key}" if len(began_ms) == 1 else "?status=resolved"
     return describe_problems(
-        sorted(distinct, key=lambda row: not row.topic), describe, first.title, first.broker.name, path
+        sorted(rows, key=lambda row: not row.topic), describe, first.title, first.broker.name, path
     )
 
 
