@@ -74,7 +74,7 @@ def test_rule_form_can_run_a_backtest(shop, admin):
     assert "This rule would not have fired" in get_page_text(
         admin.get("/alerts/rules/past", ASKED | {"threshold": "900"})
     )
-    assert "No objects match" in get_page_text(admin.get("/alerts/rules/past", ASKED | {"object": "none"}))
+    assert "No matching object" in get_page_text(admin.get("/alerts/rules/past", ASKED | {"object": "none"}))
     below = ASKED | {"measure": "queue.ready", "compare": "below", "threshold": "5", "object": ""}
     assert "still firing" in get_page_text(admin.get("/alerts/rules/past", below))
     for measure in ("queue.consumer_state", "node.running", "broker.staleness", "vhost.unroutable_rate"):
