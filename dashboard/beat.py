@@ -46,6 +46,10 @@ _HAS_WORK: dict[str, Callable[[int], bool]] = {
 class Scheduler(beat.Scheduler):
     """A Celery beat scheduler that keeps its schedule in memory only."""
 
+    def adjust(self, n: float, drift: float = 0.0) -> float:
+        """Wake up on time. By default, Celery wakes up 10 ms early and busy-waits until the task is due."""
+        return n + drift
+
     def apply_entry(self, entry: beat.ScheduleEntry, producer: Any = None) -> None:
         """Send the entry's task, unless it has no work to do."""
         has_work = _HAS_WORK.get(entry.task or "")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -79,3 +80,16 @@ def test_polling_is_scheduled_despite_a_database_error(transactional_db: None, s
         finally:
             cursor.execute("ALTER TABLE elsewhere RENAME TO collect_pollstate")
     assert sent(scheduler) == [KEEP]
+
+
+def test_scheduler_sleeps_between_tasks(scheduler: RecordingScheduler, monkeypatch: pytest.MonkeyPatch) -> None:
+    now = app.now()
+    end, ticks = now + timedelta(seconds=10.25), 0
+    monkeypatch.setattr(app, "now", lambda: now)
+    monkeypatch.setattr(RecordingScheduler, "producer", None)
+    scheduler.merge_inplace({name: {"task": name, "schedule": 0.5} for name in "abc"})
+    while now < end:
+        now += timedelta(seconds=max(scheduler.tick(), 0) + 0.0001)
+        ticks += 1
+    assert sorted(heard) == sorted("abc" * 20)
+    assert ticks <= 3 * len(heard)
