@@ -84,6 +84,8 @@ def build_reorder_function(
     `slots` must be sorted. The returned function takes the array and a fill value, which it uses for IDs that aren't in
     `slots`.
     """
+    if np.array_equal(slots, others):
+        return lambda column, _: column.astype(np.float64)
     rows, targets = find_common_indexes(slots, others)
 
     def reorder_column(column: NDArray[Any], missing: float) -> NDArray[np.float64]:

@@ -52,11 +52,11 @@ def judge_latest_reading(
 ) -> dict[str, Floats]:
     """Return both columns for the queues of the last reading. Only queues that may be failing are examined."""
     slots = readings[-1].slots
-    series, publishers = select_series(readings, slots), find_publishers(readings, routes)
-    state = np.where(np.isnan(series["delivered"][-2:] + series["total"][-2:]).any(axis=0), np.nan, 0.0)
+    series, publishers = select_series(readings[-2:], slots), find_publishers(readings, routes)
+    state = np.where(np.isnan(series["delivered"] + series["total"]).any(axis=0), np.nan, 0.0)
     ratio = state.copy()
     republishes = np.isin(slots, [found[0] for found in publishers.values() if len(found) == 1])
-    rows = np.flatnonzero(find_unbalanced_queues(series) | republishes | (before > 0))
+    rows = np.flatnonzero(find_unbalanced_queues(readings) | republishes | (before > 0))
     if len(rows):
         own_read_s = np.array([own_reads_ms.get(slot, -np.inf) / 1000 for slot in slots[rows].tolist()])
         ledger = build_ledger(readings, routes, slots[rows], publishers)

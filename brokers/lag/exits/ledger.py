@@ -17,7 +17,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.lag.exits.readings import COUNTERS, STATE, Reading, select_series
+from brokers.lag.exits.readings import COUNTERS, STATE, Reading, align_queues, select_series
 from brokers.lag.exits.routes import ExitRoutes, ExitSettings
 from brokers.lag.statistics_interval import Floats
 
@@ -95,16 +95,21 @@ def compute_increase(totals: Floats, start: Starts) -> Floats:
     return increase
 
 
-def find_unbalanced_queues(series: Mapping[str, Floats]) -> Flags:
-    """Return a mask of the queues from which a message may have left without an ack. This check is cheap."""
-    acked = series["acknowledged"] + series["auto_acked"]
-    balances = series["delivered"] - acked - series["unacked"], series["published"] - acked - series["total"]
+def find_unbalanced_queues(readings: Sequence[Reading]) -> Flags:
+    """Return a mask of the last reading's queues from which a message may have left without an ack.
+
+    This check covers all queues, so it goes through the readings without copying them.
+    """
+    slots = readings[-1].slots
+    low, high, least_step, previous = np.full((4, 2, len(slots)), np.nan)
+    for balances in align_queues(((one.slots, one.balances) for one in readings), slots):
+        np.fmin(low, balances, out=low)
+        np.fmax(high, balances, out=high)
+        np.fmin(least_step, balances - previous, out=least_step)
+        previous = balances
     # A balance that goes up and down by a small part of one reading's acks shows only sampling error.
-    most = np.fmax(acked[-1] - acked[-2], 0) / 5
-    unbalanced = np.zeros(acked.shape[1], dtype=np.bool_)
-    for values in balances:
-        noise = np.clip(-2 * np.fmin.reduce(np.diff(values, axis=0)), 0, most)
-        unbalanced |= np.fmax.reduce(values) - np.fmin.reduce(values) > noise
+    _, acks = _count_traffic(readings[-2:], slots)
+    unbalanced: Flags = np.any(high - low > np.clip(-2 * least_step, 0, acks / 5), axis=0)
     return unbalanced
 
 

@@ -6,8 +6,9 @@ The readings come from stored snapshots, so every process sees the same ones, al
 from __future__ import annotations
 
 import logging
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 
 import numpy as np
 from numpy.typing import NDArray
@@ -29,13 +30,20 @@ _COLUMNS = (*COUNTERS, *STOCKS, "consumers", STATE, RATIO)
 STEP_MS = 10_000
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Reading:
     """The queue metrics of one poll. `values` has a row per metric and a column per queue."""
 
     at_ms: int
     slots: NDArray[np.uint32]
     values: Floats
+
+    @cached_property
+    def balances(self) -> Floats:
+        """Two rows: the messages that consumers returned, and the messages that were removed without an ack."""
+        metrics = _name_metrics(self.values)
+        acked = metrics["acknowledged"] + metrics["auto_acked"]
+        return np.stack((metrics["delivered"] - metrics["unacked"], metrics["published"] - metrics["total"])) - acked
 
 
 # By snapshot ID and time. A snapshot without counters is None.
@@ -80,12 +88,26 @@ def _load_reading(snapshot_id: int) -> Reading | None:
 
 def select_series(readings: Sequence[Reading], slots: NDArray[np.uint32]) -> dict[str, Floats]:
     """Return each metric and `total`, with a row per reading and a column per queue. Unknown values are NaN."""
-    values = np.full((len(_COLUMNS), len(readings), len(slots)), np.nan)
-    for index, reading in enumerate(readings):
-        if np.array_equal(reading.slots, slots):
-            values[:, index] = reading.values
-        else:
-            rows, targets = find_common_indexes(reading.slots, slots)
-            values[:, index, targets] = reading.values[:, rows]
+    values = np.empty((len(_COLUMNS), len(readings), len(slots)))
+    for index, aligned in enumerate(align_queues(((one.slots, one.values) for one in readings), slots)):
+        values[:, index] = aligned
+    return _name_metrics(values)
+
+
+def align_queues(tables: Iterable[tuple[NDArray[np.uint32], Floats]], slots: NDArray[np.uint32]) -> Iterator[Floats]:
+    """Given pairs of queue IDs and values, yield the values with one column for each of `slots`."""
+    previous = None
+    for own, values in tables:
+        if np.array_equal(own, slots):
+            yield values
+            continue
+        if previous is None or not np.array_equal(own, previous):
+            previous, (columns, targets) = own, find_common_indexes(own, slots)
+        aligned = np.full((len(values), len(slots)), np.nan)
+        aligned[:, targets] = values.take(columns, axis=1)
+        yield aligned
+
+
+def _name_metrics(values: Floats) -> dict[str, Floats]:
     series = dict(zip(_COLUMNS, values, strict=True))
     return series | {"total": series["ready"] + series["unacked"] + np.fmax(series["held_back"], 0)}
