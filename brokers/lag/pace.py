@@ -255,7 +255,9 @@ def _learn_from_progress(
     p: dict[str, Floats], m: dict[str, Floats], now: QueueChanges, progress: Flags, reading_s: Floats
 ) -> None:
     at_ms, away, job = now.tick.at_ms, get_pauses(p, "away"), get_pauses(p, "job")
-    shortest = np.maximum(SHORTEST_S + 2, 1.5 * reading_s)
+    # The wait for a late counter reading is not a pause.
+    unread_s = np.where(now.counted, (at_ms - m["told_ms"]) / 1000, 0)
+    shortest = np.maximum(SHORTEST_S + 2, 1.5 * np.fmax(reading_s, unread_s))
     returned, finished = progress & (away.current > shortest), progress & (job.current > shortest)
     if returned.any():
         missed = away.learn(returned, _allow_absence(_get_away_seconds(p)))

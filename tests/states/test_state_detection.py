@@ -62,6 +62,7 @@ def test_queue_with_active_consumers_is_healthy(how: str, beats: StatsTiming) ->
     beats=beats,
     untold=st.lists(st.sampled_from(["", "", "counters", "consumers", "counters, consumers"]), min_size=3, max_size=7),
 )
+@example(beats=StatsTiming(0, 0, 0, 1, live=False), untold=["counters", "counters", "", "", "counters"])
 def test_problem_is_still_detected_if_some_metrics_are_missing(
     trouble: str, beats: StatsTiming, untold: list[str]
 ) -> None:
