@@ -35,7 +35,7 @@ class Reviewer:
     def __init__(self, shop):
         self.user = make_user("ana", Role.ADMINISTRATOR)
         self.api, self.access = make_api_client(self.user), f"/brokers/{shop.place.broker.pk}/access"
-        started = self.api.call("POST", f"{self.access}/reviews", {"name": "Q4", "vhost": shop.vhost})
+        started = self.api.call("POST", f"{self.access}/reviews", {"name": "Q4 audit", "vhost": shop.vhost})
         assert started.status_code == 201, started.content
         self.path = started.headers["Location"].removeprefix("/api/v1")
 
@@ -155,7 +155,7 @@ def test_operators_can_review_only_their_own_vhosts(shop):
             f"{ana.access}/suggestion?vhost={shop.vhost}&user={shop.worker}",
         ):
             assert client.get(url).status_code == status, url
-        assert (b"Q4" in client.get(f"{ana.access}/reviews").content) == (status == 200)
+        assert (b"Q4 audit" in client.get(f"{ana.access}/reviews").content) == (status == 200)
         denied = {api.status(f"{ana.path}/{action}", "POST") for action in ("plan", "close")}
         denied |= {api.status(f"{ana.path}/report"), api.status(ana.path, "DELETE")}
         assert denied == {404 if status == 404 else 403}
