@@ -114,11 +114,11 @@ class LocalCluster:
         node.start(self.nodes[number - 1], with_epmd=False)
         self._wait_for_nodes(len(self.nodes), node)
 
-    def ctl(self, *arguments: str) -> str:
-        """Run rabbitmqctl on the first node and return what it prints."""
+    def ctl(self, *arguments: str, number: int = 1) -> str:
+        """Run rabbitmqctl on node `number` and return what it prints."""
         server = self._installation.server
-        one = self.nodes[0]
-        environment = self._running[0]._build_environment(one) | {
+        one = self.nodes[number - 1]
+        environment = self._running[number - 1]._build_environment(one) | {
             "RABBITMQ_CTL_ERL_ARGS": "+S 1 +sbwt none +sbwtdcpu none +sbwtdio none"
         }
         environment.pop("ERL_AFLAGS")  # rabbitmqctl's own node must be able to look up the others

@@ -76,7 +76,8 @@ def start_broker(version: str, workloads: Sequence[Workload], folder: Path) -> I
         else:
             config += f"mqtt.listeners.tcp.1 = 127.0.0.1:{mqtt_port}"
             broker = cluster.start(1, config=config, plugins=["rabbitmq_mqtt"])
-        cluster.ctl("await_startup")
+        for number in range(1, len(cluster.nodes) + 1):
+            cluster.ctl("await_startup", number=number)
         for vhost in {workload.vhost for workload in workloads}:
             broker.api("PUT", f"vhosts/{vhost}", {})
         for workload in workloads:
