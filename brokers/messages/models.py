@@ -77,6 +77,9 @@ class InboxLetter(models.Model):
     # The key of its failure group (see `brokers.messages.groups`).
     group_key = models.CharField(max_length=64, blank=True, default="")
     place = models.CharField(max_length=10, choices=Place.choices, default=Place.HERE)
+    # When the message left the archive, and who removed it.
+    left_ms = models.BigIntegerField(null=True)
+    left_by = models.CharField(max_length=150, null=True)  # noqa: DJ001 - adding a nullable column rewrites no rows
     # Tells users why the message was archived or could not be sent.
     note = models.TextField(blank=True, default="")
 
@@ -147,6 +150,10 @@ class Scan(models.Model):
     vhost = models.CharField(max_length=255)
     queue = models.CharField(max_length=255)
     by_whom = models.CharField(max_length=150, blank=True, default="")
+    # True for a scan of the queue's archived messages.
+    is_archive = models.BooleanField(default=False, db_default=False)
+    # When the index was last written. It increases with each update.
+    revision = models.BigIntegerField(default=0, db_default=0)
     # The key that encrypts this scan's content, itself encrypted with the installation's key.
     sealed_key = models.BinaryField()
     # When the last message was read. Null while the queue is being read.
@@ -185,6 +192,9 @@ class ScanChunk(models.Model):
         SEARCH_TEXT = "text"
         INDEX = "index"
         FIELDS = "fields"
+        WORDS = "words"
+        VALUES = "values"
+        DRAFT = "draft"
 
     scan = models.ForeignKey(Scan, on_delete=models.CASCADE, related_name="chunks")
     kind = models.CharField(max_length=10, choices=Kind.choices)

@@ -14,15 +14,15 @@ from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.running_job import JobFailedError, RunningJob
 from brokers.messages.content import load_content_reader
-from brokers.messages.errors import MessagesError
 from brokers.messages.memory_budget import ARCHIVE_ADVICE, REORDERED
 from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanGroup
-from brokers.messages.peeking import PeekedMessage, PeekReport, peek_queue
+from brokers.messages.peeking import PeekedMessage, PeekReport
 from brokers.messages.scans import SCAN, store
 from brokers.messages.scans.analysis import analyze_scan
 from brokers.messages.scans.extract import get_analysis_version
+from brokers.messages.scans.queue_read import read_queue
 from brokers.messages.scans.removals import exclude_removed_messages_from_scan
-from brokers.rabbitmq.errors import BrokerError
+from brokers.messages.scans.signals import queue_scanned
 from brokers.registry.models import Broker
 
 # After a failed analysis, requests don't start another one for this long.
@@ -44,9 +44,9 @@ def get_scan_jobs(broker_id: int, vhost: str, queue: str) -> QuerySet[Job]:
     return _get_scan_jobs_including_paused(broker_id, vhost, queue).exclude(state=JobState.PAUSED).order_by("-pk")
 
 
-def start_scan(broker: Broker, vhost: str, queue: str, limit: int, by_whom: str) -> Job:
+def start_scan(broker: Broker, vhost: str, queue: str, limit: int, by_whom: str, **params: int) -> Job:
     """Queue a scan of up to `limit` messages. Raises BusyError if the queue is already being scanned."""
-    return _enqueue_scan_job(broker, vhost, queue, by_whom, limit=min(limit, store.MAX_MESSAGES))
+    return _enqueue_scan_job(broker, vhost, queue, by_whom, limit=min(limit, store.MAX_MESSAGES), **params)
 
 
 def refresh_scan(scan: Scan) -> Scan:
@@ -128,6 +128,7 @@ def run_scan(running: RunningJob) -> None:
         with suppress(store.ScanUnavailableError):
             exclude_removed_messages_from_scan(previous)
     analyze_scan(scan, running, previous)
+    queue_scanned.send(Scan, scan=scan, job=running.job)
     store.delete_scans(scans.exclude(pk=scan.pk))
     delete_old_scans()
     archived = f" Archived {scan.archived:,} at the delivery limit." if scan.archived else ""
@@ -142,7 +143,6 @@ def _read_queue_into_scan(running: RunningJob, broker: Broker) -> Scan:
         Job.objects.filter(pk=running.job.pk).update(progress=running.progress)
     writer = store.MessageWriter(scan)
 
-    # A stop request doesn't interrupt the read: it has a time limit, and must requeue the messages in order.
     def store_message(message: PeekedMessage) -> None:
         scan.scanned_ms = clock.now_ms()
         if message.inbox_id is None:
@@ -150,14 +150,7 @@ def _read_queue_into_scan(running: RunningJob, broker: Broker) -> Scan:
         if message.position % 100 == 0:
             running.save_progress(counts={"read": message.position})
 
-    try:
-        report = peek_queue(
-            broker, vhost, queue, limit, by_whom=running.job.by_whom, raise_limit=True, each=store_message
-        )
-    except (MessagesError, BrokerError) as error:
-        # A broker's error can name its host, which not every user may see.
-        running.save_progress(progress={"broker_error": isinstance(error, BrokerError)})
-        raise JobFailedError(f"{error.sentence} {error.remedy}".strip()) from error
+    report = read_queue(running, broker, store_message)
     writer.flush()
     scan.scanned_ms = scan.scanned_ms or clock.now_ms()
     scan.count, scan.archived = writer.count, report.taken
