@@ -20,6 +20,7 @@ django.setup()
 from django.db import DatabaseError, close_old_connections  # noqa: E402 - settings come first
 
 from brokers.alerts.due_check import has_due_notifications, has_unresponsive_brokers  # noqa: E402 - as above
+from brokers.auto_scans.due_check import has_due_auto_scans  # noqa: E402 - as above
 from brokers.collect.due_check import is_anything_due  # noqa: E402 - as above
 from brokers.jobs.due_check import has_due_follow_ups, has_waiting_jobs  # noqa: E402 - as above
 from brokers.probe.due_check import has_due_probes  # noqa: E402 - as above
@@ -37,6 +38,7 @@ _HAS_WORK: dict[str, Callable[[int], bool]] = {
     "brokers.alerts.delivery.deliver": has_due_notifications,
     "dashboard.notifying.tasks.notify": has_pending_notifications,
     "brokers.alerts.tasks.look_at_silent": has_unresponsive_brokers,
+    "brokers.auto_scans.tasks.start_due_scans": has_due_auto_scans,
     "brokers.probe.tasks.probe_due": has_due_probes,
     "brokers.usage.tasks.start_listeners": has_listeners_to_start,
     "dashboard.audit_log.forwarding.forward_entries": has_entries_ready_to_forward,

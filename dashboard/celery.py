@@ -71,6 +71,7 @@ _SCHEDULE = {
     "delete expired sessions": ("dashboard.accounts.sessions.delete_expired", 3600.0, 600),
     "tidy up alerts": ("brokers.alerts.tasks.tidy", 3600.0, 600),
     "tidy up access": ("brokers.access.tasks.tidy", 3600.0, 600),
+    "start automatic scans": ("brokers.auto_scans.tasks.start_due_scans", 1.0, 4),
     "delete expired scans": ("brokers.messages.tasks.tidy_scans", 600.0, 300),
     "tidy up after looks": ("brokers.messages.tasks.tidy", 60.0, 50),
     "probe": ("brokers.probe.tasks.probe_due", 5.0, 30),
@@ -132,7 +133,7 @@ app.conf.imports = [
 app.autodiscover_tasks(
     [
         *("brokers.access", "brokers.alerts", "brokers.collect", "brokers.jobs", "brokers.messages", "brokers.probe"),
-        *("brokers.series", "brokers.topology", "brokers.usage"),
+        *("brokers.series", "brokers.topology", "brokers.usage", "brokers.auto_scans"),
     ]
 )
 

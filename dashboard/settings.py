@@ -125,6 +125,7 @@ INSTALLED_APPS = [
     "brokers.usage",
     "brokers.access",
     "brokers.reviews",
+    "brokers.auto_scans",
     "brokers.health",
     "brokers.problems",
     "brokers.alerts",

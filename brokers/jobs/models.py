@@ -25,6 +25,8 @@ class JobState(models.TextChoices):
 LIVE = (JobState.QUEUED, JobState.RUNNING, JobState.WAITING, JobState.PAUSED)
 # In these states, a worker owns the job's counts and progress.
 ACTIVE = (JobState.QUEUED, JobState.RUNNING)
+# The prefix of the source of a running automatic job that another job is waiting for.
+SUPERSEDED = "superseded:"
 
 
 class JobRequest(models.TextChoices):
@@ -78,6 +80,11 @@ class Job(models.Model):
     @property
     def is_live(self) -> bool:
         return self.state in LIVE
+
+    @property
+    def is_automatic(self) -> bool:
+        """Whether Warren started this job on its own. Such a job is short, and gives way to all others."""
+        return bool(self.params.get("automatic"))
 
 
 class WorkerLook(models.Model):

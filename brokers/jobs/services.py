@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 from django.db import IntegrityError, transaction
 
 from brokers import clock
-from brokers.jobs.models import LIVE, Job, JobRequest, JobState, WorkerLook
+from brokers.jobs.models import LIVE, SUPERSEDED, Job, JobRequest, JobState, WorkerLook
 from brokers.jobs.signals import job_ended
 from brokers.registry.models import Broker
 
@@ -46,7 +46,7 @@ def create_job(
     """Create a job and queue it. A worker starts it about a second after the transaction commits.
 
     `title` describes the job to users. `source` names a resource that only one job may use at a time. Raises BusyError
-    if another unfinished job is using that resource.
+    if another unfinished job is using that resource, unless only that job is automatic.
     """
     for _ in range(_TRIES):
         try:
@@ -63,7 +63,9 @@ def create_job(
         except IntegrityError as error:
             failure = error
         other = Job.objects.filter(source=source, state__in=LIVE).exclude(source="").first()
-        if other is not None:
+        if other is not None and other.is_automatic and not (params or {}).get("automatic"):
+            _supersede_job(other.pk)
+        elif other is not None:
             who = f", started by {other.by_whom}," if other.by_whom else ""
             # Omit the other job's title, which may name a resource that this user can't view.
             raise BusyError(
@@ -122,6 +124,15 @@ def get_worker_last_seen() -> int | None:
     at_ms = WorkerLook.objects.filter(pk=1).values_list("at_ms", flat=True).first()
     # A future time was written before the clock was set back, so ignore it.
     return None if at_ms is None or at_ms > clock.now_ms() + _CLOCKS_DIFFER_MS else at_ms
+
+
+def _supersede_job(job_id: int) -> None:
+    """Free an automatic job's source. If the job is running, workers let it end before they start its successor."""
+    with suppress(JobEndedError, Job.DoesNotExist), _lock_unfinished_job(job_id) as job:
+        if job.state == JobState.RUNNING:
+            Job.objects.filter(pk=job_id).update(source=SUPERSEDED + job.source.removeprefix(SUPERSEDED))
+        else:
+            end_job(job, JobState.CANCELLED, "The job gave way to another job.")
 
 
 @contextmanager

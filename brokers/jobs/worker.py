@@ -11,7 +11,7 @@ from django.db.models.functions import Coalesce
 
 from brokers import clock, leases
 from brokers.jobs import kinds
-from brokers.jobs.models import ACTIVE, Job, JobRequest, JobState, WorkerLook
+from brokers.jobs.models import ACTIVE, SUPERSEDED, Job, JobRequest, JobState, WorkerLook
 from brokers.jobs.running_job import JobFailedError, Reason, RunningJob, StopJob
 from brokers.jobs.services import end_job
 from brokers.leases import Lease
@@ -21,6 +21,8 @@ logger = logging.getLogger(__name__)
 # Another worker takes over a dead worker's jobs after this time.
 LEASE_MS = 15_000
 JOBS_AT_ONCE = 4
+# Automatic jobs have their own slots. With two, one slow broker doesn't hold up the others.
+AUTOMATIC_JOBS_AT_ONCE = 2
 # A job with more consecutive interruptions and no progress may be what is crashing the workers.
 MOST_INTERRUPTIONS = 5
 
@@ -30,7 +32,8 @@ class Worker:
 
     def __init__(self, jobs_at_once: int = JOBS_AT_ONCE) -> None:
         self._jobs_at_once = jobs_at_once
-        self._threads: set[threading.Thread] = set()
+        # Each thread, and whether its job is automatic.
+        self._threads: dict[threading.Thread, bool] = {}
         self._looking = threading.Lock()
         self._ending = threading.Event()
 
@@ -38,14 +41,15 @@ class Worker:
         """Start waiting jobs, oldest first, up to the concurrency limit. Return the number started."""
         with self._looking:
             WorkerLook.objects.update_or_create(pk=1, defaults={"at_ms": clock.now_ms()})
-            self._threads = {thread for thread in self._threads if thread.is_alive()}
+            self._threads = {thread: flag for thread, flag in self._threads.items() if thread.is_alive()}
             taken = 0
-            for job_id in _list_waiting_job_ids():
-                if len(self._threads) >= self._jobs_at_once or self._ending.is_set():
-                    break
+            for job_id, is_automatic in _list_waiting_jobs():
+                slots = AUTOMATIC_JOBS_AT_ONCE if is_automatic else self._jobs_at_once
+                if list(self._threads.values()).count(is_automatic) >= slots or self._ending.is_set():
+                    continue
                 lease = _acquire_job_lease(job_id)
                 if lease is not None:
-                    self._start_job_thread(job_id, lease)
+                    self._start_job_thread(job_id, lease, is_automatic=is_automatic)
                     taken += 1
             return taken
 
@@ -68,9 +72,9 @@ class Worker:
             thread.join(seconds)
         return not any(thread.is_alive() for thread in self._threads)
 
-    def _start_job_thread(self, job_id: int, lease: Lease) -> None:
+    def _start_job_thread(self, job_id: int, lease: Lease, *, is_automatic: bool = False) -> None:
         thread = threading.Thread(target=self._run_job_in_thread, args=(job_id, lease), name=f"job {job_id}")
-        self._threads.add(thread)
+        self._threads[thread] = is_automatic
         thread.start()
 
     def _run_job_in_thread(self, job_id: int, lease: Lease) -> None:
@@ -125,11 +129,13 @@ _STOPPED = {
 }
 
 
-def _list_waiting_job_ids() -> list[int]:
-    """Return the IDs of the unclaimed jobs that this process can run."""
+def _list_waiting_jobs() -> list[tuple[int, bool]]:
+    """Return the ID of each unclaimed job that this process can run now, and whether the job is automatic."""
     free = leases.build_available_lease_filter(clock.now_ms(), LEASE_MS)
     rows = Job.objects.filter(free, state__in=ACTIVE, kind__in=kinds.list_kind_names())
-    return list(rows.order_by("id").values_list("id", flat=True))
+    waiting = list(rows.order_by("id").values_list("id", "source", "params__automatic"))
+    in_use = set(Job.objects.filter(state__in=ACTIVE).values_list("source", flat=True))
+    return [(pk, bool(automatic)) for pk, source, automatic in waiting if SUPERSEDED + source not in in_use]
 
 
 def _acquire_job_lease(job_id: int) -> Lease | None:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import msgspec
 
+from brokers.auto_scans.give_way import CONSUMER_TAG, suspend_auto_scans
 from brokers.messages.peek_planning import (
     STOPPED_STATES,
     DeadLetterSourceQueue,
@@ -48,15 +49,43 @@ class QueueInfo:
     overview: Overview = field(default_factory=Overview)
     record: Queue = field(default_factory=Queue)
 
+    @property
+    def consumer_timeout_s(self) -> int:
+        """How long a message may stay unacked according to the queue's settings, or else RabbitMQ's default."""
+        policy, arguments = self.record.effective_policy or {}, self.record.declared_arguments
+        timeouts = map(_to_int_or_none, (policy.get("consumer-timeout"), arguments.get("x-consumer-timeout")))
+        return (_pick_lowest_limit(*timeouts) or 1_800_000) // 1000
+
 
 def fetch_queue_info(broker: Broker, vhost: str, queue: str, max_count: int) -> QueueInfo:
-    """Fetch the details that are needed to peek at a queue.
+    """Fetch the details that are needed to peek at a queue, after making any automatic scan give way.
 
     Lock the queue first if you will act on the result, because a concurrent peek can change these details. The result
     doesn't say whether Warren may set policies, so use `can_set_policies` for that.
 
     Raises NotFoundError if the queue doesn't exist, and BrokerError for other failures.
     """
+    was_scanned = suspend_auto_scans(broker.pk, vhost, queue)
+    info = fetch_reported_queue_info(broker, vhost, queue, max_count)
+    record = info.record
+    if not was_scanned or any(one.consumer_tag != CONSUMER_TAG for one in record.consumer_details or ()):
+        return info
+    # The statistics may be from the moment when the scan held the messages.
+    ready = None if record.messages_ready is None else record.messages_ready + (record.messages_unacknowledged or 0)
+    record = msgspec.structs.replace(
+        record,
+        messages_ready=ready,
+        messages_unacknowledged=0,
+        message_bytes_ready=record.message_bytes,
+        consumers=0,
+        consumer_details=[],
+    )
+    facts = replace(info.facts, ready=ready, consumers=0)
+    return replace(info, facts=facts, mean_size=_compute_mean_size(record), record=record)
+
+
+def fetch_reported_queue_info(broker: Broker, vhost: str, queue: str, max_count: int) -> QueueInfo:
+    """Fetch a queue's details like `fetch_queue_info`, but without regard to automatic scans."""
     overview = _get_api_as_monitoring_user(broker).fetch_overview()
     management, reported = _fetch_queue_as_either_user(broker, vhost, queue)
     policies = VhostPolicies.fetch(management, vhost, _get_version(overview))
@@ -85,11 +114,7 @@ def fetch_queue_info(broker: Broker, vhost: str, queue: str, max_count: int) -> 
         delayed_retry=retry if isinstance(retry, str) else "",
         dead_letter_argument="x-dead-letter-exchange" in arguments,
     )
-    size = (
-        record.message_bytes_ready // record.messages_ready
-        if record.message_bytes_ready and record.messages_ready
-        else None
-    )
+    size = _compute_mean_size(record)
     return QueueInfo(facts, record.leader or record.node, policies.find_policy(reported), size, overview, record)
 
 
@@ -167,6 +192,11 @@ def _fetch_queue(management: Management, vhost: str, name: str) -> Queue:
         if queue.name == name:
             return queue
     raise build_missing_object_error(f"queue {name!r}", vhost, management.endpoint)
+
+
+def _compute_mean_size(record: Queue) -> int | None:
+    size, count = record.message_bytes_ready, record.messages_ready
+    return size // count if size and count else None
 
 
 def _get_version(overview: Overview) -> str:

@@ -48,6 +48,8 @@ BYTES_AT_MOST = 64 << 20
 # The time limit includes the time needed to requeue the messages.
 _COUNT_WITHIN_S = 3.0
 _READ_AT_MOST_S = HELD_AT_MOST_S * 0.75
+# The time limit for a job that can be canceled, if no consumer is waiting for the messages.
+_JOB_READ_AT_MOST_S = 600
 # Up to this many messages are read one at a time, to avoid setting a policy on the broker.
 _FEW = 100
 # How long to wait for the next requeued message. A quorum queue counts them after a short delay.
@@ -149,6 +151,7 @@ def peek_queue(
     raise_limit: bool = False,
     each: Callable[[PeekedMessage], None] | None = None,
     job_id: int | None = None,
+    is_canceled: Callable[[], bool] | None = None,
 ) -> PeekReport:
     """Read up to `max_count` messages from the head of a queue, and then requeue them.
 
@@ -158,21 +161,28 @@ def peek_queue(
     must be fast, because the messages stay unacknowledged until the peek ends. A running replay passes its `job_id`
     to peek at its own queue.
 
+    A background job passes `is_canceled`, which ends the read as soon as the queue's order allows. Such a read has a
+    longer time limit if the queue has no consumers.
+
     Raises PeekRefusedError, QueueBusyError or BrokerError.
     """
     # Lock the queue before planning, because other peeks and their guard policies change the facts.
     with queue_lock.lock_queue(broker, vhost, queue, job_id=job_id) as hold:
         info, plan = prepare_peek(broker, vhost, queue, max_count, raise_limit=raise_limit)
         if plan.method is not PeekMethod.OFFSET:
-            return _peek_locked_queue(broker, vhost, queue, info, plan, hold, by_whom, each, raise_limit=raise_limit)
+            return _peek_locked_queue(
+                broker, vhost, queue, info, plan, hold, by_whom, each, is_canceled, raise_limit=raise_limit
+            )
     report = PeekReport(info.facts, plan)
     add = each or report.letters.append
     most, at_most_s = (None, None) if each else (BYTES_AT_MOST, _READ_AT_MOST_S)
     with connect(facts.get_queue_amqp_address(broker, vhost, info), "Warren: peek") as connection:
         # Reading a stream holds no messages, so an export needs no time limit.
         for at, message in read_stream(connection, queue.encode(), max_count, offset, most, at_most_s):
+            if is_canceled and is_canceled():
+                break
             report.count += 1
-            add(_build_peeked_message(report.count, message, offset=at))
+            add(build_peeked_message(report.count, message, offset=at))
     return report
 
 
@@ -185,6 +195,7 @@ def _peek_locked_queue(
     hold: queue_lock.QueueLock,
     by_whom: str,
     each: Callable[[PeekedMessage], None] | None,
+    is_canceled: Callable[[], bool] | None,
     *,
     raise_limit: bool,
 ) -> PeekReport:
@@ -208,7 +219,7 @@ def _peek_locked_queue(
         most = None if each else BYTES_AT_MOST
         _PeekRun(
             broker, vhost, queue, info, connection, report, each or report.letters.append, by_whom, most, hold
-        ).run()
+        ).run(is_canceled)
         if ready is not None and not consumers:
             wait_for_requeue(connection, queue, ready - report.taken)
     rescued = hold.rescued
@@ -302,7 +313,7 @@ class _PeekRun:
         self.has_tried_safety_queue = False
         self.bytes = 0
 
-    def run(self) -> None:
+    def run(self, is_canceled: Callable[[], bool] | None) -> None:
         """Read the messages and requeue them.
 
         If this fails with BrokerError, no messages are lost, because the broker requeues them itself.
@@ -316,11 +327,11 @@ class _PeekRun:
             reader = self._create_reader(max(self.to_show, before))
         began = clock.monotonic()
         try:
-            self._read_messages(reader, began)
+            self._read_messages(reader, began, before, is_canceled)
             if reader.memory_limit and (unread := before - self.held_count - self.report.taken) > 0:
                 self.budget.extend_to_keep_order()
                 reader.request_more_messages(unread)
-                self._read_messages(reader, began)
+                self._read_messages(reader, began, before, is_canceled)
         finally:
             if self.connection.error is None:
                 reader.requeue_held_messages(by_closing=self.report.plan.give_back is RequeueMethod.CLOSE)
@@ -357,7 +368,13 @@ class _PeekRun:
             budget=self.budget,
         )
 
-    def _read_messages(self, reader: Reader, began: float) -> None:
+    def _read_messages(
+        self, reader: Reader, began: float, requeued: int, is_canceled: Callable[[], bool] | None
+    ) -> None:
+        """Read until a limit is reached. A canceled read still passes the first `requeued` messages, to keep order."""
+        read_s, held_s = _READ_AT_MOST_S, HELD_AT_MOST_S
+        if is_canceled and not self.info.facts.consumers:
+            read_s = held_s = min(_JOB_READ_AT_MOST_S, self.info.consumer_timeout_s * 3 // 4)
         while not reader.exhausted:
             came = reader.read()
             if came is None:
@@ -366,8 +383,10 @@ class _PeekRun:
                 for message in came[1]:
                     self._handle_delivery(reader, came[0], message)
                 self.hold.report_progress(self.report.count)
-            if clock.monotonic() - began > _READ_AT_MOST_S:
-                self._stop_reading(reader, f"The peek reached its time limit of {HELD_AT_MOST_S} s.")
+            if is_canceled and is_canceled() and self.held_count + self.report.taken >= requeued:
+                reader.stop()
+            elif clock.monotonic() - began > read_s:
+                self._stop_reading(reader, f"The peek reached its time limit of {held_s} s.")
             elif self.max_bytes is not None and self.bytes > self.max_bytes:
                 self._stop_reading(reader, f"The peek reached its size limit at {self.bytes >> 20} MiB.")
 
@@ -395,7 +414,7 @@ class _PeekRun:
             inbox_id = rows[0].pk
             report.taken += 1
         if is_shown:
-            self.add(_build_peeked_message(report.count, message, times, inbox_id))
+            self.add(build_peeked_message(report.count, message, times, inbox_id))
 
     def _use_safety_queue(self, reader: Reader, times: int | None) -> bool:
         """Set up a safety queue for messages whose delivery count may be stale, and return whether there is one."""
@@ -493,7 +512,7 @@ def wait_for_requeue(connection: Connection, queue: str, expected: int) -> None:
         logger.info("Could not verify that the messages were requeued to %s: %s", queue, error.sentence)
 
 
-def _build_peeked_message(
+def build_peeked_message(
     position: int,
     message: Delivery,
     times: int | None = None,

@@ -14,8 +14,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 
 from django.db import IntegrityError, transaction
+from django.db.models import Q
 
 from brokers import clock, leases
+from brokers.auto_scans.give_way import suspend_auto_scans
 from brokers.jobs.models import Job, JobState
 from brokers.leases import Lease
 from brokers.messages import archive_storage, safety_net
@@ -35,7 +37,7 @@ from brokers.registry.models import Broker, BrokerObject
 
 logger = logging.getLogger(__name__)
 
-# A peek holds messages for at most a minute, so an older lock has been abandoned.
+# A lock that has not been renewed for this long has been abandoned.
 LEASE_MS = 90_000
 _RENEW_S = 15.0
 # How often read progress is saved.
@@ -216,6 +218,7 @@ def lock_queue(broker: Broker, vhost: str, queue: str, *, job_id: int | None = N
     job = Job.objects.filter(source=build_queue_lock_key(broker.pk, vhost, queue), state=JobState.RUNNING).first()
     if job is not None and job.pk != job_id:
         raise QueueBusyError(f"Job {job.pk} is using {queue}. Pause the job, or wait for it to end.")
+    suspend_auto_scans(broker.pk, vhost, queue)
     row, lease = _acquire_lease(broker, vhost, queue, job_id)
     hold = QueueLock(broker, row, lease)
     try:
@@ -229,6 +232,27 @@ def lock_queue(broker: Broker, vhost: str, queue: str, *, job_id: int | None = N
             archive_storage.get_unacknowledged_messages(broker, vhost, queue).filter(read_since=None).update(
                 acknowledged=True
             )
+    finally:
+        hold.release()
+
+
+@contextmanager
+def lock_idle_queue(broker: Broker, vhost: str, queue: str, lease_ms: int) -> Iterator[QueueLock]:
+    """Lock a queue for a read that neither sets a policy nor archives. The lock expires after `lease_ms`.
+
+    Raises QueueBusyError at once if the queue is locked, or an earlier read has left a temporary policy.
+    """
+    row, _ = QueueHold.objects.get_or_create(broker=broker, vhost=vhost, queue=queue)
+    is_idle = leases.build_available_lease_filter(clock.now_ms(), LEASE_MS) & Q(policy="", safety_queue="")
+    lease = leases.acquire_lease(QueueHold.objects.filter(pk=row.pk), lease_ms, where=is_idle, job_id=None, read=0)
+    if lease is None:
+        raise QueueBusyError(f"Another peek is reading {queue}.")
+    row.refresh_from_db()
+    hold = QueueLock(broker, row, lease)
+    try:
+        # This read also marks messages as redelivered, which the next archiving must know.
+        hold.in_doubt = archive_storage.load_possible_redeliveries(broker, vhost, queue)
+        yield hold
     finally:
         hold.release()
 

@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from typing import Any, Final, Protocol
 
+from brokers.auto_scans.give_way import suspend_auto_scans
 from brokers.messages.facts import fetch_queue_info
 from brokers.messages.memory_budget import count_messages_that_fit
 from brokers.messages.peek_descriptions import describe_peek
@@ -66,6 +67,7 @@ def send_and_audit_broker_request(
         ) as done:
             if route.action in _EMPTIES:
                 messages.check_no_active_replay(broker, vhost, names["name"])
+                suspend_auto_scans(broker.pk, vhost, names["name"])
             answer = call()
             done.sentence = f"RabbitMQ answered {answer.status}."
             if answer.status >= HTTPStatus.BAD_REQUEST:

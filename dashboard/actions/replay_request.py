@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
+from brokers.auto_scans.give_way import suspend_auto_scans
 from brokers.messages.archiving import get_archived_messages
 from brokers.messages.replay.attachment import Attachment
 from brokers.messages.replay.dry_run import ScanSelectionSummary
@@ -219,6 +220,7 @@ def _connect_to_vhost(rights: Rights, broker: Broker, vhost: str, field: str) ->
 def _count_ready_messages(
     rights: Rights, connection: Connection, broker: Broker, vhost: str, queue: str, field: str
 ) -> int | None:
+    suspend_auto_scans(broker.pk, vhost, queue)
     with _convert_lookup_errors(rights, broker, field, f"queue {queue} in vhost {vhost}"):
         return connection.channel().fetch_queue_counts(queue.encode())[0]
     return None

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any, Final, Self
 
 from brokers import clock
+from brokers.auto_scans.give_way import suspend_auto_scans
 from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, ServerSideError, UnauthorizedError
@@ -167,6 +168,7 @@ class QueueCounter:
         vhost, name, kind = queue["vhost"], queue["name"], queue.get("type", "classic")
         if queue.get("state") in {"down", "crashed", "stopped", "minority"}:
             return QueueCount(None, None, None)
+        was_scanned = suspend_auto_scans(self.broker.pk, vhost, name)
         ready, consumers = self._fetch_counts_by_passive_declare(queue)
         if kind == "stream":
             self.wait_until(lambda: False)
@@ -183,6 +185,9 @@ class QueueCounter:
         total, listed_ready, unacked = (totals.get(f"messages{part}") for part in ("", "_ready", "_unacknowledged"))
         dead_lettering = max(0, (total or 0) - (listed_ready or 0) - (unacked or 0))
         if ready is not None:
+            if was_scanned and unacked and not consumers:
+                # The totals are from before the automatic scan requeued its messages.
+                unacked = max(0, min(unacked, unacked + (listed_ready or 0) - ready))
             return QueueCount(ready, unacked, consumers, dead_lettering)
         consumers = self.get_statistics(vhost).get(name, {}).get("consumers")
         # A quorum queue's totals are 0 until its first statistics.

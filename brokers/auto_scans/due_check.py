@@ -1,0 +1,19 @@
+"""Finds the brokers that are due for an automatic scan. Celery beat loads this module, so it imports little."""
+
+from __future__ import annotations
+
+from django.db.models import QuerySet
+
+from brokers.auto_scans.models import AutoScanRule
+
+# No pause is this long, unless the clock was set back.
+_LONGEST_PAUSE_MS = 300_000
+
+
+def find_due_rules(now_ms: int) -> QuerySet[AutoScanRule]:
+    resting = (now_ms + 1, now_ms + _LONGEST_PAUSE_MS)
+    return AutoScanRule.objects.filter(broker__paused=False).exclude(broker__auto_scan_schedule__due_ms__range=resting)
+
+
+def has_due_auto_scans(now_ms: int) -> bool:
+    return find_due_rules(now_ms).exists()
