@@ -107,6 +107,7 @@ def fetch_reported_queue_info(broker: Broker, vhost: str, queue: str, max_count:
         sources=_load_dead_letter_source_queues(broker, vhost, queue, version, policies) if kind == "quorum" else (),
         consumers=record.consumers or 0,
         exclusive_queue=record.exclusive is True,
+        auto_delete=record.auto_delete is True,
         exclusive_consumer=any(consumer.exclusive for consumer in record.consumer_details or ()),
         single_active_consumer=arguments.get("x-single-active-consumer") is True,
         state=record.state or "",

@@ -41,6 +41,10 @@ _REFUSALS: Final = {
         "{queue} has a single active consumer.",
         "No other consumer can receive messages while one is active. Stop the queue's consumers, then peek again.",
     ),
+    Refusal.AUTO_DELETE: (
+        "{queue} is an auto-delete queue with no consumers.",
+        "RabbitMQ would delete the queue and its messages as soon as Warren stopped reading.",
+    ),
     Refusal.NOT_RUNNING: (
         "{queue} is not running.",
         "RabbitMQ reports its state as {state}. Start the nodes that host the queue, then peek again.",

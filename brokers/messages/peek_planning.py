@@ -64,6 +64,7 @@ class Refusal(StrEnum):
     EXCLUSIVE_QUEUE = "exclusive_queue"
     EXCLUSIVE_CONSUMER = "exclusive_consumer"
     SINGLE_ACTIVE_CONSUMER = "single_active_consumer"
+    AUTO_DELETE = "auto_delete"
     NOT_RUNNING = "not_running"
     QUEUE_TYPE = "queue_type"
 
@@ -130,6 +131,7 @@ class QueueProperties:
     dead_letter_argument: bool = False
     may_write_policies: bool = False
     may_raise_limit: bool = False
+    auto_delete: bool = False
 
     @property
     def is_unsafe_to_cancel_consumer(self) -> bool:
@@ -253,7 +255,7 @@ def _find_refusal_reason(facts: QueueProperties) -> Refusal | None:
         return Refusal.EXCLUSIVE_CONSUMER
     if facts.single_active_consumer and facts.consumers:
         return Refusal.SINGLE_ACTIVE_CONSUMER
-    return None
+    return Refusal.AUTO_DELETE if facts.auto_delete and not facts.consumers else None
 
 
 def _collect_warnings(facts: QueueProperties) -> tuple[Note, ...]:
