@@ -48,6 +48,7 @@ nav:
       - probe.md
   - Operate:
       - dead-letters.md
+      - automatic-scans.md
       - replays.md
       - libraries.md
       - decoding.md

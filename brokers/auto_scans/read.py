@@ -137,7 +137,7 @@ class _Read:
             return max_size
         if limit is MemoryLimit.SHARED:
             raise queue_lock.QueueBusyError("Other reads are using the broker’s memory.")
-        raise _UnsafeError(safety.TOO_LARGE)
+        raise _UnsafeError(safety.UNKNOWN_MEMORY if limit is MemoryLimit.UNKNOWN else safety.TOO_LARGE)
 
     def _receive(self, channel: Channel, hold: queue_lock.QueueLock, max_size: int) -> None:
         counting = channel.connection.channel()

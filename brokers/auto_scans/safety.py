@@ -25,6 +25,10 @@ CONSUMERS: Final = Obstacle(
 )
 TOO_LARGE: Final = Obstacle("Reading the whole queue would exceed the budget for broker memory.", _ARCHIVE)
 TOO_SLOW: Final = Obstacle(f"Reading the whole queue takes more than {budget.MAX_HOLD_S} seconds.", _ARCHIVE)
+UNKNOWN_MEMORY: Final = Obstacle(
+    "Warren can’t see the broker’s free memory, so it reads only short queues.",
+    "Give Warren’s user the monitoring tag.",
+)
 LOW_MEMORY: Final = Obstacle("The broker is low on memory.", _RETRIES)
 FAILED: Final = Obstacle("The last attempt failed.", f"{_RETRIES} Scan the queue manually to see the error.")
 FORBIDDEN: Final = Obstacle(

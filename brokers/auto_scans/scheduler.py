@@ -65,9 +65,9 @@ def _start_next_scan(broker: Broker) -> Job | None:
     if not AutoScanSchedule.objects.filter(broker=broker, due_ms=due_ms).update(due_ms=now_ms + _IDLE_MS):
         return None  # another worker was faster
     for ended in jobs.exclude(state__in=ACTIVE):
-        if ended.state == JobState.FAILED:
-            failed = broker.auto_scan_queues.filter(vhost=ended.params["vhost"], queue=ended.params["queue"])
-            failed.update(fingerprint="", **safety.FAILED._asdict())
+        if ended.state == JobState.FAILED or ended.started_ms is None:
+            repeat = broker.auto_scan_queues.filter(vhost=ended.params["vhost"], queue=ended.params["queue"])
+            repeat.update(fingerprint="", **(safety.FAILED._asdict() if ended.started_ms else {}))
         ended.delete()
     snapshot = get_latest_snapshot(broker.pk)
     if snapshot is None or now_ms - snapshot.at_ms > max(_STALE_MS, 3 * snapshot.cadence_ms):

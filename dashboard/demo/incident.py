@@ -17,8 +17,6 @@ from django.http import Http404
 
 from brokers import clock
 from brokers.collect.models import PollState
-from brokers.jobs.services import BusyError
-from brokers.messages.scans.job import start_scan
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_startup_actor
@@ -61,7 +59,7 @@ def _run_incident_step_when_due(step: Step, folder: Path, due: float) -> None:
     clock.sleep(max(0.0, due - clock.monotonic()))
     try:
         step(Broker.objects.get(name=BROKER_NAME), folder)
-    except (ActionRefusedError, BusyError, Broker.DoesNotExist, DatabaseError, Http404) as error:
+    except (ActionRefusedError, Broker.DoesNotExist, DatabaseError, Http404) as error:
         # A visitor may have deleted or paused what the step needs.
         logger.warning("Skipped a step of the demo incident: %s", error)
 
@@ -90,17 +88,10 @@ def _add_note(actor: Actor, broker: Broker, kind: str, text: str) -> None:
     add_annotation(actor, NoteDocument(kind, text, clock.now_ms(), None, broker.pk, SHOP, f"{captures.QUEUE}*"))
 
 
-def _scan_dead_letters(broker: Broker, _folder: Path) -> None:
-    for queue in (f"{captures.QUEUE}.dlq", "payments.payout.dlq"):
-        start_scan(broker, SHOP, queue, 100_000, _MAYA.who)
-
-
 # Seconds from the start of each hour of the demo.
 _DEPLOY: Final[tuple[tuple[int, Step], ...]] = (
     (60, _deploy_faulty_version),
     (75, _schedule_definitions_poll),
-    (130, _scan_dead_letters),
     (720, _roll_back_deploy),
     (735, _schedule_definitions_poll),
-    (740, _scan_dead_letters),
 )

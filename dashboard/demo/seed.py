@@ -11,6 +11,7 @@ from brokers import clock
 from brokers.alerts import rule_import
 from brokers.alerts.document import RuleDocument
 from brokers.alerts.templates import TEMPLATES
+from brokers.auto_scans.models import AutoScanRule
 from brokers.content.models import BodyFormat, BodySchema, DecodingRule, MaskingRule
 from brokers.registry.models import Broker
 from brokers.teams.models import QueueProfile, Team
@@ -76,6 +77,7 @@ def seed_demo(broker: Broker, *, listen: bool = False) -> None:
     usual = [template.document for template in TEMPLATES if template.document.usual]
     rule_import.import_rules([RuleDocument.model_validate(_LAG_RULE), *usual], _BY)
     _add_decoding_and_masking_rules()
+    AutoScanRule.objects.get_or_create(broker=broker, vhost="*", queue="*")
     if listen:
         UsageState.objects.update_or_create(broker=broker, defaults={"queue": EVENT_QUEUE})
         enable_listener(broker)

@@ -168,6 +168,13 @@ SETTINGS = Section(
             allowed=_is_global_admin,
             manual="notifications.html",
         ),
+        Page(
+            "Automatic scans",
+            "auto_scans",
+            subpages=("auto_scans_*",),
+            allowed=_is_global_admin,
+            manual="automatic-scans.html",
+        ),
         Page("Masking", "masking", subpages=("masking_*",), allowed=_is_global_admin, manual="masking.html"),
         Page("Decoding", "decoding", subpages=("decoding_*",), allowed=_is_global_admin, manual="decoding.html"),
         Page("Audit log", "audit", manual="audit.html"),

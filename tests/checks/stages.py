@@ -74,7 +74,7 @@ GATE = (
 
 # The folders of each stage. The stage `pages` runs all other folders, so a new folder can't be missed.
 FOLDERS = {
-    "messages": "libraries messages scans",
+    "messages": "auto_scans libraries messages scans",
     "apps": "apps",
     "replays": "confirmations content dead_letters jobs message_pages replays",
     "polling": "collect hosted lag probe rabbitmq readiness series states",
@@ -170,6 +170,15 @@ RELEASE = (
         )
         for version in (OLDEST, NEWEST)
         for kind in ("classic", "quorum")
+    ),
+    *(
+        Stage(
+            f"auto-scans-{version}",
+            "200 automatic scans, with the worker killed during some",
+            _pytest("soak/test_auto_scan_kills.py", "auto_scans/test_safety.py", workers=0),
+            (version,),
+        )
+        for version in VERSIONS
     ),
     Stage("lag-4.0", "Consumer lag against the true age", _pytest("soak/test_lag_truth.py", workers=0), ("4.0",)),
     *(

@@ -30,6 +30,8 @@ _LABELS: Final = {
     "annotation.add": "Add note",
     "annotation.remove": "Remove note",
     "audit.resend": "Resend audit log",
+    "auto_scan_rule.add": "Add automatic scan rule",
+    "auto_scan_rule.delete": "Delete automatic scan rule",
     "backup.move": "Move database",
     "backup.restore": "Restore backup",
     "broker.drop_future_history": "Delete future-dated history",
