@@ -49,6 +49,7 @@ nav:
   - Operate:
       - dead-letters.md
       - automatic-scans.md
+      - new-failures.md
       - replays.md
       - libraries.md
       - decoding.md

@@ -21,6 +21,10 @@ _JOB_MODULES = {
     "definitions.import": "dashboard.actions.definitions_import",
     "operations.check": "dashboard.actions.outcome_checks",
 }
+_FAILURE_SIGNALS = {
+    "brokers.messages.scans.signals": "queue_scanned",
+    "brokers.messages.replay.watch.signals": "replay_checked",
+}
 
 
 class DashboardConfig(AppConfig):
@@ -38,6 +42,9 @@ class DashboardConfig(AppConfig):
         register_converter(IdConverter, "id")
         importlib.import_module("dashboard.celery")
         importlib.import_module("dashboard.notifying.removal")
+        for module, name in _FAILURE_SIGNALS.items():
+            signal = getattr(importlib.import_module(module), name)
+            signal.connect(partial(_receive_failure_signal, name), weak=False, dispatch_uid="failures")
         # This module defines a model outside its app's models module.
         importlib.import_module("brokers.access.accepted_risks")
         register = importlib.import_module("brokers.jobs.kinds").register_job_kind
@@ -54,3 +61,8 @@ def _run_job(module: str, running: RunningJob) -> None:
     The import is deferred so that only the worker that runs the job loads the module.
     """
     importlib.import_module(module).run(running)
+
+
+def _receive_failure_signal(name: str, **arguments: object) -> None:
+    """The import is deferred so that only the process that sends the signal loads its receiver."""
+    getattr(importlib.import_module("dashboard.problems.failures.receivers"), f"on_{name}")(**arguments)

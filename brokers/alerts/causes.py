@@ -48,7 +48,12 @@ class Cause(NamedTuple):
 
 
 def get_topic(fault: ProblemIdentity, check: Code | None, rule: Rule | None) -> str:
-    """Return the topic of a failed health check or an alert, or "" if it can't explain other problems."""
+    """Return the topic of a failed health check or an alert, or "" if it can't explain other problems.
+
+    A failure group explains nothing. Its topic only identifies the group.
+    """
+    if fault.is_failure_group:
+        return fault.code
     if rule and rule.kind == Kind.QUEUE:
         return _get_queue_topic(fault, rule, rule.measure) if rule.measure in OF_A_QUEUE[:-1] else ""
     if (rule and rule.self_service) or check is Code.LATE:
@@ -66,6 +71,8 @@ def iter_possible_causes(
     fault: ProblemIdentity, check: Code | None, rule: Rule | None, nodes: Iterable[str]
 ) -> Iterator[Cause]:
     """Yield the faults that could explain a failed health check or an alert. Its object depends on `nodes`."""
+    if fault.is_failure_group:
+        return
     # Two rules on the same outage, such as a warning and a later critical one, both notify.
     if fault.code != Code.UNREACHABLE:
         yield Cause(UNREACHABLE)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import logging
 import threading
 import uuid
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import msgspec
 from celery import shared_task
@@ -21,10 +21,12 @@ from brokers import clock, leases
 from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.channels.services import decrypt_settings, requeue_undelivered_alerts
+from brokers.alerts.failure_text import add_exceptions
 from brokers.alerts.message import Message, deserialize_notification
 from brokers.alerts.models import AlertPhase, Attempt, Channel, Notification, Recipient
 from brokers.clock import DAY_MS
 from brokers.leases import Lease
+from brokers.messages.scans.job import ScanOutdatedError
 
 logger = logging.getLogger(__name__)
 
@@ -37,6 +39,8 @@ MOST_REFUSALS = 6
 # After an outage this long, pending notifications are sent as soon as the channel recovers.
 LONG_FAILURE_MS = 30_000
 CHANNELS_AT_ONCE = 16
+# While new masking rules are applied to a scan, a notification waits this long. Then it is sent without exceptions.
+_MASKING_WAIT_MS, _MASKING_RETRY_MS = 60_000, 3000
 _SENTENCE_MOST = 1000
 Outcome = Notification.Outcome
 
@@ -193,7 +197,17 @@ def _deliver_notification(notification: Notification, lease: Lease, *, once: boo
             lease.release(next_try_ms=None)
             return DeliveryResult("", is_delivered=True)
     began = clock.now_ms()
+    if notification.channel.message_text and notification.kind == Notification.Kind.FIRING:
+        try:
+            message = add_exceptions(message)
+        except ScanOutdatedError as error:
+            if abs(began - notification.created_ms) < _MASKING_WAIT_MS:
+                lease.release(next_try_ms=began + _MASKING_RETRY_MS)
+                return DeliveryResult(error.sentence, is_delivered=False)
     receipt = attempt_delivery(notification.channel, message, notification.key)
+    if any(subject.exception for subject in message.objects) and ": " in receipt.sentence:
+        # The receiver's response follows the colon. It may quote the exception, and errors are stored and forwarded.
+        receipt = replace(receipt, sentence=f"{receipt.sentence.partition(': ')[0]}. Send a test for details.")
     with transaction.atomic():
         _record_attempt(notification, lease, receipt, began, once=once)
     return receipt

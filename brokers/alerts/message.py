@@ -29,6 +29,9 @@ class AlertedObject(msgspec.Struct, frozen=True, omit_defaults=True):
     runbook: str = ""
     # The problem's key.
     problem: str = ""
+    # A failure group's ID and masked exception. The exception is never stored: see `failure_text`.
+    failure_group: int = 0
+    exception: str = ""
 
 
 class Message(msgspec.Struct, frozen=True, omit_defaults=True):

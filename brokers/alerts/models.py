@@ -11,6 +11,7 @@ from typing import ClassVar
 from django.db import models
 from django.db.models import Q
 
+from brokers.problems.faults import parse_failure_group_id
 from brokers.registry.models import Broker
 
 # AMQP names have at most 255 bytes, but a vhost created over HTTP can be longer (see brokers.registry.slots).
@@ -202,6 +203,8 @@ class Channel(models.Model):
     fallback = models.BooleanField(default=False)
     # Also receives the problems that Warren detects without a rule.
     problems = models.BooleanField(default=False, db_default=False)
+    # Notifications about failure groups include the masked exception.
+    message_text = models.BooleanField(default=False, db_default=False)
     # The minimum severity to send.
     least = models.CharField(max_length=10, choices=AlertSeverity.choices, default=AlertSeverity.NOTICE)
     changed_ms = models.BigIntegerField()
@@ -304,7 +307,7 @@ class Recipient(models.Model):
     team_id = models.BigIntegerField(default=0)
     # Rows with the same group and channel share their notifications.
     group = models.TextField(blank=True, default="")
-    # Set if this problem can explain others. See `brokers.alerts.causes`.
+    # Set if this problem can explain others, or is a failure group. See `brokers.alerts.causes`.
     topic = models.TextField(blank=True, default="")
     began_ms = models.BigIntegerField()
     # When the next notification is due, not counting reminders.
@@ -335,6 +338,11 @@ class Recipient(models.Model):
     @property
     def evidence_id(self) -> int | str:
         return self.alert_id or self.problem_key
+
+    @property
+    def failure_group_id(self) -> int:
+        """The ID of the failure group that the problem is about, or 0."""
+        return parse_failure_group_id(self.topic)
 
 
 class Attempt(models.Model):

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-from django.db import models
+from django.db import models, transaction
 
+from brokers import clock
 from brokers.jobs.models import Job
 from brokers.registry.models import Broker
 
@@ -90,6 +91,15 @@ class InboxLetter(models.Model):
         ]
 
 
+class GroupState(models.TextChoices):
+    """The state of a failure group. New and reopened groups are problems."""
+
+    OPEN = "open"
+    NEW = "new"
+    REOPENED = "reopened"
+    RESOLVED = "resolved"
+
+
 class FailureGroup(models.Model):
     """A group of messages in one queue that failed for the same reason. No message content is stored.
 
@@ -108,12 +118,50 @@ class FailureGroup(models.Model):
     # The earliest failure in any scan, in Unix seconds.
     first_failure_s = models.BigIntegerField(null=True)
     silenced = models.BooleanField(default=False)
+    # Empty until a scan has decided whether the group is new.
+    stored_state = models.CharField(max_length=10, choices=GroupState.choices, default="", db_default="", db_index=True)
+    # Since when the state applies, in Unix milliseconds.
+    state_ms = models.BigIntegerField(default=0, db_default=0)
 
     class Meta:
         constraints: ClassVar[list[models.BaseConstraint]] = [
             models.UniqueConstraint(fields=["broker", "vhost", "queue", "key"], name="failure_group"),
         ]
         indexes: ClassVar[list[models.Index]] = [models.Index(fields=["key"], name="failure_group_key")]
+
+    @property
+    def state(self) -> GroupState:
+        return GroupState(self.stored_state or GroupState.OPEN)
+
+    @transaction.atomic
+    def change_state(
+        self, state: GroupState, since_ms: int, event: str = "", by_whom: str = "", job: Job | None = None
+    ) -> bool:
+        """Set the state and add `event` to the history. Return False if another process changed the state first."""
+        unchanged = FailureGroup.objects.filter(pk=self.pk, stored_state=self.stored_state, state_ms=self.state_ms)
+        is_updated = bool(unchanged.update(stored_state=state, state_ms=since_ms))
+        if is_updated and event:
+            self.events.create(kind=event, at_ms=clock.now_ms(), by_whom=by_whom[:150], job=job)
+        self.refresh_from_db(fields=["stored_state", "state_ms"])
+        return is_updated
+
+
+class ScanBaseline(models.Model):
+    """What a queue's last scan covered. It outlives the scan, so that the next one can still detect new failures."""
+
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="+")
+    vhost = models.CharField(max_length=255)
+    queue = models.CharField(max_length=255)
+    # As in `Scan`.
+    scanned_ms = models.BigIntegerField()
+    version = models.CharField(max_length=200)
+    is_complete = models.BooleanField()
+    is_empty = models.BooleanField()
+
+    class Meta:
+        constraints: ClassVar[list[models.BaseConstraint]] = [
+            models.UniqueConstraint(fields=["broker", "vhost", "queue"], name="scan_baseline"),
+        ]
 
 
 class GroupEvent(models.Model):
@@ -129,6 +177,9 @@ class GroupEvent(models.Model):
         ARCHIVED = "archived"
         DELETED = "deleted"
         CAME_BACK = "came_back"
+        RESOLVED = "resolved"
+        UNRESOLVED = "unresolved"
+        REOPENED = "reopened"
 
     group = models.ForeignKey(FailureGroup, on_delete=models.CASCADE, related_name="events")
     kind = models.CharField(max_length=12, choices=Kind.choices)

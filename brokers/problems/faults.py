@@ -13,6 +13,8 @@ from brokers.health.problem import Code
 
 BACKLOG = "backlog"
 ADVICE_PREFIX, FINDING_PREFIX = "advice.", "permissions."
+# Followed by the ID of a failure group.
+FAILURE_PREFIX = "failure."
 KEY_LENGTH = 20
 
 
@@ -34,6 +36,10 @@ class ProblemIdentity(NamedTuple):
         """The problem's ID in URLs and the API. It stays the same if the problem recurs."""
         text = "\0".join(map(str, self))
         return hashlib.sha256(text.encode(errors="replace")).hexdigest()[:KEY_LENGTH]
+
+    @property
+    def is_failure_group(self) -> bool:
+        return self.code.startswith(FAILURE_PREFIX)
 
 
 # Health checks that are missing here use their own code.
@@ -91,3 +97,8 @@ def build_problem_code_for_permission_issue(identity: Sequence[str]) -> str:
     The code contains a hash of `identity`, the values that distinguish this issue from others.
     """
     return FINDING_PREFIX + hashlib.sha256("\0".join(identity).encode(errors="replace")).hexdigest()[:32]
+
+
+def parse_failure_group_id(code: str) -> int:
+    """Return the ID of the failure group in a problem code, or 0 for any other code."""
+    return int(code.removeprefix(FAILURE_PREFIX)) if code.startswith(FAILURE_PREFIX) else 0

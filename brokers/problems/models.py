@@ -19,10 +19,11 @@ class Source(models.TextChoices):
     ADVICE = "advice", "Advice"
     PERMISSIONS = "permissions", "Permissions"
     CLIENTS = "clients", "Clients"
+    FAILURES = "failures", "Failure groups"
 
 
-# These sources need requests to the broker, so a background check stores their results.
-CHECKED_SOURCES = (Source.ADVICE, Source.PERMISSIONS, Source.CLIENTS)
+# These sources need requests to the broker, so a background check or a scan stores their results.
+CHECKED_SOURCES = (Source.ADVICE, Source.PERMISSIONS, Source.CLIENTS, Source.FAILURES)
 
 
 class CheckType(models.TextChoices):
@@ -59,6 +60,7 @@ class Occurrence(models.Model):
     links = models.JSONField(default=list, blank=True)
     advice = models.TextField(blank=True, default="", db_default="")
     # The vhost and name of each affected queue, for a problem that isn't on a queue. Their owners are notified.
+    # For a failure group, the queue in which its messages failed.
     queues = models.JSONField(default=list, blank=True, db_default=models.Value([], models.JSONField()))
     started_ms = models.BigIntegerField()
     # The fault already existed when Warren began to check for it.

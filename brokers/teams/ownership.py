@@ -86,6 +86,11 @@ class Owners:
             return Ownership(team, owned_by, team.runbook) if team else NO_OWNER
         return Ownership(team, owned_by, profile.runbook or (team.runbook if team else ""), profile.description)
 
+    def get_failure_ownership(self, broker: Broker, vhost: str, queue: str, source_queue: str) -> Ownership:
+        """Return the owner of the queue in which messages failed, or else the owner of their dead-letter `queue`."""
+        source = self.get_queue_ownership(broker, vhost, source_queue) if source_queue else NO_OWNER
+        return source if source.team or source.runbook else self.get_queue_ownership(broker, vhost, queue)
+
     def get_team(self, broker: Broker, vhost: str, name: str) -> Team | None:
         """Return the team that owns a queue."""
         return self._find_owning_team(broker, vhost, name)[0]

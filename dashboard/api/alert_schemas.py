@@ -123,6 +123,7 @@ class ChannelItem(Schema):
         description="The channel is notified for rules and problems that have no channel, and when other channels fail."
     )
     problems: bool = Field(description="The channel also gets the problems that Warren detects without a rule.")
+    message_text: bool = Field(description="Notifications about failure groups include the masked exception.")
     least: AlertSeverity = Field(description="The minimum severity to notify.")
     last_at: Moment | None = Field(description="The time of the last delivery attempt.")
     last_error: str = Field(description="The error from the last attempt. Empty if the notification was delivered.")
@@ -138,6 +139,7 @@ class NewChannel(StrictSchema):
     enabled: bool = True
     fallback: bool = False
     problems: bool | None = Field(None, description="Defaults to true, unless it is false for all existing channels.")
+    message_text: bool = False
     least: AlertSeverity = AlertSeverity.NOTICE
 
 
@@ -149,6 +151,7 @@ class ChannelChange(StrictSchema):
     enabled: bool | None = None
     fallback: bool | None = None
     problems: bool | None = None
+    message_text: bool | None = None
     least: AlertSeverity | None = None
 
 
@@ -251,6 +254,7 @@ def serialize_channel(channel: Channel, settings: dict[str, Any]) -> ChannelItem
         enabled=channel.enabled,
         fallback=channel.fallback,
         problems=channel.problems,
+        message_text=channel.message_text,
         least=AlertSeverity(channel.least),
         last_at=format_timestamp(channel.last_ms),
         last_error=channel.last_error,

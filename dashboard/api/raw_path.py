@@ -22,7 +22,7 @@ _QUEUE = re.compile(rf"{re.escape(API_ROOT)}/brokers/([^/]+)/queues/(.+)", re.DO
 # What can follow a queue's name: see dashboard.api.messages.
 _OF_A_QUEUE = re.compile(
     r"(.+?/.+?)(/dead-letter-override|/messages(?:/take|/plan)?|/publish|/scan(?:/messages)?"
-    r"|/failure-groups/\w+(?:/notes)?)",
+    r"|/failure-groups/\w+(?:/notes|/resolution)?)",
     re.DOTALL,
 )
 

@@ -32,6 +32,11 @@ class ChannelForm(Form):
         "Send problem notifications",
         "Notify about the problems that Warren detects without a rule, such as failing consumers or a down node.",
     )
+    message_text = fields.Checkbox(
+        "Include message text",
+        "Notifications about new failures include the masked exception. Everyone who can read this channel sees it, "
+        "even without the peek permission.",
+    )
     fallback = fields.Checkbox(
         "Use as a fallback channel",
         "Problems and alerts that have no team or rule channel go here. Warren also notifies you here if "
@@ -63,7 +68,7 @@ class ChannelForm(Form):
         """Save the channel, and return whether that succeeded. On failure, the errors are added to the form."""
         data = self.cleaned_data
         settings = {name: data[field] for name, field in self.settings.items()}
-        columns = {name: data[name] for name in ("enabled", "fallback", "problems")}
+        columns = {name: data[name] for name in ("enabled", "fallback", "problems", "message_text")}
         columns["least"] = data["least"] or AlertSeverity.NOTICE
         try:
             acting.save_channel(actor, data["name"], self.kind.name, settings, columns, self.channel)

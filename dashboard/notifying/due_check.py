@@ -19,6 +19,7 @@ from brokers.alerts.models import (
     Silence,
 )
 from brokers.clock import HOUR_MS
+from brokers.problems.faults import FAILURE_PREFIX
 
 # A channel that fails for this long is reported through other channels, at most once per this interval.
 FAILS_MS = 300_000
@@ -44,6 +45,7 @@ def _has_unrouted_alerts(alerts: QuerySet[Alert]) -> bool:
 def _has_due_recipients(now: int) -> bool:
     reminder = (
         Q(sent_ms__lte=get_reminder_cutoff_ms(now), escalation=False)
+        & ~Q(topic__startswith=FAILURE_PREFIX)
         & ~Q(severity=AlertSeverity.NOTICE)
         & ~Q(notification__outcome=Notification.Outcome.DUE)
     )

@@ -13,6 +13,7 @@ from django.db import DatabaseError
 from brokers.alerts.causes import OF_A_QUEUE
 from brokers.alerts.models import Alert, AlertSeverity, Hold, Notification, Recipient
 from brokers.alerts.recurring import RecurringAlertDetector
+from brokers.clock import HOUR_MS
 from dashboard.notifying.due_check import get_reminder_cutoff_ms
 from dashboard.notifying.firing_message import FiringMessageBuilder
 from dashboard.notifying.outbox import enqueue_firing_notification
@@ -26,6 +27,8 @@ logger = logging.getLogger(__name__)
 WAIT_MS, SETTLED_MS = 10_000, 6_000
 # Alerts and detected problems that join an already notified group are batched and sent at most this often.
 AGAIN_MS, PROBLEMS_AGAIN_MS = 300_000, 30_000
+# An error text that varies can create failure groups without end. After this many notifications, they are sent hourly.
+_FLOOD_COUNT, _FLOOD_WINDOW_MS = 5, 6 * HOUR_MS
 
 
 class FiringNotifier:
@@ -70,7 +73,7 @@ class FiringNotifier:
         due = [entry for entry in entries if self._is_due(entry.row)]
         holds = {entry.row.pk: self._find_hold(entry) for entry in due}
         batch = [entry for entry in due if not holds[entry.row.pk][0]]
-        again_ms = AGAIN_MS if first.evidence.alert else PROBLEMS_AGAIN_MS
+        again_ms = self._get_batch_interval_ms(entries)
         must_wait = not first.row.escalation and sent_ms is not None and now - sent_ms < again_ms
         for entry in due:
             hold, cause = holds[entry.row.pk]
@@ -89,6 +92,13 @@ class FiringNotifier:
             if (holds[entry.row.pk][0] == "" if entry.row.pk in holds else is_reminder and entry.row.sent_ms)
             or (entry.row.sent_ms is None and not entry.row.cause and entry.evidence.incident)
         ]
+
+    def _get_batch_interval_ms(self, entries: Sequence[Entry]) -> int:
+        if entries[0].evidence.alert:
+            return AGAIN_MS
+        sent = {row.sent_ms for row, _ in entries if row.failure_group_id and row.sent_ms}
+        is_flood = sum(self._now_ms - at_ms < _FLOOD_WINDOW_MS for at_ms in sent) >= _FLOOD_COUNT
+        return HOUR_MS if is_flood else PROBLEMS_AGAIN_MS
 
     def _find_hold(self, entry: Entry) -> tuple[str, str]:
         """Return why a due recipient is not notified, and the title of what it got instead."""
@@ -116,7 +126,7 @@ class FiringNotifier:
         return (row.due_ms is not None and row.due_ms <= self._now_ms) or self._needs_reminder(row)
 
     def _needs_reminder(self, row: Recipient) -> bool:
-        if row.sent_ms is None or row.sent_ms > self._remind_ms or row.escalation:
+        if row.sent_ms is None or row.sent_ms > self._remind_ms or row.escalation or row.failure_group_id:
             return False
         return (
             row.severity != AlertSeverity.NOTICE

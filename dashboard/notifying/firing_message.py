@@ -6,6 +6,7 @@ import datetime as dt
 import hashlib
 from collections.abc import Iterator, Sequence
 
+from django.conf import settings
 from django.urls import reverse
 from django.utils import timezone
 from msgspec.structs import replace
@@ -46,7 +47,9 @@ class FiringMessageBuilder:
         self._facts, self._now_ms = facts, now_ms
         # The worst detected problem of each queue, which explains the alerts on that queue.
         self._detected = {
-            one.fault[1:4]: one for one in reversed(problems) if one.fault.kind == Kind.QUEUE and one.detection
+            one.fault[1:4]: one
+            for one in reversed(problems)
+            if one.fault.kind == Kind.QUEUE and one.detection and not one.fault.is_failure_group
         }
 
     @timezone.override(dt.UTC)
@@ -92,9 +95,11 @@ class FiringMessageBuilder:
             name, detail = self._describe_detection(problems[one.problem_key])
             if problems[one.problem_key].fault.code == Code.UNREACHABLE and _is_limited_to_teams(one):
                 detail = "Warren can’t monitor your queues, and clients may be unable to connect."
+            if len(entries) > 1 and settings.PUBLIC_URL and (link := _find_group_path(problems[one.problem_key])):
+                detail += f" {settings.PUBLIC_URL}{link}"
             return f"{name} (detected at {since} UTC). {detail}".strip()
 
-        path = get_problem_url(evidence.problem.fault)
+        path = _find_group_path(evidence.problem) or get_problem_url(evidence.problem.fault)
         # A team's members may not be allowed to open a node's problem.
         if len(entries) > 1 or (row.team_id and not row.vhost):
             path = reverse("pages:broker_problems", args=[self._facts.id])
@@ -139,6 +144,8 @@ class FiringMessageBuilder:
         for row, evidence in entries:
             if _is_limited_to_teams(row):
                 continue  # The broker's timeline includes other teams' vhosts.
+            if row.failure_group_id:
+                continue  # Its detail names the deploy, which can be long before the scan that found it.
             target = TimelineTarget(row.broker_id, row.vhost, row.kind, evidence.problem.fault.name)
             for event in list_changes_in_preceding_hour(_VIEWER, target, row.began_ms):
                 is_unrelated = not row.vhost and event.category is Category.CONSUMERS
@@ -154,7 +161,7 @@ class FiringMessageBuilder:
 
     def _get_ownership(self, entry: Entry) -> Ownership:
         row, problem, owners = entry.row, entry.evidence.problem, self.audience.owners
-        own = owners.get_object_ownership(problem.broker, *problem.fault[1:4])
+        own = problem.get_ownership(owners)
         team = own.team if row.alert_id and own.team else owners.teams.get(row.team_id)
         return Ownership(team, runbook=team.runbook) if team and team != own.team else own
 
@@ -164,6 +171,12 @@ class FiringMessageBuilder:
         source = rule.pk if rule else hashlib.sha256(group.encode(errors="replace")).hexdigest()[:12]
         parts = "warren", source, row.broker_id, self._now_ms, row.team_id, row.escalation and "escalated"
         return "-".join(str(part) for part in parts if part)
+
+
+def _find_group_path(problem: Problem) -> str:
+    """Return the URL path of a problem's failure group, or "" for other problems."""
+    occurrence = load_occurrence(problem) if problem.fault.is_failure_group else None
+    return occurrence.links[0][1] if occurrence else ""
 
 
 def _is_limited_to_teams(row: Recipient) -> bool:

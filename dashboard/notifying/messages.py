@@ -13,13 +13,14 @@ from msgspec.structs import replace
 from brokers.alerts.message import MOST_OBJECTS, AlertedObject, Message
 from brokers.alerts.models import Alert, AlertSeverity, Channel, Notification, Recipient
 from brokers.alerts.occurrences import get_problem_identity_for_alert
+from brokers.problems.models import Occurrence
 from brokers.rabbitmq.errors import truncate_as_single_line
 from brokers.series.metrics import Kind
 from dashboard import formats
 from dashboard.queries.alerts import words
 
 MOST_LINES = 10
-_PLURALS = {"queue": "queues", "vhost": "vhosts", "exchange": "exchanges", "node": "nodes", "client": "clients"}
+_PLURALS = {kind: f"{kind}s" for kind in ("queue", "vhost", "exchange", "node", "client", "group")}
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +37,7 @@ class Subjects:
     is_incident: bool = False
 
     def format_count(self, count: int) -> str:
-        kinds = {one.kind for one in self.objects}
+        kinds = {"group" if one.failure_group else one.kind for one in self.objects}
         kind = kinds.pop() if len(kinds) == 1 else "problem"
         return f"{count:,} {kind if count == 1 else _PLURALS.get(kind, 'problems')}"
 
@@ -85,7 +86,8 @@ def describe_problems(
             kind=row.kind,
             vhost=row.vhost,
             name=broker if row.kind == Kind.BROKER else row.name,
-            line=f"{words.describe_object(broker, row.kind, row.vhost, row.name)}: {describe(row)}",
+            line=f"{_name_problem_object(broker, row)}: {describe(row)}",
+            failure_group=row.failure_group_id,
             fired_ms=row.began_ms,
             ended_ms=row.ended_ms,
             severity=row.severity,
@@ -94,6 +96,11 @@ def describe_problems(
     ]
     count, is_incident = len({row.problem_key for row in rows}), rows[0].group.startswith("incident:")
     return Subjects(title, broker, objects, count, _get_worst_severity(rows), path, is_incident=is_incident)
+
+
+def _name_problem_object(broker: str, row: Recipient) -> str:
+    name = words.describe_object(broker, row.kind, row.vhost, row.name)
+    return f"{name}, group {row.failure_group_id}" if row.failure_group_id else name
 
 
 def describe_resolved_alerts(alerts: Sequence[Alert]) -> Subjects:
@@ -112,6 +119,9 @@ def describe_resolved_problems(rows: Sequence[Recipient], ending: str = "") -> S
         if row.ended_ms is None:
             return ending
         text = f"resolved after {formats.format_duration(max(0, row.ended_ms - began_ms[row.problem_key]) / 1000)}"
+        if row.failure_group_id:
+            details = Occurrence.objects.filter(key=row.problem_key).order_by("pk").values_list("detail", flat=True)
+            return details.last() or text
         other = remaining.get((row.kind, row.vhost, row.name))
         return f"{text}. Still open: {other.title} ({other.severity})" if other else text
 

@@ -52,7 +52,9 @@ class RecipientList:
         levels: dict[object, int] = {}
         for one in sorted((one for one in found if not one.alert), key=lambda one: one.level):
             fault = one.problem.fault
-            levels[(fault.vhost, fault.name) if fault.kind == "queue" else one.key] = one.level
+            levels[(fault.vhost, fault.name) if fault.kind == "queue" and not fault.is_failure_group else one.key] = (
+                one.level
+            )
         unused = []
         for row in self.rows:
             if row.closed_ms is not None or row.pk in current:
@@ -66,7 +68,8 @@ class RecipientList:
             if row.alert_id is None:
                 self.update(row, ended_ms=min(row.ended_ms or self._now_ms, self._now_ms) if is_gone else None)
             if row.sent_ms is not None:
-                level = levels.get((row.vhost, row.name) if row.kind == "queue" else row.problem_key, -1)
+                is_about_queue = row.kind == "queue" and not row.failure_group_id
+                level = levels.get((row.vhost, row.name) if is_about_queue else row.problem_key, -1)
                 self.update(row, hold=Hold.SUPERSEDED if is_gone and level >= row.level else Hold.RETIRED)
             elif is_gone:
                 self.update(row, hold=row.hold or Hold.RECOVERING)
@@ -130,6 +133,9 @@ class RecipientList:
         row = next((row for row in own if row.level == evidence.level), None)
         if row and row.sent_ms is not None:
             self.update(row, ended_ms=None, problem_key=evidence.key, topic=row.topic or evidence.topic)
+            if row.failure_group_id and row.began_ms < evidence.began_ms:
+                # The group has reopened before its resolution was sent.
+                self.update(row, began_ms=evidence.began_ms, due_ms=self._now_ms)
             return row
         values = {
             "team_id": team_id,

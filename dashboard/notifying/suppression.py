@@ -35,7 +35,7 @@ class Suppression:
         for row in rows:
             topics = [f"{'alert' if row.alert_id else 'detected'}:{row.problem_key}", row.topic]
             topics += [f"above:{level}:{row.problem_key}" for level in range(row.level)]
-            if row.alert_id is None and row.kind == "queue":
+            if row.alert_id is None and row.kind == "queue" and not row.failure_group_id:
                 topics.append(_get_queue_topic(row))
             for topic in filter(None, topics):
                 self._rows[row.channel_id, topic].append(row)

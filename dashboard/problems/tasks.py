@@ -18,6 +18,7 @@ from dashboard.problems.checks import list_due_checks, run_check
 from dashboard.problems.clients.leaks import find_leaks
 from dashboard.problems.clients.timeouts import find_consumer_timeouts
 from dashboard.problems.clients.unroutable import find_unroutable_messages
+from dashboard.problems.failures.occurrences import sync_failure_problems
 from dashboard.problems.narrowing import find_access_problems
 from dashboard.problems.permissions import find_permission_problems
 from dashboard.problems.tracking import record_new_and_resolved_problems
@@ -47,6 +48,7 @@ def track() -> None:
         return
     try:
         began = time.thread_time()
+        sync_failure_problems(clock.now_ms())
         create_and_deliver_notifications(record_new_and_resolved_problems(clock.now_ms()))
         _rests_until = clock.monotonic() + min(_LONGEST_REST_S, (time.thread_time() - began) / TRACKING_SHARE)
     finally:

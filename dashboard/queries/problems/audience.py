@@ -60,7 +60,7 @@ class Audience:
         if fault.kind != Kind.QUEUE:
             teams = self._list_owners(problem, self.list_affected_queues(problem))
             return teams if any(teams) else [problem.team]
-        if sources := self._dead_letter_sources.get((fault.vhost, fault.name)):
+        if not fault.is_failure_group and (sources := self._dead_letter_sources.get((fault.vhost, fault.name))):
             teams = [team or problem.team for team in self._list_owners(problem, sources)]
             return [*teams, problem.team] if problem.team else teams
         return [problem.team]

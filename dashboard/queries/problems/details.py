@@ -55,6 +55,8 @@ def build_problem_details(rights: Rights, row: ProblemRow, now_ms: int) -> Probl
     """Return a problem's details. The caller must check that the user can see the problem."""
     problem, start_ms = row.problem, row.since_ms or now_ms
     target = TimelineTarget(problem.broker.pk, problem.fault.vhost, problem.fault.kind, problem.fault.name)
+    if problem.fault.is_failure_group and problem.queues:
+        target = TimelineTarget(problem.broker.pk, problem.fault.vhost, problem.fault.kind, problem.queues[0][1])
     window = compute_chart_window(start_ms, row.ended_ms, now_ms)
     changes = read_timeline(
         rights, target, limit=_MOST_FLAGS, categories=_CHANGES, since_ms=window[0], until_ms=window[1]

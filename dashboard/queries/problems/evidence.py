@@ -61,7 +61,7 @@ class Evidence:
 
     @property
     def delay_ms(self) -> int:
-        if self.alert:
+        if self.alert or self.problem.fault.is_failure_group:
             return 0
         # A timeout has already happened, so waiting would prove nothing.
         if self.severity != AlertSeverity.CRITICAL and self.problem.fault.code != CONSUMER_TIMEOUT:

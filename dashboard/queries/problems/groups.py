@@ -54,7 +54,9 @@ def summarize_group(
         key="-".join((group_id, *state.values())),
         count=len(problems),
         members=hash_members(operable),
-        label=_count_objects(len(problems), "problem" if first.incident else first.fault.kind),
+        label=_count_objects(
+            len(problems), "problem" if first.incident or first.fault.is_failure_group else first.fault.kind
+        ),
         severity=min({problem.severity for problem in problems}, key=RANKS.__getitem__),
         status=ProblemStatus.OPEN if any(one.status is ProblemStatus.OPEN for one in problems) else first.status,
         vhost=vhost,

@@ -266,7 +266,9 @@ def _assign_owners(problems: list[Problem]) -> list[Problem]:
         return problems
     for problem in problems:
         fault = problem.fault
-        if fault.kind == "queue":
+        if fault.is_failure_group:
+            problem.team = problem.get_ownership(owners).team
+        elif fault.kind == "queue":
             problem.team = owners.get_team(problem.broker, fault.vhost, fault.name)
         elif fault.vhost:
             # A user who sees this vhost may not see the teams of other vhosts.

@@ -20,6 +20,7 @@ from brokers.problems.faults import ProblemIdentity
 from brokers.problems.models import CHECKED_SOURCES, Source
 from brokers.registry.models import Broker
 from brokers.teams.models import Team
+from brokers.teams.ownership import Owners, Ownership
 from dashboard.accounts.rights import Rights, Role
 from dashboard.queries.attention.problem_notice import ProblemNotice
 
@@ -177,6 +178,13 @@ class Problem:
         """
         others = [Source.HEALTH] * bool(self.health) + [Source.ALERT] * bool(self.alerts)
         return list(dict.fromkeys([Source(self.source), *others]))
+
+    def get_ownership(self, owners: Owners) -> Ownership:
+        fault = self.fault
+        if fault.is_failure_group:
+            source = self.queues[0][1] if self.queues else ""
+            return owners.get_failure_ownership(self.broker, fault.vhost, fault.name, source)
+        return owners.get_object_ownership(self.broker, fault.kind, fault.vhost, fault.name)
 
     def can_acknowledge_and_silence(self, rights: Rights) -> bool:
         return rights.has_role(Role.OPERATOR, self.fault.broker_id, self.fault.vhost or None)

@@ -19,7 +19,7 @@ from brokers.series.metrics import Kind
 from brokers.teams.models import Team
 from brokers.teams.ownership import Owners, load_owners
 from dashboard import formats
-from dashboard.accounts.rights import Rights, Role
+from dashboard.accounts.rights import Power, Rights, Role
 from dashboard.cells import Cell, Cells
 from dashboard.queries.alerts.problem_urls import get_problem_url
 from dashboard.queries.alerts.silence_list import can_view_silence
@@ -205,8 +205,9 @@ def _build_row(
         notes = [note for note in notes if note not in GENERIC_NOTES]
     runbook = next(filter(_is_url, notes), "")
     if not runbook and fault.vhost:
-        kind, name = (fault.kind, fault.name) if fault.kind == Kind.QUEUE else (Kind.VHOST, fault.vhost)
-        runbook = owners.get_object_ownership(problem.broker, kind, fault.vhost, name).runbook
+        is_queue = fault.kind == Kind.QUEUE
+        owner = problem.get_ownership(owners) if is_queue else owners.get_vhost_ownership(problem.broker, fault.vhost)
+        runbook = owner.runbook
     # Comments on a problem of the whole broker may name other vhosts.
     sees_comments = bool(fault.vhost) or rights.can_see_whole_broker(fault.broker_id)
     acknowledgment = _find_latest_acknowledgment(problem, occurrence)
@@ -217,6 +218,8 @@ def _build_row(
         rights.has_role(Role.ADMINISTRATOR, fault.broker_id) if problem.source == Source.PERMISSIONS else may_operate
     )
     links = occurrence.links if occurrence and may_fix and not is_resolved else ()
+    if occurrence and fault.is_failure_group:
+        links = occurrence.links if rights.has_permission(Power.LOOK, fault.broker_id, fault.vhost) else ()
     return ProblemRow(
         problem=problem,
         key=f"{fault.key}-{occurrence.pk}" if occurrence and occurrence.ended_ms else fault.key,

@@ -96,6 +96,8 @@ def get_problem_object_url(problem: Problem) -> str:
     """Return the URL of the page for the object that a problem affects."""
     broker_id, kind, vhost, name, _ = problem.fault
     match kind:
+        case "queue" if problem.fault.is_failure_group:
+            return build_dead_letters_url(broker_id, vhost, name)
         case "queue":
             is_dead_letters = problem.failed_health_check is Code.DEAD_LETTERS_GROW or any(
                 alert.rule.dead_letters for alert in problem.alerts

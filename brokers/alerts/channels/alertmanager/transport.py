@@ -68,6 +68,7 @@ def build_alerts(message: Message, now_ms: int) -> Iterator[dict[str, object]]:
     for subject in message.objects:
         severity = subject.severity or message.severity
         labels = {**shared, "severity": severity, "kind": subject.kind, "vhost": subject.vhost, "object": subject.name}
+        labels["failure_group"] = str(subject.failure_group or "")
         yield _build_alert(message, labels, subject.line, _compute_alert_end_time(message, subject, now_ms), subject)
     if not message.objects:
         yield _build_alert(message, shared, message.title, _compute_alert_end_time(message, None, now_ms), None)

@@ -16,6 +16,7 @@ from brokers.messages.replay.watch.check import check_failure_queues, check_targ
 from brokers.messages.replay.watch.failures import MAX_DEPTH, is_harmless_to_read
 from brokers.messages.replay.watch.queues import QueueMeter
 from brokers.messages.replay.watch.results import save_watch
+from brokers.messages.replay.watch.signals import replay_checked
 from brokers.messages.replay.watch.state import Watch, load_watch
 from brokers.messages.scans.job import start_scan
 from brokers.messages.scans.store import find_latest_scan
@@ -74,6 +75,7 @@ def check_replay(job: Job) -> None:
     is_over = began_ms >= watch.get_end_ms() or (_has_all_failed(job, watch) and not is_rescan_pending)
     interval_ms = min(max(_MIN_INTERVAL_MS, (began_ms - watch.sent_ms) // 5), _MAX_INTERVAL_MS)
     save_watch(job, watch, None if is_over else min(clock.now_ms() + interval_ms, watch.get_end_ms()))
+    replay_checked.send(Job, job_id=job.pk)
 
 
 def _has_all_failed(job: Job, watch: Watch) -> bool:

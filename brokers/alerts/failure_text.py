@@ -1,0 +1,54 @@
+"""Adds the exceptions of failure groups to a notification just before it is sent.
+
+The stored notification never contains them, so the channel's current setting and the current masking rules apply.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from brokers import clock
+from brokers.alerts.message import Message
+from brokers.messages.models import ScanGroup
+from brokers.messages.scans.index import load_summary
+from brokers.messages.scans.job import ScanOutdatedError, refresh_scan
+from brokers.messages.scans.store import ScanUnavailableError
+from brokers.rabbitmq.errors import truncate_as_single_line
+
+_MAX_LENGTH = 300
+
+
+def find_scanned_group(group_id: int) -> ScanGroup | None:
+    """Return a failure group's entry in the scan of its queue, or else in the scan of the archive."""
+    rows = ScanGroup.objects.filter(group_id=group_id, scan__is_ready=True, scan__expires_ms__gt=clock.now_ms())
+    return rows.select_related("scan").order_by("scan__is_archive").first()
+
+
+def add_exceptions(message: Message) -> Message:
+    """Return the message with the masked exceptions. Raises ScanOutdatedError while new masking rules are applied."""
+    objects, lines, refreshed = [], {}, set[tuple[int, str]]()
+    for subject in message.objects:
+        if exception := subject.failure_group and _read_exception(subject.failure_group, refreshed):
+            lines[subject.line] = f"{subject.line} Error: {exception}"
+            objects.append(replace(subject, line=lines[subject.line], exception=exception))
+        else:
+            objects.append(subject)
+    return replace(message, objects=tuple(objects), lines=tuple(lines.get(line, line) for line in message.lines))
+
+
+def _read_exception(group_id: int, refreshed: set[tuple[int, str]]) -> str:
+    if (scanned := find_scanned_group(group_id)) is None:
+        return ""
+    scan = scanned.scan
+    try:
+        if (scan.pk, scan.version) not in refreshed:
+            refresh_scan(scan)
+            refreshed.add((scan.pk, scan.version))
+        summary = load_summary(scan, scanned)
+    except ScanOutdatedError:
+        raise
+    except ScanUnavailableError:
+        return ""
+    has_both = summary.exception and summary.message
+    text = f"{summary.name}: {summary.message}" if has_both else summary.message or summary.title
+    return truncate_as_single_line(text, _MAX_LENGTH)

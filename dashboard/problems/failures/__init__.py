@@ -1,0 +1,1 @@
+"""Turns new and reopened failure groups into problems, and resolves them."""

@@ -1,0 +1,109 @@
+"""Decides after each scan which failure groups are new, and which have failed again since they were resolved.
+
+Failure times can't decide this alone: many libraries record no time, or only the time of publishing.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+from django.db import transaction
+
+from brokers.clock import DAY_MS
+from brokers.messages.models import (
+    FailureGroup,
+    GroupEvent,
+    GroupState,
+    InboxLetter,
+    Place,
+    Scan,
+    ScanBaseline,
+    ScanGroup,
+)
+
+# After this time, the groups of an expired scan are deleted, and would look new.
+_GROUPS_KEPT_MS = 30 * DAY_MS
+# A failure time that is further ahead of the scan is ignored.
+_CLOCK_SKEW_MS = 60_000
+_STATE_EVENTS = (GroupEvent.Kind.RESOLVED, GroupEvent.Kind.UNRESOLVED, GroupEvent.Kind.REOPENED)
+
+
+@dataclass(frozen=True, slots=True)
+class _Comparison:
+    """Compares a scan with the one before it. If `counts_arrivals`, a group's growth is its new failures."""
+
+    scan: Scan
+    before: ScanBaseline
+    counts_arrivals: bool
+
+    def is_new(self, scanned: ScanGroup) -> bool:
+        before = self.before
+        may_be_regrouped = before.version != self.scan.version and not before.is_empty
+        if self.counts_arrivals and not (may_be_regrouped and scanned.first_failure_s):
+            # Older messages in an unknown group were regrouped.
+            return self._count_arrivals(scanned) >= scanned.count
+        if before.is_complete and not may_be_regrouped and self._age_ms < _GROUPS_KEPT_MS:
+            return True
+        return self._is_after(scanned.first_failure_s, before.scanned_ms)
+
+    def has_failed_since(self, scanned: ScanGroup, resolved_ms: int) -> bool:
+        if not self.counts_arrivals:
+            return self._is_after(scanned.last_failure_s, max(resolved_ms, self.before.scanned_ms))
+        if not self._count_arrivals(scanned) or resolved_ms > (self.scan.scanned_ms or 0):
+            return False
+        # A replayed message can keep the time of its first failure.
+        if resolved_ms <= self.before.scanned_ms or scanned.last_failure_s is None or scanned.came_back:
+            return True
+        return scanned.last_failure_s >= resolved_ms // 1000
+
+    def estimate_start_ms(self, scanned: ScanGroup) -> int:
+        """Return when the new failures began, or a time soon after."""
+        times = (scanned.first_failure_s, scanned.last_failure_s)
+        known = [at_s * 1000 + 999 for at_s in times if at_s and self._is_after(at_s, self.before.scanned_ms)]
+        return min([*known, self.scan.scanned_ms or 0])
+
+    @property
+    def _age_ms(self) -> int:
+        return (self.scan.scanned_ms or 0) - self.before.scanned_ms
+
+    def _count_arrivals(self, scanned: ScanGroup) -> int:
+        return scanned.count if self.before.is_empty else scanned.growth
+
+    def _is_after(self, failed_s: int | None, at_ms: int) -> bool:
+        return failed_s is not None and at_ms < failed_s * 1000 <= (self.scan.scanned_ms or 0) + _CLOCK_SKEW_MS
+
+
+@transaction.atomic
+def update_group_states(scan: Scan) -> None:
+    """Mark a scan's groups as new or reopened. A queue's first scan only records which groups exist."""
+    place: dict[str, Any] = {"broker_id": scan.broker_id, "vhost": scan.vhost, "queue": scan.queue}
+    unclassified = FailureGroup.objects.filter(**place, stored_state="")
+    for group in unclassified.filter(events__kind=GroupEvent.Kind.RESOLVED).distinct():
+        # Regrouping has copied the history of the messages' former group.
+        last = group.events.filter(kind__in=_STATE_EVENTS).latest("at_ms", "pk")
+        if last.kind == GroupEvent.Kind.RESOLVED:
+            group.change_state(GroupState.RESOLVED, last.at_ms)
+    if scan.is_archive:
+        unclassified.filter(scanned__scan=scan).update(stored_state=GroupState.OPEN)
+        return
+    groups = list(scan.groups.filter(count__gt=0).select_related("group").defer("sealed", "trend"))
+    if before := ScanBaseline.objects.filter(**place).first():
+        put_back = InboxLetter.objects.filter(**place, place=Place.PUT_BACK, left_ms__gte=before.scanned_ms)
+        is_continuous = before.is_complete and (before.is_empty or scan.previous_ms == before.scanned_ms)
+        comparison = _Comparison(scan, before, is_continuous and not put_back.exists())
+        for scanned in groups:
+            _update_state(scanned, comparison)
+    unclassified.update(stored_state=GroupState.OPEN)
+    baseline = {"scanned_ms": scan.scanned_ms, "version": scan.version}
+    ScanBaseline.objects.update_or_create(
+        baseline | {"is_complete": not scan.limit_reason, "is_empty": not groups}, **place
+    )
+
+
+def _update_state(scanned: ScanGroup, comparison: _Comparison) -> None:
+    group = scanned.group
+    if not group.stored_state and comparison.is_new(scanned):
+        group.change_state(GroupState.NEW, comparison.estimate_start_ms(scanned))
+    elif group.state == GroupState.RESOLVED and comparison.has_failed_since(scanned, group.state_ms):
+        group.change_state(GroupState.REOPENED, comparison.estimate_start_ms(scanned), GroupEvent.Kind.REOPENED)

@@ -1,0 +1,307 @@
+"""New and reopened failure groups notify their owner, from scans of a real broker to a real receiver."""
+
+from __future__ import annotations
+
+import itertools
+import time
+from ipaddress import ip_network
+
+import pika
+import pytest
+from django.apps import apps
+from django.template.loader import render_to_string
+
+from brokers.alerts.channels.alertmanager.transport import build_alerts
+from brokers.alerts.delivery import send_due_notifications
+from brokers.alerts.message import deserialize_notification
+from brokers.alerts.models import Attempt, Channel, Notification
+from brokers.clock import DAY_MS, now_ms
+from brokers.content.models import FailureMapping, MaskingRule
+from brokers.messages.models import FailureGroup, Scan, ScanBaseline
+from brokers.messages.replay.spec import Target
+from brokers.messages.replay.watch.follow_up import check_replay
+from brokers.messages.scans.job import ScanOutdatedError, discard_scans, refresh_scan
+from brokers.problems.models import Occurrence
+from brokers.teams.models import Team
+from dashboard.accounts.models import AuditEntry, Role
+from dashboard.annotations.models import Annotation
+from dashboard.notifying.compose import create_due_notifications
+from dashboard.problems.failures.occurrences import sync_failure_problems
+from dashboard.queries.alerts.problem_urls import get_problem_url
+from dashboard.queries.messages.selected import get_failure_group_url
+from tests.alerts.receivers import http_receiver, status
+from tests.alerts.rows import make_webhook
+from tests.problems.cluster import Cluster
+from tests.problems.support import store_poll
+from tests.support.builders import make_user, snapshot_queue
+from tests.support.letters import Shop, register_test_broker, replay
+from tests.support.outcomes import Application, wait_for_headline
+from tests.support.pages import Page, signed_in
+from tests.support.scans import run_scan_jobs, scan_queue
+
+pytestmark = pytest.mark.slow
+OLD, NEW = "TimeoutError: no answer", "CardError: declined by northpay"
+NAMES = ["".join(letters).capitalize() + "Error: broken" for letters in itertools.product("ghklmnp", repeat=3)]
+
+
+class Scene:
+    """The team Pay owns `work`, and Ops owns its dead-letter queue."""
+
+    def __init__(self, shop, receiver):
+        self.shop, self.receiver, self.vhost, self.ahead_ms = shop, receiver, shop.vhost, 0
+        self.broker, self.numbers = register_test_broker(shop.broker, "shop"), itertools.count()
+        queues = (snapshot_queue(self.vhost, name, ready=0, unacked=0, consumers=1) for name in ("work", "dead"))
+        store_poll(*queues, broker=self.broker)
+        self.channel = make_webhook("pay", receiver.url, message_text=True)
+        Team.objects.create(name="Pay", queues=[{"name": "work"}], notify=["pay"])
+        Team.objects.create(name="Ops", queues=[{"name": "dead"}], notify=[make_webhook("ops", receiver.url).name])
+        self.admin = signed_in(make_user("maya", Role.ADMINISTRATOR))
+
+    def fail(self, *errors, timed=True):
+        """Dead-letter a message for each error, or publish it without a failure time and a source queue."""
+        before = self.shop.count("dead")
+        for error in errors:
+            headers = {"x-exception-message": error, "tenant": "acme"}
+            properties = pika.BasicProperties(headers=headers, expiration="0" if timed else None)
+            self.shop.channel.basic_publish("", "work" if timed else "dead", b"%d" % next(self.numbers), properties)
+        self.shop.wait("dead", before + len(errors))
+
+    def scan(self, *errors, timed=True, limit=1000):
+        self.fail(*errors, timed=timed)
+        run_scan_jobs()
+        return scan_queue(self.broker, self.vhost, limit=limit)
+
+    def compose(self):
+        self.ahead_ms += 61_000
+        sync_failure_problems(now_ms())
+        create_due_notifications(now_ms() + self.ahead_ms)
+        Notification.objects.update(created_ms=now_ms())
+
+    def deliver(self):
+        self.receiver.requests.clear()
+        Notification.objects.filter(outcome="due").update(next_try_ms=0)
+        for channel in Channel.objects.all():
+            send_due_notifications(channel.pk)
+        return [request.json for request in self.receiver.requests]
+
+    def notify(self):
+        self.compose()
+        self.compose()
+        return self.deliver()
+
+    @property
+    def group(self):
+        return FailureGroup.objects.latest("pk")
+
+    @property
+    def url(self):
+        return get_failure_group_url(self.broker.pk, self.vhost, "dead", self.group.key)
+
+    def post(self, action, **data):
+        assert self.admin.post(self.url.replace("?", f"/{action}?"), data).status_code == 302
+
+    def replay(self, **settings):
+        return replay(self.broker, self.vhost, target=Target("own_queue"), **settings)
+
+
+@pytest.fixture
+def scene(any_broker, vhost, transactional_db, settings):
+    settings.PUBLIC_URL, settings.WARREN_NOTIFY_NETWORKS = "http://warren.test", [ip_network("127.0.0.1/32")]
+    shop = Shop(any_broker, vhost)
+    with http_receiver() as receiver:
+        yield Scene(shop, receiver)
+    shop.close()
+
+
+def test_owner_gets_exception_count_deploy_and_link_once(scene, settings):
+    scene.scan(OLD)
+    assert scene.notify() == []
+    for text, queues in (("pay 2.15", "work"), ("mailer 9", "mail.*")):
+        Annotation.objects.create(at_ms=now_ms(), text=text, kind="deploy", queues=queues)
+    scene.scan(OLD, NEW, NEW)
+    [sent] = scene.notify()
+    assert (sent["team"], sent["link"]) == ("Pay", f"http://warren.test{scene.url}")
+    for part in (NEW, "2 messages failed in work", "after the deploy “pay 2.15”"):
+        assert part in sent["text"]
+    assert "New" in render_to_string("letters/group_state.html", {"group": scene.group})
+    button = render_to_string("letters/group_resolve.html", {"group": scene.group})
+    assert scene.url.replace("?", "/resolve?").replace("&", "&amp;") in button
+    settings.WARREN_REMIND_HOURS = 0.001
+    scene.scan(NEW)
+    assert scene.notify() == []
+    assert Occurrence.objects.get().detail.startswith("3 messages")
+
+
+@pytest.mark.parametrize("before", [(), (OLD,)])
+@pytest.mark.parametrize("has_expired", [False, True])
+def test_failure_without_a_time_or_source_notifies_the_dead_letter_queues_owner(scene, before, has_expired):
+    scene.scan(*before, timed=False)
+    if has_expired:
+        discard_scans(Scan.objects.all())
+    scene.scan(NEW, timed=False)
+    [sent] = scene.notify()
+    assert (sent["team"], sent["count"]) == ("Ops", 1)
+    assert "CardError" not in str(sent)
+
+
+@pytest.mark.parametrize("timed", [False, True])
+def test_deeper_scan_reports_only_failures_since_the_last_scan(scene, timed):
+    scene.scan(OLD, NAMES[0], timed=timed, limit=1)
+    time.sleep(1.1)
+    scene.scan(NEW)
+    assert [one["exception"] for sent in scene.notify() for one in sent["objects"]] == [NEW]
+
+
+def test_first_scan_after_an_upgrade_is_quiet(scene):
+    scene.scan(OLD)
+    ScanBaseline.objects.all().delete()
+    FailureGroup.objects.update(stored_state="")
+    scene.scan(OLD, NEW)
+    assert scene.notify() == []
+
+
+@pytest.mark.parametrize("between", ["viewed", "expired", "nothing"])
+def test_regrouping_is_quiet(scene, between):
+    scan = scene.scan(OLD, NEW)
+    FailureMapping.objects.create(pattern="dead", group_by="header.tenant")
+    if between == "viewed":
+        with pytest.raises(ScanOutdatedError):
+            refresh_scan(scan)
+    elif between == "expired":
+        discard_scans(Scan.objects.all())
+    scene.scan(OLD)
+    assert FailureGroup.objects.count() > 2
+    assert scene.notify() == []
+
+
+def test_300_groups_share_a_notification_and_a_trickle_is_limited(scene):
+    scene.scan()
+    scene.scan(*NAMES[:300])
+    [sent] = scene.notify()
+    assert (sent["count"], sent["text"].count(": broken"), sent["text"].count("/group?")) == (300, 10, 10)
+    alerts = build_alerts(deserialize_notification(Notification.objects.get().message), 0)
+    assert len({str(alert["labels"]) for alert in alerts}) == 101
+    assert "300 problems" in Page.open(scene.admin, "/problems").text
+    for name in NAMES[300:306]:
+        scene.scan(name)
+        scene.compose()
+    assert len(scene.deliver()) == 4
+
+
+@pytest.mark.parametrize("timed", [False, True])
+def test_resolved_group_reopens_only_for_new_failures(scene, timed):
+    scene.scan()
+    scene.scan(NEW, timed=timed)
+    scene.notify()
+    if timed:  # This failure precedes the click, but no scan has seen it.
+        scene.fail(NEW)
+        time.sleep(1.1)
+    scene.post("resolve", resolved="1")
+    scene.scan()
+    [resolved] = scene.notify()
+    assert "The group was marked as resolved." in resolved["text"]
+    for title in ("Warning: Failure reopened", "Still firing: Failure reopened"):
+        scene.scan(NEW, timed=timed)
+        assert [sent["title"].partition(" (")[0] for sent in scene.notify()] == [title]
+        scene.post("resolve", resolved="1")
+    scene.post("resolve", resolved="0")
+    page = Page.open(scene.admin, scene.url).text
+    assert (page.count("Marked as resolved"), page.count("Reopened"), page.count("Marked as unresolved")) == (3, 2, 1)
+
+
+def test_silenced_group_stays_quiet(scene):
+    scene.scan(OLD)
+    scene.post("resolve", resolved="1")
+    scene.post("silence", silenced="1")
+    scene.scan(OLD)
+    assert (scene.group.state, scene.notify()) == ("reopened", [])
+
+
+def test_problem_ends_when_the_messages_are_purged_or_after_a_week(scene):
+    scene.scan()
+    scene.scan(OLD)
+    scene.shop.take("dead")
+    scene.scan(NEW)
+    sync_failure_problems(now_ms() + 8 * DAY_MS)
+    purged, aged = Occurrence.objects.exclude(ended_ms=None).order_by("pk")
+    assert "no messages left" in purged.detail
+    assert "no longer new" in aged.detail
+
+
+@pytest.mark.timeout(180)
+@pytest.mark.parametrize("inbox", [False, True])
+def test_successful_replay_of_the_last_message_resolves(scene, inbox):
+    scene.scan()
+    scene.scan(NEW, NEW)
+    if inbox:
+        replay(scene.broker, scene.vhost, target=Target("inbox"))
+    with Application(scene.shop):
+        for state in ("new", "resolved"):
+            job = scene.replay(first=1, inbox=inbox)
+            wait_for_headline(job, "1 sent, none failed")
+            assert scene.group.state == state
+    assert Occurrence.objects.get().detail == f"Replay {job.pk} succeeded."
+    scene.post("resolve", resolved="0")
+    check_replay(job)
+    assert scene.group.state == "open"
+
+
+def test_replay_that_fails_again_does_not_resolve(scene):
+    scene.scan()
+    scene.scan(NEW, NEW)
+    with Application(scene.shop, lambda number: number == 1):
+        wait_for_headline(scene.replay(), "1 of 2 failed again")
+    scene.scan()
+    assert FailureGroup.objects.earliest("pk").state == "new"
+
+
+def test_masking_and_channel_setting_apply_at_each_attempt(scene):
+    scene.scan()
+    scene.scan("CardError: declined for account 7719004")
+    scene.receiver.answer = status(503)
+    assert "7719004" in scene.notify()[0]["text"]
+    MaskingRule.objects.create(kind="regex", pattern="7719004")
+    assert scene.deliver() == []
+    run_scan_jobs()
+    [sent] = scene.deliver()
+    assert "7719004" not in str(sent)
+    assert "CardError: declined" in sent["text"]
+    Channel.objects.update(message_text=False)
+    assert "CardError" not in str(scene.deliver()[0])
+
+
+def test_text_is_neither_stored_nor_shown_without_the_peek_permission(scene):
+    MaskingRule.objects.get_or_create(kind="field", pattern="password")
+    scene.scan()
+    scene.scan(NEW + ' {"password": "planted-secret"}')
+    scene.receiver.answer = status(400, f"Can't parse {NEW}".encode())
+    [sent] = scene.notify()
+    assert "northpay" in sent["text"]
+    assert "planted-secret" not in str(sent)
+    assert "returned 400" in Attempt.objects.get().error
+    for model in apps.get_models():
+        assert "northpay" not in str(list(model.objects.values_list())), model
+    viewer = signed_in(make_user("vic", Role.VIEWER))
+    problem = get_problem_url(Occurrence.objects.get().problem_identity)
+    assert "Open group" in Page.open(scene.admin, problem).text
+    for url in ("/problems", problem, "/api/v1/problems"):
+        text = viewer.get(url).content.decode()
+        assert "New kind of failure" in text
+        assert not any(part in text for part in ("CardError", "northpay", scene.group.key))
+    api = f"/api/v1/brokers/{scene.broker.pk}/queues/{scene.vhost}/dead/failure-groups/{scene.group.key}/resolution"
+    for client, code, state in ((viewer, 403, "new"), (scene.admin, 200, "resolved")):
+        assert client.post(api, {"resolved": True}, "application/json").status_code == code
+        assert scene.group.state == state
+    assert AuditEntry.objects.filter(who="maya", intent__resolved=True).exists()
+
+
+def test_other_problems_of_the_queue_neither_hide_a_group_nor_wait_for_it(db, clock):
+    cluster = Cluster(clock)
+    make_webhook()
+    cluster.faults["pay.a"] = "stopped"
+    assert cluster.run_for_titles(150) == {"on-call": ["Warning: No consumers (pay.a on shop)"]}
+    cluster.broker.failure_groups.create(vhost="/", queue="pay.a", read_ms=0, stored_state="new", state_ms=clock.now_ms)
+    sync_failure_problems(clock.now_ms)
+    assert cluster.run_for_titles(30) == {"on-call": ["Warning: New kind of failure (pay.a on shop)"]}
+    cluster.faults.clear()
+    assert cluster.run_for_titles(90) == {"on-call": ["Resolved: No consumers (pay.a on shop)"]}
