@@ -24,6 +24,7 @@ NAMES = (
     "first_bytes",
     "gateway_pace",
     "group_page",
+    "large_scans",
     "large_topology",
     "live_viewers",
     "load_pace",

@@ -87,6 +87,12 @@ class Worker:
             connections.close_all()
 
 
+def run_job_now(job_id: int) -> None:
+    """Run a short job in this thread, unless a worker has already claimed it."""
+    if lease := _acquire_job_lease(job_id):
+        run_job(job_id, lease, threading.Event())
+
+
 def run_job(job_id: int, lease: Lease, ending: threading.Event) -> None:
     """Run a job that this worker has claimed, and save the outcome.
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from django.db import transaction
 from django.db.models import QuerySet
@@ -100,6 +100,16 @@ def load_message_batch(messages: QuerySet[InboxLetter], max_count: int) -> list[
             break
         ids.append(pk)
     return list(messages.filter(pk__in=ids))
+
+
+def iter_message_batches(ids: Sequence[int], max_count: int) -> Iterator[list[InboxLetter]]:
+    """Yield the messages with these ascending IDs that are still in the archive."""
+    start = 0
+    while wanted := ids[start : start + max_count]:
+        batch = load_message_batch(InboxLetter.objects.filter(pk__in=wanted).order_by("pk"), max_count)
+        start += wanted.index(batch[-1].pk) + 1 if batch else max_count
+        if stored := [row for row in batch if row.place in {Place.HERE, Place.LEAVING}]:
+            yield stored
 
 
 def claim_messages_for_sending(rows: Sequence[InboxLetter], job: Job | None) -> set[int]:

@@ -8,6 +8,7 @@ is archived again and marked as a possible duplicate.
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache
 
@@ -45,8 +46,6 @@ from brokers.registry.models import Broker
 # The maximum number of messages and bytes per commit.
 _BATCH, _BATCH_BYTES = 250, 8 << 20
 _BACK_AT_ONCE = 100
-# The fields that are cleared when a message leaves the archive.
-_EMPTIED = {"note": "", "body": b""}
 # The CC and BCC queues already received their copies.
 _COPIES = frozenset({b"CC", b"BCC"})
 
@@ -94,7 +93,7 @@ def get_archived_messages(broker: Broker, vhost: str, queue: str) -> QuerySet[In
 
 
 def search_archive(messages: QuerySet[InboxLetter], text: str = "", *, group: str = "") -> QuerySet[InboxLetter]:
-    """Filter archived messages by failure group and by search text.
+    """Filter archived messages by failure group and by text, for the released API, which answers without a scan.
 
     The search runs on the decoded content after personal data has been masked.
     """
@@ -108,18 +107,25 @@ def search_archive(messages: QuerySet[InboxLetter], text: str = "", *, group: st
         # Masking is slower than decoding, so it is applied only to messages that match without it.
         is_match = reader.without_masking().read(message).contains_text(text)
         if is_match and (not reader.has_masking_rules or reader.read(message).contains_text(text)):
-            ids.append(str(pk))
+            ids.append(pk)
+    return filter_by_ids(messages, ids)
+
+
+def filter_by_ids(messages: QuerySet[InboxLetter], ids: Sequence[int]) -> QuerySet[InboxLetter]:
     # SQLite limits the number of parameters, so these integers are written into the query.
-    return messages.filter(pk__in=RawSQL(",".join(ids), ())) if ids else messages.none()  # noqa: S611
+    listed = ",".join(f"{pk:d}" for pk in ids)
+    return messages.filter(pk__in=RawSQL(listed, ())) if ids else messages.none()  # noqa: S611
 
 
-def republish_archived_messages(broker: Broker, vhost: str, queue: str, messages: QuerySet[InboxLetter]) -> int:
+def republish_archived_messages(
+    broker: Broker, vhost: str, queue: str, messages: QuerySet[InboxLetter], by_whom: str = ""
+) -> int:
     """Republish archived messages to the tail of their queue, and return how many were republished.
 
     A message that can't be published stays in the archive with a note. Raises QueueFullError if the queue would have to
     drop messages to make room. May also raise QueueBusyError, DiskFullError or BrokerError.
     """
-    count = _RepublishProgress()
+    count = _RepublishProgress(by_whom)
     try:
         _republish_in_batches(broker, vhost, queue, messages, count)
     except (BrokerError, queue_lock.QueueBusyError, QueueFullError) as error:
@@ -139,6 +145,7 @@ def republish_archived_messages(broker: Broker, vhost: str, queue: str, messages
 class _RepublishProgress:
     """Tracks progress while archived messages are republished to their queue."""
 
+    by_whom: str
     confirmed: int = 0
     recorded: int = 0
 
@@ -155,17 +162,15 @@ class _RepublishProgress:
 def _republish_in_batches(
     broker: Broker, vhost: str, queue: str, messages: QuerySet[InboxLetter], count: _RepublishProgress
 ) -> None:
-    last = 0
     with queue_lock.lock_queue(broker, vhost, queue) as hold:
         here = messages.filter(broker=broker, vhost=vhost, queue=queue, place=Place.HERE).order_by("id")
         room = fetch_queue_capacity(broker, vhost, queue)
         if room is not None:
             room.require_space_for_messages(here)
-        while batch := archive_storage.load_message_batch(here.filter(pk__gt=last), _BACK_AT_ONCE):
-            last = batch[-1].pk
+        for batch in archive_storage.iter_message_batches(list(here.values_list("pk", flat=True)), _BACK_AT_ONCE):
             if room is not None:
                 # Publishers may have filled the queue since the last check.
-                room.require_space_for_messages(here.filter(pk__in=[row.pk for row in batch]))
+                room.require_space_for_messages(InboxLetter.objects.filter(pk__in=[row.pk for row in batch]))
             with durable_commits(), transaction.atomic():
                 # Use one transaction so that no other process puts back the same messages.
                 hold.renew()
@@ -187,7 +192,7 @@ def _republish_batch(
             row = out.filter(pk=unreported.pop(outcome.number))
             if outcome.fate is PublishStatus.ROUTED:
                 count.confirmed += 1
-                count.recorded += row.update(place=Place.PUT_BACK, **_EMPTIED)
+                count.recorded += row.update(place=Place.PUT_BACK, **_describe_departure(count.by_whom))
             else:
                 row.update(place=Place.HERE, note=outcome.reason)
             hold.renew_if_due()
@@ -214,7 +219,12 @@ def _build_properties_for_republishing(row: InboxLetter) -> bytes:
     )
 
 
-def discard_messages(messages: QuerySet[InboxLetter]) -> int:
+def _describe_departure(by_whom: str) -> dict[str, object]:
+    """Return the changes to a message that leaves the archive."""
+    return {"note": "", "body": b"", "left_ms": clock.now_ms(), "left_by": by_whom[:150]}
+
+
+def discard_messages(messages: QuerySet[InboxLetter], by_whom: str = "") -> int:
     """Permanently discard archived messages, and return how many were discarded.
 
     The bodies are erased immediately, and the database rows are deleted later. Messages that are being republished
@@ -223,7 +233,7 @@ def discard_messages(messages: QuerySet[InboxLetter]) -> int:
     ids, gone = list(messages.values_list("pk", flat=True)), 0
     for first in range(0, len(ids), 500):
         here = InboxLetter.objects.filter(pk__in=ids[first : first + 500], place=Place.HERE)
-        gone += here.update(place=Place.DISCARDED, **_EMPTIED)
+        gone += here.update(place=Place.DISCARDED, **_describe_departure(by_whom))
     return gone
 
 

@@ -7,20 +7,16 @@ copies of dead-letter queues.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Final
 
 from brokers.messages.content import Content, ContentReader, load_content_reader
-from brokers.messages.failure_time import read_failure_time
 from brokers.messages.groups import Group
 from brokers.messages.peeking import PeekedMessage, PeekReport, peek_queue
 from brokers.messages.replay import dead_lettered_again
 from brokers.messages.streams import Start
 from brokers.registry.models import Broker
 
-# The maximum number of equal time buckets for counting failures.
-SPANS: Final = 48
 # Messages in any further groups are counted together.
 MOST_GROUPS: Final = 500
 # The maximum total size of the messages kept for display.
@@ -31,18 +27,13 @@ _KEPT_BYTES: Final = 32 << 20
 class GroupStats:
     """Statistics for a group of messages that failed in the same way.
 
-    - `first_s` and `last_s` are the times of the first and last failure in Unix seconds, if known.
-    - `died` is a histogram of the failures over time, oldest bucket first.
-    - `sample` is the position of the group's first message in the queue.
+    `sample` is the position of the group's first message in the queue.
     """
 
     key: str
     title: str
     detail: str
     count: int
-    first_s: int | None
-    last_s: int | None
-    died: tuple[int, ...]
     sample: int
 
 
@@ -86,9 +77,6 @@ class _GroupCount:
     group: Group
     sample: int
     count: int = 0
-    first_s: int | None = None
-    last_s: int | None = None
-    spans: Counter[int] = field(default_factory=Counter)
 
 
 class FailureGroupCounter:
@@ -97,63 +85,21 @@ class FailureGroupCounter:
     def __init__(self) -> None:
         self.ungrouped = 0
         self._groups: dict[str, _GroupCount] = {}
-        self._span_s = 1
-        self._first_s: int | None = None
-        self._last_s: int | None = None
 
-    def add(self, position: int, properties: bytes, content: Content) -> None:
-        self.add_to_group(content.group_key, position, properties, lambda: content.failure_group)
-
-    def add_to_group(self, key: str, position: int, properties: bytes, load: Callable[[], Group]) -> None:
-        """Count a message in the group identified by `key`. If the group is new, call `load` to get its details."""
-        counted = self._groups.get(key)
-        if counted is None:
+    def add(self, position: int, content: Content) -> None:
+        if content.group_key not in self._groups:
             if len(self._groups) >= MOST_GROUPS:
                 self.ungrouped += 1
                 return
-            counted = self._groups[key] = _GroupCount(load(), position)
-        counted.count += 1
-        died_s = read_failure_time(properties)
-        if died_s is not None:
-            counted.first_s = died_s if counted.first_s is None else min(counted.first_s, died_s)
-            counted.last_s = died_s if counted.last_s is None else max(counted.last_s, died_s)
-            self._extend_time_range(died_s)
-            counted.spans[died_s // self._span_s] += 1
+            self._groups[content.group_key] = _GroupCount(content.failure_group, position)
+        self._groups[content.group_key].count += 1
 
     def list_groups(self) -> tuple[GroupStats, ...]:
         """Return the groups, largest first."""
-        begin = (self._first_s or 0) // self._span_s
-        spans = range(begin, (self._last_s or 0) // self._span_s + 1)
-        entries = sorted(self._groups.values(), key=lambda entry: -entry.count)
         return tuple(
-            GroupStats(
-                entry.group.key,
-                entry.group.title,
-                entry.group.detail,
-                entry.count,
-                entry.first_s,
-                entry.last_s,
-                tuple(entry.spans[span] for span in spans) if entry.spans else (),
-                entry.sample,
-            )
-            for entry in entries
+            GroupStats(entry.group.key, entry.group.title, entry.group.detail, entry.count, entry.sample)
+            for entry in sorted(self._groups.values(), key=lambda entry: -entry.count)
         )
-
-    def _extend_time_range(self, died_s: int) -> None:
-        """Extend the failure histograms' time range to include the Unix time `died_s`.
-
-        The number of buckets is limited, so their width doubles until the range fits.
-        """
-        first = died_s if self._first_s is None else min(self._first_s, died_s)
-        last = died_s if self._last_s is None else max(self._last_s, died_s)
-        self._first_s, self._last_s = first, last
-        while last // self._span_s - first // self._span_s >= SPANS:
-            self._span_s *= 2
-            for entry in self._groups.values():
-                merged: Counter[int] = Counter()
-                for span, count in entry.spans.items():
-                    merged[span // 2] += count
-                entry.spans = merged
 
 
 def peek_and_group_messages(
@@ -211,7 +157,7 @@ class _Scanner:
         if not which.matches(message, content):
             return
         self._matching += 1
-        self._tally.add(message.position, letter.properties, content)
+        self._tally.add(message.position, content)
         if self._matching > which.skip and len(self._letters) < which.keep and self._room > 0:
             self._letters.append(message)
             # A message that doesn't fit starts the next page.

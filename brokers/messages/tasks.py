@@ -10,6 +10,7 @@ from django.db import OperationalError
 from brokers.messages import queue_lock
 from brokers.messages.replay.watch import follow_up
 from brokers.messages.scans import job as scans
+from brokers.messages.scans.archive import update_archive_scans
 
 logger = logging.getLogger(__name__)
 
@@ -29,9 +30,10 @@ def tidy() -> int:
 
 @shared_task(name="brokers.messages.tasks.tidy_scans", ignore_result=True)
 def tidy_scans() -> None:
-    """Delete expired scans."""
+    """Delete expired scans, and keep the scans of archived messages current."""
     try:
         scans.delete_old_scans()
+        update_archive_scans()
     except OperationalError as error:
         logger.warning("Cleanup of scans is postponed: %s", error)
 

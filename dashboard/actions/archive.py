@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 
 from django.db.models import Count, QuerySet
 
 from brokers.messages import archive_storage, archiving
-from brokers.messages.groups.titles import find_group_title
 from brokers.messages.models import InboxLetter
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, act
@@ -19,32 +18,23 @@ from dashboard.confirmations.preview import DestructiveAction, Loss, Preview, fo
 
 @dataclass(frozen=True, slots=True)
 class ArchiveSelection:
-    """Filters that select some of a queue's archived messages.
-
-    `last_id` is the highest message ID to include. Set it to exclude messages that are archived later.
-    """
+    """Some of a queue's archived messages, or all of them if `ids` is None. `notes` describe them to the user."""
 
     vhost: str
     queue: str
-    text: str = ""
-    group: str = ""
     ids: tuple[int, ...] | None = None
-    last_id: int | None = None
+    notes: tuple[str, ...] = ()
 
     def find_messages(self, broker: Broker) -> QuerySet[InboxLetter]:
         """Return the matching messages, oldest first."""
-        rows = archiving.search_archive(
-            archiving.get_archived_messages(broker, self.vhost, self.queue), self.text, group=self.group
-        )
-        if self.ids is not None:
-            rows = rows.filter(pk__in=self.ids)
-        return rows if self.last_id is None else rows.filter(pk__lte=self.last_id)
+        rows = archiving.get_archived_messages(broker, self.vhost, self.queue)
+        return rows if self.ids is None else archiving.filter_by_ids(rows, self.ids)
 
 
 def preview_archived_message_deletion(actor: Actor, broker: Broker, selection: ArchiveSelection) -> Preview:
     """Count the archived messages that would be deleted. Raises RefusedError if the user lacks the purge permission."""
     require_permission(actor.rights, Power.PURGE, broker, selection.vhost)
-    return _build_preview(actor, broker, selection, selection.find_messages(broker).count())
+    return _build_preview(broker, selection, selection.find_messages(broker).count())
 
 
 def delete_archived_messages(actor: Actor, broker: Broker, selection: ArchiveSelection, consent: Consent) -> int:
@@ -56,11 +46,9 @@ def delete_archived_messages(actor: Actor, broker: Broker, selection: ArchiveSel
     ) as done:
         count = rows.count()
         done.add_details(
-            **require_confirmation(
-                actor, _build_preview(actor, broker, selection, count), consent
-            ).to_audit_log_details()
+            **require_confirmation(actor, _build_preview(broker, selection, count), consent).to_audit_log_details()
         )
-        deleted = archiving.discard_messages(rows[:count])
+        deleted = archiving.discard_messages(rows[:count], actor.who)
         done.sentence = f"Deleted {format_message_count(deleted)} from the archive."
     return deleted
 
@@ -76,22 +64,15 @@ def count_archived_messages_per_queue(broker: Broker) -> tuple[Loss, ...]:
     )
 
 
-def _build_preview(actor: Actor, broker: Broker, selection: ArchiveSelection, count: int) -> Preview:
-    notes = []
-    if selection.text:
-        notes.append(f"Only messages that contain “{selection.text}”.")
-    if selection.group:
-        may_peek = actor.rights.has_permission(Power.LOOK, broker.pk, selection.vhost)
-        title = may_peek and find_group_title(broker.pk, selection.vhost, selection.queue, selection.group)
-        notes.append(f"Only messages in the failure group “{title or selection.group}”.")
+def _build_preview(broker: Broker, selection: ArchiveSelection, count: int) -> Preview:
     return Preview(
         DestructiveAction.DELETE_ARCHIVED,
         (broker,),
-        asdict(selection),
+        [selection.vhost, selection.queue, selection.ids],
         "Delete archived messages",
         (_build_preview_item_for_archive(broker, selection.vhost, selection.queue, count),),
         typed=selection.queue,
-        notes=tuple(notes),
+        notes=selection.notes,
         undo="You cannot undo this.",
     )
 

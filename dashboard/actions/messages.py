@@ -132,7 +132,7 @@ def restore_archived_messages(
     with _audit_message_action(actor, "put_back", Power.REPLAY, broker, vhost, queue) as done:
         messages = archiving.get_archived_messages(broker, vhost, queue) & messages
         chosen = messages.count()
-        back = archiving.republish_archived_messages(broker, vhost, queue, messages)
+        back = archiving.republish_archived_messages(broker, vhost, queue, messages, actor.who)
         done.sentence = f"Put {format_message_count(back)} back in the queue."
         if back < chosen:
             why = messages.exclude(note="").values_list("note", flat=True).first() or ""

@@ -22,8 +22,9 @@ def limit_to_selection(request: ReplayRequest, scan: Scan, selected: SelectedMes
     return replace(
         request,
         select=MessageSelection(
-            from_scan=ScanSelectionReference(scan.pk, scan.scanned_ms or 0, selected.count, groups)
+            from_scan=ScanSelectionReference(selected.scan_id, selected.scanned_ms, selected.count, groups)
         ),
         scanned=ScanSelectionSummary(tuple(selected.digests), tuple(selected.counts_by_route.items()), selected.size),
         often=True,
+        inbox=scan.is_archive,
     )

@@ -6,13 +6,13 @@ Each action requires the peek permission.
 from __future__ import annotations
 
 import datetime as dt
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 
 from django.db import transaction
 
 from brokers import clock
-from brokers.jobs.models import Job
-from brokers.jobs.services import BusyError
+from brokers.jobs.models import LIVE, Job
+from brokers.jobs.services import BusyError, JobEndedError, cancel_job
 from brokers.messages.models import FailureGroup, GroupEvent, Scan
 from brokers.messages.scans import job as scanning
 from brokers.registry.models import Broker
@@ -21,17 +21,33 @@ from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Power
 
 
-def start_scan(actor: Actor, broker: Broker, vhost: str, queue: str, limit: int) -> Job:
+def start_scan(actor: Actor, broker: Broker, vhost: str, queue: str, limit: int, *, is_archive: bool = False) -> Job:
     """Start a job that scans a queue's messages, and return it. If such a job is already running, return that one."""
     with _begin_audited_scan_action(actor, "scan", broker, vhost, queue, messages=limit) as done:
         try:
             with transaction.atomic():
-                job = scanning.start_scan(broker, vhost, queue, limit, actor.who)
+                if is_archive:
+                    job = scanning.start_archive_scan(broker, vhost, queue, actor.who)
+                else:
+                    job = scanning.start_scan(broker, vhost, queue, limit, actor.who)
                 done.hand_over_to_background_job(job)
         except BusyError as busy:
             done.sentence = "A scan of this queue was already in progress."
             return busy.job
     return job
+
+
+def cancel_scan(actor: Actor, broker: Broker, vhost: str, queue: str, *, is_archive: bool = False) -> None:
+    """Stop a scan that is in progress. The previous scan stays available."""
+    with _begin_audited_scan_action(actor, "cancel_scan", broker, vhost, queue):
+        for job in scanning.get_scan_jobs(broker.pk, vhost, queue, is_archive=is_archive).filter(state__in=LIVE):
+            with suppress(JobEndedError):
+                cancel_job(job.pk)
+
+
+def record_export_in_audit_log(actor: Actor, scan: Scan, count: int) -> None:
+    with _begin_audited_scan_action(actor, "export", scan.broker, scan.vhost, scan.queue, messages=count) as done:
+        done.sentence = f"Started a download from the {'archive' if scan.is_archive else 'scan'}."
 
 
 def record_scan_view_in_audit_log(actor: Actor, scan: Scan) -> None:
@@ -46,7 +62,7 @@ def record_scan_view_in_audit_log(actor: Actor, scan: Scan) -> None:
 
 
 def discard_scan(actor: Actor, broker: Broker, vhost: str, queue: str) -> None:
-    """Delete the copies of a queue's messages that Warren stored when it scanned the queue.
+    """Delete the copies of a queue's messages that Warren stored when it scanned the queue or its archive.
 
     The queue itself and the history of its failures are not affected.
     """

@@ -105,7 +105,7 @@ class StepRunner:
         if step.operation in {"queue.purge", "queue.delete"}:
             # The scan would still show the deleted messages.
             scans = self.broker.scans.filter(vhost=change.values["vhost"], queue=change.values["name"], is_ready=True)
-            discard_scans(scans)
+            discard_scans(scans.filter(is_archive=False))
         return self._mark_audit_step_done(row)
 
     def run_step_catching_errors(

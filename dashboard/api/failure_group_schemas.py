@@ -8,7 +8,8 @@ from ninja import Schema
 from pydantic import Field
 
 from brokers.messages.models import MAX_NOTE, Scan
-from brokers.messages.scans.store import MAX_MESSAGES
+from brokers.messages.scans.selection import Selection
+from brokers.messages.scans.store import MAX_MESSAGES, get_scan_id
 from dashboard.api.broker_names import BrokerId
 from dashboard.api.message_schemas import ContentDetails, Message
 from dashboard.api.schemas import Moment, PageQuery, StrictSchema, Text, format_timestamp
@@ -46,7 +47,13 @@ class QueueScan(Schema):
     scan: StoredScan | None = Field(description="During or after a failed rescan, this is the previous scan.")
 
 
-class GroupsQuery(PageQuery):
+class ArchiveQuery(Schema):
+    """Chooses between a queue and its archive."""
+
+    archived: bool = Field(default=False, description="Use the archived messages instead of the queued ones.")
+
+
+class GroupsQuery(PageQuery, ArchiveQuery):
     """Filters for groups of failed messages."""
 
     broker: BrokerId | None = Field(None, description="A broker's ID or name.")
@@ -63,6 +70,7 @@ class FailureGroupItem(Schema):
     broker_id: int
     vhost: str
     queue: str
+    archived: bool
     scan_id: int
     scanned_at: Moment
     title: str
@@ -74,7 +82,7 @@ class FailureGroupItem(Schema):
     owner: str | None = Field(description="The name of the owning team.")
     count: int = Field(description="Scanned messages that Warren has not replayed, archived or deleted since.")
     came_back: int = Field(description="How many of these messages failed again after a replay.")
-    growth: int = Field(description="How many more messages the group has than in the previous scan.")
+    growth: int = Field(description="How many of the group's messages are new since the previous scan.")
     first_failure_at: Moment | None
     last_failure_at: Moment | None
     silenced: bool
@@ -127,10 +135,26 @@ class GroupHistoryEntry(Schema):
     replay_id: int | None
 
 
+class GroupVariant(Schema):
+    """The messages of a group that have the same exception message, apart from IDs."""
+
+    key: str
+    text: str
+    count: int
+
+
+class FieldCount(Schema):
+    """How many messages have a value. The value is empty for messages without the field."""
+
+    value: str
+    count: int
+
+
 class FailureGroupDetail(FailureGroupItem):
     """A group of failed messages, with its stack trace, histogram, common fields and history."""
 
     stack_trace: str
+    variants: list[GroupVariant]
     histogram: list[FailureBucket]
     fields: list[GroupField] = Field(description="The most distinctive fields come first.")
     history: list[GroupHistoryEntry] = Field(description="Newest first.")
@@ -148,16 +172,30 @@ class GroupSettings(StrictSchema):
     silenced: bool = Field(strict=True, description="Silenced groups are listed last. Alerts are not affected.")
 
 
-class ScanMessagesQuery(PageQuery):
+class ScanFilters(ArchiveQuery):
     """Filters for scanned messages."""
 
     group: Text = Field("", description="The key of a failure group.")
     text: Text = Field("", max_length=MAX_SEARCH, description="Text in the masked body or headers. Ignores case.")
-    field: Text = Field("", description="The name of one of a group's `fields`, which must equal `value`.")
-    value: Text = Field(
-        "", description="One of the field's 254 most common repeated values. To find other values, use `text`."
-    )
+    q: Text = Field("", max_length=MAX_SEARCH, description="A search with text, IDs and `field:value` terms.")
+    variant: Text = Field("", description="The key of one of a group's `variants`.")
+    field: Text = Field("", description="The full name of a field, such as `body.customer.country`.")
+    value: Text = Field("", description="The value that `field` must have.")
     came_back: bool = Field(default=False, description="Only messages that failed again after a replay.")
+
+    def to_selection(self) -> Selection:
+        groups, values, variants = ((one,) if one else () for one in (self.group, self.value, self.variant))
+        return Selection(groups, (), self.text, self.field, values, self.came_back, variants, self.q.strip())
+
+
+class ScanMessagesQuery(PageQuery, ScanFilters):
+    """One page of filtered messages."""
+
+
+class FieldCountsQuery(ScanMessagesQuery):
+    """One page of a field's values."""
+
+    by: Text = Field(min_length=1, description="The full name of the field to group by.")
 
 
 class ScannedMessage(Message, ContentDetails):
@@ -172,7 +210,7 @@ class ScannedMessage(Message, ContentDetails):
 
 def serialize_scan(scan: Scan, remaining: int) -> dict[str, Any]:
     return {
-        "id": scan.pk,
+        "id": get_scan_id(scan),
         "scanned_at": format_timestamp(scan.scanned_ms),
         "expires_at": format_timestamp(scan.expires_ms),
         "scanned_by": scan.by_whom,
@@ -193,7 +231,8 @@ def serialize_failure_group(row: DeadLetterGroupRow) -> dict[str, Any]:
         "broker_id": scan.broker_id,
         "vhost": scan.vhost,
         "queue": scan.queue,
-        "scan_id": scan.pk,
+        "scan_id": get_scan_id(scan),
+        "archived": scan.is_archive,
         "scanned_at": format_timestamp(scan.scanned_ms),
         **{name: getattr(row.summary, name) for name in described},
         "owner": row.team.name if row.team else None,

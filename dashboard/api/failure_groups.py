@@ -10,16 +10,21 @@ from contextlib import contextmanager
 from dataclasses import asdict
 from typing import Any, Final
 
-from django.http import Http404, HttpRequest, HttpResponse
+from django.http import Http404, HttpRequest, HttpResponse, StreamingHttpResponse
 from ninja import Query, Router, Status
 from pydantic import Field
 
 from brokers import clock
+from brokers.messages.archiving import get_archived_messages
 from brokers.messages.content import ContentReader, load_content_reader
 from brokers.messages.models import FailureGroup, Scan
+from brokers.messages.scans.export import ScanExport
 from brokers.messages.scans.job import refresh_scan
-from brokers.messages.scans.selection import Selection, select_messages
-from brokers.messages.scans.store import ScanUnavailableError, StoredMessage, find_latest_scan, read_messages
+from brokers.messages.scans.segments import iter_messages
+from brokers.messages.scans.selection import select_messages
+from brokers.messages.scans.store import ScanUnavailableError, StoredMessage, find_latest_scan
+from brokers.messages.scans.values import ValueCounts
+from brokers.messages.scans.variants import count_variants
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
@@ -29,6 +34,7 @@ from dashboard.accounts.rights import Power
 from dashboard.actions import scans as acting
 from dashboard.api import failure_group_schemas as shapes
 from dashboard.api.auth import get_api_actor, get_api_rights
+from dashboard.api.message_export import stream_messages
 from dashboard.api.message_schemas import serialize_content
 from dashboard.api.openapi import MAY_FAIL
 from dashboard.api.problems import ProblemError
@@ -43,6 +49,7 @@ from dashboard.queries.messages.group_list import (
 )
 from dashboard.queries.messages.group_page import DeadLetterGroupDetails, get_failure_group_or_404
 from dashboard.queries.messages.scan_status import get_scan_status
+from dashboard.queries.messages.visible_scans import ScanScope, load_visible_scans
 from dashboard.queries.queue_page.visible_queue import find_queue
 
 router = Router(tags=["dead letters"])
@@ -50,6 +57,7 @@ _QUEUE: Final = "/brokers/{id:broker_id}/queues/{vhost}/{name}"
 _GROUP: Final = f"{_QUEUE}/failure-groups/{{key}}"
 # Bodies beyond this many bytes in one response are omitted.
 _MAX_RESPONSE_BODIES: Final = 16 << 20
+_JSON_LINES: Final = {"description": "OK", "content": {"application/x-ndjson": {"schema": {"type": "string"}}}}
 
 
 class FailureGroups(Page[shapes.FailureGroupItem]):
@@ -62,26 +70,46 @@ class FailureGroups(Page[shapes.FailureGroupItem]):
 
 @router.post(f"{_QUEUE}/scan", operation_id="start_scan", response={202: shapes.QueueScan}, summary="Scan a queue")
 def start_scan(
-    request: HttpRequest, broker_id: int, vhost: str, name: str, body: shapes.StartScan
+    request: HttpRequest,
+    broker_id: int,
+    vhost: str,
+    name: str,
+    body: shapes.StartScan,
+    query: Query[shapes.ArchiveQuery],
 ) -> Status[dict[str, Any]]:
     """Start a scan, which peeks at a queue's messages and stores a copy of them for 24 hours.
 
     Requires the permission to peek. The new scan replaces the queue's previous one. If a scan of the queue is already
     running, no new scan is started.
     """
-    reject_unknown_params(request)
+    reject_unknown_params(request, shapes.ArchiveQuery)
     broker, place, queue = _get_broker_vhost_and_queue(request, broker_id, vhost, name)
-    if find_queue(get_api_rights(request), broker_id, place, queue, clock.now_ms()) is None:
+    if query.archived and not get_archived_messages(broker, place, queue).exists():
+        raise Http404("This queue has no archived messages.")
+    if not query.archived and find_queue(get_api_rights(request), broker_id, place, queue, clock.now_ms()) is None:
         raise Http404("This queue does not exist, or you don't have access to it.")
-    acting.start_scan(get_api_actor(request), broker, place, queue, body.count)
-    return Status(202, _serialize_scan_status(request, broker, place, queue))
+    acting.start_scan(get_api_actor(request), broker, place, queue, body.count, is_archive=query.archived)
+    return Status(202, _serialize_scan_status(request, broker, place, queue, query))
 
 
 @router.get(f"{_QUEUE}/scan", operation_id="get_scan", response=shapes.QueueScan, summary="Get a queue's scan")
-def get_scan(request: HttpRequest, broker_id: int, vhost: str, name: str) -> dict[str, Any]:
+def get_scan(
+    request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.ArchiveQuery]
+) -> dict[str, Any]:
     """Return a queue's current scan and the progress of its job. Requires the permission to peek."""
-    reject_unknown_params(request)
-    return _serialize_scan_status(request, *_get_broker_vhost_and_queue(request, broker_id, vhost, name))
+    reject_unknown_params(request, shapes.ArchiveQuery)
+    return _serialize_scan_status(request, *_get_broker_vhost_and_queue(request, broker_id, vhost, name), query)
+
+
+@router.post(f"{_QUEUE}/scan/cancel", operation_id="cancel_scan", response=shapes.QueueScan, summary="Cancel a scan")
+def cancel_scan(
+    request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.ArchiveQuery]
+) -> dict[str, Any]:
+    """Stop a running scan, and keep the previous one. Requires the permission to peek."""
+    reject_unknown_params(request, shapes.ArchiveQuery)
+    place = _get_broker_vhost_and_queue(request, broker_id, vhost, name)
+    acting.cancel_scan(get_api_actor(request), *place, is_archive=query.archived)
+    return _serialize_scan_status(request, *place, query)
 
 
 @router.delete(f"{_QUEUE}/scan", operation_id="discard_scan", response={204: None}, summary="Discard a queue's scan")
@@ -107,18 +135,55 @@ def list_scanned_messages(
 ) -> HttpResponse:
     """List or search the messages of a queue's scan, in queue order. Requires the permission to peek."""
     reject_unknown_params(request, shapes.ScanMessagesQuery)
-    groups = (query.group,) if query.group else ()
-    selection = Selection(groups, text=query.text, field=query.field, value=query.value, came_back=query.came_back)
-    with _open_latest_scan(request, *_get_broker_vhost_and_queue(request, broker_id, vhost, name)) as scan:
-        selected, reader = select_messages(scan, selection), load_content_reader(scan.queue)
-        positions = selected.positions[query.page_slice]
-        sizes = selected.index.records["size"][[position - 1 for position in positions]].cumsum()
+    with _open_latest_scan(request, broker_id, vhost, name, query) as scan:
+        selected, reader = select_messages(scan, query.to_selection()), load_content_reader(scan.queue)
+        index, rows = selected.index, selected.rows[query.page_slice]
+        sizes = index.records["size"][rows].cumsum()
         items = [
             _serialize_message(message, reader, with_body=bool(size <= _MAX_RESPONSE_BODIES))
-            | {"group": selected.index.group_keys[selected.index.records["group"][message.position - 1]]}
-            for message, size in zip(read_messages(scan, positions), sizes, strict=True)
+            | {"group": index.group_keys[index.records["group"][row]]}
+            for row, message, size in zip(rows, iter_messages(scan, index, rows), sizes, strict=True)
         ]
     return build_json_response(build_page(request, query, items, selected.count))
+
+
+@router.get(
+    f"{_QUEUE}/scan/values",
+    operation_id="count_field_values",
+    response=Page[shapes.FieldCount],
+    summary="Group scanned messages by a field",
+    openapi_extra=MAY_FAIL,
+)
+def count_field_values(
+    request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.FieldCountsQuery]
+) -> HttpResponse:
+    """Count the values of a field, most common first. Requires the permission to peek."""
+    reject_unknown_params(request, shapes.FieldCountsQuery)
+    with _open_latest_scan(request, broker_id, vhost, name, query) as scan:
+        selected = select_messages(scan, query.to_selection())
+        counts = ValueCounts(scan, selected.index, query.by, selected.mask)
+        items = [{"value": value, "count": count} for value, count in counts[query.page_slice]]
+    return build_json_response(build_page(request, query, items, len(counts)))
+
+
+@router.get(
+    f"{_QUEUE}/scan/export",
+    operation_id="export_scanned_messages",
+    summary="Export scanned messages",
+    openapi_extra={"responses": {**MAY_FAIL["responses"], 200: _JSON_LINES}},
+)
+def export_scanned_messages(
+    request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.ScanFilters]
+) -> StreamingHttpResponse:
+    """Download the matching messages as JSON Lines, with sensitive values masked. Requires the permission to peek.
+
+    The `Warren-Messages` header has the number of lines. `Warren-Messages-Too-Large` counts the messages that are left
+    out because a queue's scan stores only the first 2 MiB of a body.
+    """
+    reject_unknown_params(request, shapes.ScanFilters)
+    with _open_latest_scan(request, broker_id, vhost, name, query) as scan:
+        selected = select_messages(scan, query.to_selection())
+    return stream_messages(request, get_api_actor(request), [ScanExport(scan, selected.index, selected.mask)])
 
 
 @router.get(
@@ -127,8 +192,12 @@ def list_scanned_messages(
 def list_failure_groups(request: HttpRequest, query: Query[shapes.GroupsQuery]) -> HttpResponse:
     """List failed messages in scanned queues, grouped by cause. Includes only queues that you may peek at."""
     reject_unknown_params(request, shapes.GroupsQuery)
-    found = list_all_failure_groups(get_api_rights(request), query.broker, query.vhost, query.queue)
-    rows = sort_rows([row for row in found.rows if row.matches_search(query.text)], query.sort)
+    found = load_visible_scans(
+        get_api_rights(request), ScanScope(query.broker, query.vhost, query.queue, query.archived)
+    )
+    rows = sort_rows(
+        [row for row in list_all_failure_groups(found.scans) if row.matches_search(query.text)], query.sort
+    )
     page = build_page(
         request, query, [shapes.serialize_failure_group(row) for row in rows[query.page_slice]], len(rows)
     )
@@ -142,11 +211,13 @@ def list_failure_groups(request: HttpRequest, query: Query[shapes.GroupsQuery]) 
     summary="Get a failure group",
     openapi_extra=MAY_FAIL,
 )
-def get_failure_group(request: HttpRequest, broker_id: int, vhost: str, name: str, key: str) -> HttpResponse:
+def get_failure_group(
+    request: HttpRequest, broker_id: int, vhost: str, name: str, key: str, query: Query[shapes.ArchiveQuery]
+) -> HttpResponse:
     """Return one group of failed messages from the queue's latest scan. Requires the permission to peek."""
-    reject_unknown_params(request)
+    reject_unknown_params(request, shapes.ArchiveQuery)
     group = _get_group_or_404(request, broker_id, vhost, name, key)
-    with _open_latest_scan(request, group.broker, group.vhost, group.queue) as scan:
+    with _open_latest_scan(request, broker_id, vhost, name, query) as scan:
         scanned = scan.groups.filter(group=group).first()
         if scanned is None:
             raise Http404("The queue's current scan has no messages in this failure group.")
@@ -157,6 +228,9 @@ def get_failure_group(request: HttpRequest, broker_id: int, vhost: str, name: st
         history = build_group_history(group, details.events, details.list_chart_notes(get_api_rights(request)))
         body = {
             "stack_trace": details.failure.trace,
+            "variants": list(
+                map(asdict, count_variants(details.selected_messages.index, details.selected_messages.mask))
+            ),
             "histogram": _serialize_histogram(details),
             "fields": [
                 {"name": one.name, "values": [asdict(value) for value in one.values]} for one in details.field_summaries
@@ -210,8 +284,15 @@ def _get_group_or_404(request: HttpRequest, broker_id: int, vhost: str, name: st
 
 
 @contextmanager
-def _open_latest_scan(request: HttpRequest, broker: Broker, vhost: str, queue: str) -> Iterator[Scan]:
-    scan = find_latest_scan(broker.pk, vhost, queue)
+def _open_latest_scan(
+    request: HttpRequest, broker_id: int, vhost: str, name: str, query: shapes.ArchiveQuery
+) -> Iterator[Scan]:
+    broker, place, queue = _get_broker_vhost_and_queue(request, broker_id, vhost, name)
+    if query.archived:
+        progress = get_scan_status(get_api_rights(request), broker, place, queue, is_archive=True).progress
+        if progress is not None:
+            raise ProblemError(503, progress.text, headers={"Retry-After": "5"})
+    scan = find_latest_scan(broker.pk, place, queue, is_archive=query.archived)
     if scan is None:
         raise Http404("This queue has no current scan. Start a scan first.")
     acting.record_scan_view_in_audit_log(get_api_actor(request), scan)
@@ -221,8 +302,10 @@ def _open_latest_scan(request: HttpRequest, broker: Broker, vhost: str, queue: s
         raise ProblemError(503, error.sentence, headers={"Retry-After": "5"}) from error
 
 
-def _serialize_scan_status(request: HttpRequest, broker: Broker, vhost: str, queue: str) -> dict[str, Any]:
-    status = get_scan_status(get_api_rights(request), broker, vhost, queue)
+def _serialize_scan_status(
+    request: HttpRequest, broker: Broker, vhost: str, queue: str, query: shapes.ArchiveQuery
+) -> dict[str, Any]:
+    status = get_scan_status(get_api_rights(request), broker, vhost, queue, is_archive=query.archived)
     return {
         "state": "running" if status.progress else "failed" if status.error else "ready" if status.scan else "none",
         "detail": status.progress.text if status.progress else status.error,

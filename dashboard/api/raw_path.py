@@ -21,7 +21,8 @@ _AS_SENT = "%!$&'()*+,;=:@/-._~"
 _QUEUE = re.compile(rf"{re.escape(API_ROOT)}/brokers/([^/]+)/queues/(.+)", re.DOTALL)
 # What can follow a queue's name: see dashboard.api.messages.
 _OF_A_QUEUE = re.compile(
-    r"(.+?/.+?)(/dead-letter-override|/messages(?:/take|/plan)?|/publish|/scan(?:/messages)?"
+    r"(.+?/.+?)(/dead-letter-override|/messages(?:/take|/plan)?|/publish|"
+    r"/scan(?:/messages|/values|/export|/cancel)?"
     r"|/failure-groups/\w+(?:/notes|/resolution)?)",
     re.DOTALL,
 )

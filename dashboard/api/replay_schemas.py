@@ -124,6 +124,10 @@ class NewReplay(Confirmable):
         description="Take exactly the messages that this scan found, optionally narrowed by `groups`, `digests` and "
         "`text` in `filters`. A dry run then reads no messages, and `often` is implied.",
     )
+    variants: list[Text] | None = Field(None, min_length=1, description="With `scan_id`, only these variants, by key.")
+    q: Text | None = Field(
+        None, max_length=1000, pattern=r"\S", description="With `scan_id`, only the results of this search."
+    )
     dry_run: bool = Field(False, strict=True, description="Preview the replay without sending anything.")
     expected_messages: Positive | None = Field(
         None, description="The maximum number of messages to move. The others stay in the queue."

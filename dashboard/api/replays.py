@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict
 from http import HTTPStatus
 from itertools import islice
@@ -17,7 +17,7 @@ from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.spec import MessageSelection
 from brokers.messages.scans.job import refresh_scan
 from brokers.messages.scans.selection import Selection, select_messages
-from brokers.messages.scans.store import ScanUnavailableError, find_scan
+from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
 from brokers.registry.models import Broker
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
 from dashboard.accounts.rights import Power, Rights
@@ -100,7 +100,9 @@ def start_replay(
     require_vhost_access(person, broker, body.vhost)
     spec = _build_replay_request(person, body).normalize_target(broker)
     if body.scan_id is not None:
-        spec = _limit_replay_to_scanned_messages(person, broker, spec, body.scan_id)
+        spec = _limit_replay_to_scanned_messages(person, broker, spec, body.scan_id, body.variants or (), body.q or "")
+    elif body.variants or body.q:
+        raise ProblemError(422, errors={"scan_id": "Required with `variants` or `q`."})
     problem = spec.find_validation_error()
     if problem:
         raise ProblemError(422, problem)
@@ -288,22 +290,19 @@ def _build_replay_request(person: Rights, body: NewReplay) -> ReplayRequest:
 
 
 def _limit_replay_to_scanned_messages(
-    person: Rights, broker: Broker, spec: ReplayRequest, scan_id: int
+    person: Rights, broker: Broker, spec: ReplayRequest, scan_id: int, variants: Sequence[str], query: str
 ) -> ReplayRequest:
     chosen = spec.select
-    if (
-        spec.inbox
-        or spec.first
-        or chosen != MessageSelection(digests=chosen.digests, groups=chosen.groups, text=chosen.text)
-    ):
-        problem = "With a scan, omit `inbox`, `first`, and all filters except `groups`, `digests` and `text`."
+    if spec.first or chosen != MessageSelection(digests=chosen.digests, groups=chosen.groups, text=chosen.text):
+        problem = "With a scan, omit `first` and all filters except `groups`, `digests` and `text`."
         raise ProblemError(422, errors={"scan_id": problem})
     require_permission(person, Power.LOOK, broker, spec.vhost)
-    scan = find_scan(broker.pk, scan_id)
+    scan = find_latest_scan(broker.pk, spec.vhost, spec.queue, is_archive=spec.inbox)
     try:
-        if scan is None or (scan.vhost, scan.queue) != (spec.vhost, spec.queue):
+        if scan is None:
             raise ScanUnavailableError("This queue has no scan with this ID. The scan may have expired.")
-        selected = select_messages(refresh_scan(scan), Selection(chosen.groups, chosen.digests, chosen.text))
+        selection = Selection(chosen.groups, chosen.digests, chosen.text, variants=tuple(variants), query=query)
+        selected = select_messages(refresh_scan(scan), selection, scan_id)
     except ScanUnavailableError as error:
         raise ProblemError(409, error.sentence) from error
     return limit_to_selection(spec, scan, selected)

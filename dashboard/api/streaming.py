@@ -52,7 +52,9 @@ def build_download_response(
     return answer
 
 
-def build_abort_checker(request: HttpRequest, rights: Rights) -> Callable[[], str]:
+def build_abort_checker(
+    request: HttpRequest, rights: Rights, *, remedy: str = "Use a shorter time range or a larger step."
+) -> Callable[[], str]:
     """Return a function that checks whether a streaming response must be aborted.
 
     The function returns an error message if the stream has run too long or the user's permissions have changed, and ""
@@ -64,9 +66,7 @@ def build_abort_checker(request: HttpRequest, rights: Rights) -> Callable[[], st
     def get_abort_reason() -> str:
         nonlocal epoch
         if clock.monotonic() > ends:
-            return (
-                f"The request took longer than {LONGEST_S / 60:.0f} minutes. Use a shorter time range or a larger step."
-            )
+            return f"The request took longer than {LONGEST_S / 60:.0f} minutes. {remedy}"
         now = get_rights_epoch()
         if now != epoch:
             epoch = now

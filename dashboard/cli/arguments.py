@@ -52,6 +52,15 @@ def _add_problems_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("--json", action="store_true", help="print the REST API's items")
 
 
+def _add_search_arguments(parser: ArgumentParser) -> None:
+    parser.add_argument("terms", nargs="+", help="text, an ID or field:value")
+    parser.add_argument("--broker", help=f"{_BROKER} (default: all brokers)")
+    parser.add_argument("--vhost", help="only queues in this vhost")
+    parser.add_argument("--queue", help="only this dead-letter queue and its archive")
+    parser.add_argument("--count", type=_parse_positive, default=20, help="the most messages to print (default: 20)")
+    parser.add_argument("--json", action="store_true", help="print the REST API response")
+
+
 def _add_readiness_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("broker", help=_BROKER)
     parser.add_argument("--target", metavar="VERSION", help="a release series, such as 4.2 (default: the newest)")
@@ -190,6 +199,7 @@ PARSERS: Final[dict[str, Callable[[ArgumentParser], None]]] = {
     "problems": _add_problems_arguments,
     "readiness": _add_readiness_arguments,
     "messages": _add_messages_arguments,
+    "search": _add_search_arguments,
     "replay": _add_replay_arguments,
     "rules": _add_rules_arguments,
     "definitions": _add_definitions_arguments,

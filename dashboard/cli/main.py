@@ -18,11 +18,11 @@ from dashboard.cli.arguments import PARSERS
 from dashboard.cli.output import CliError, print_to_stderr
 from dashboard.data_folder import COMMAND
 
-_ALWAYS_REMOTE: Final = frozenset({"brokers", "queues", "problems", "readiness"})
+_ALWAYS_REMOTE: Final = frozenset({"brokers", "queues", "problems", "readiness", "search"})
 # With WARREN_URL set, a user expects these commands to change the remote Warren, not a local database.
 _NEVER_REMOTE: Final = frozenset({"access", "teams", "route", "load", "user", "token"})
 # Exit status 1 is a result of these commands.
-_ERROR_STATUS: Final = {"definitions": 2, "readiness": 2}
+_ERROR_STATUS: Final = {"definitions": 2, "readiness": 2, "search": 2}
 
 
 def run_command_if_remote(arguments: Sequence[str]) -> int | None:

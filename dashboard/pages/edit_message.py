@@ -17,7 +17,8 @@ from brokers.jobs.services import JobError
 from brokers.messages.content import Content, load_content_reader
 from brokers.messages.models import InboxLetter, Place
 from brokers.messages.replay.sources import SourceFinder
-from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan, find_message
+from brokers.messages.scans.segments import find_message
+from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import get_text_property
 from brokers.rabbitmq.amqp.raw_message import RawMessage

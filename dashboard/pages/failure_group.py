@@ -6,10 +6,9 @@ The views use the stored results of queue scans and never read from a queue.
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any, Final
+from typing import Any
 
 from django.contrib import messages
-from django.core.paginator import Paginator
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path
@@ -19,16 +18,17 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 
 from brokers import clock
 from brokers.messages.models import FailureGroup
-from brokers.teams.ownership import get_user_team_ids, load_owners
+from brokers.messages.scans.store import retry_if_rescanned
+from brokers.teams.ownership import load_owners
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import Rights, get_request_rights
 from dashboard.actions import scans as acting
 from dashboard.forms.failure_group import GroupNoteForm
-from dashboard.lists.dead_letters.unscanned_queues import list_unscanned_queues
-from dashboard.pages.scans import PAGE_SIZE, build_scan_context, retry_view_if_scan_is_replaced
+from dashboard.pages.scans import build_scan_context
+from dashboard.queries.messages.breakdown import build_breakdown
 from dashboard.queries.messages.group_history import build_group_history, load_failure_group_events
-from dashboard.queries.messages.group_list import find_group_owner, list_all_failure_groups, sort_rows
+from dashboard.queries.messages.group_list import find_group_owner
 from dashboard.queries.messages.group_page import (
     DeadLetterGroupDetails,
     get_failure_group_or_404,
@@ -38,25 +38,31 @@ from dashboard.queries.messages.peek_callout import parse_message_count
 from dashboard.queries.messages.recent_replays import list_unsuccessful_replays
 from dashboard.queries.messages.scan_messages import get_allowed_actions, load_sample_messages
 from dashboard.queries.messages.scan_status import get_scan_status
-from dashboard.queries.messages.selected import get_failure_group_url, get_scan_messages_url, read_param
+from dashboard.queries.messages.selected import (
+    get_failure_group_url,
+    get_scan_messages_url,
+    is_archive_requested,
+    read_param,
+)
 from dashboard.queries.messages.stack_trace import collapse_library_frames
+from dashboard.queries.messages.visible_scans import ScanScope, load_visible_scans
 from dashboard.queries.queues.urls import build_queue_url
 from dashboard.queries.replays.checks import run_replay_checks
-
-_SORTS: Final = (("count", "Most messages"), ("last_seen", "Last seen"), ("first_seen", "Newest"))
-_SHOWN_UNSCANNED: Final = 10
 
 
 @never_cache
 @require_safe
-@retry_view_if_scan_is_replaced
+@retry_if_rescanned
 def failure_group_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show a group of dead letters that failed in the same way.
 
     The `message` query parameter selects which one is shown as an example, and `show` lists extra fields to display.
     """
     rights, group = get_request_rights(request), _get_group_or_404(request, broker_id)
-    status = get_scan_status(rights, group.broker, group.vhost, group.queue)
+    status = get_scan_status(
+        rights, group.broker, group.vhost, group.queue, is_archive=is_archive_requested(request.GET)
+    )
+    other = load_visible_scans(rights, ScanScope(broker_id, group.vhost, group.queue, not status.is_archive)).scans
     scanned = status.scan.groups.filter(group=group).first() if status.scan else None
     details = DeadLetterGroupDetails(status.scan, scanned, group) if status.scan and scanned else None
     notes = details.list_chart_notes(rights) if details else []
@@ -66,6 +72,8 @@ def failure_group_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         "name": details.summary.name if details else group.title or "Failure group",
         "details": details,
         "history": history,
+        "elsewhere": group.scanned.filter(scan__in=other, count__gt=0).first(),
+        "elsewhere_url": _build_group_url(group, is_archive=not status.is_archive),
     }
     if details is not None:
         acting.record_scan_view_in_audit_log(get_request_actor(request), details.scan)
@@ -99,49 +107,9 @@ def silence_or_unsilence_group(request: HttpRequest, broker_id: int) -> HttpResp
     return redirect(_build_group_url(group))
 
 
-@never_cache
-@require_safe
-def failure_group_list(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
-    """List the dead letters of all scanned queues, grouped by how they failed."""
-    rights, params = get_request_rights(request), request.GET
-    broker = None if broker_id is None else get_broker_or_404(rights, broker_id)
-    vhost, text, show = read_param(params, "vhost"), read_param(params, "text").strip(), params.get("show", "")
-    found, my_teams = list_all_failure_groups(rights, broker_id, vhost), get_user_team_ids(rights.user_id)
-    matching = [row for row in found.rows if row.matches_search(text)]
-    subsets = {
-        "": ("All", matching),
-        "came_back": ("Came back", [row for row in matching if row.scanned.came_back]),
-        "growing": ("Growing", [row for row in matching if row.scanned.growth]),
-    }
-    if my_teams:
-        subsets["mine"] = ("My teams", [row for row in matching if row.team and row.team.pk in my_teams])
-    show = show if show in subsets else ""
-    sort = params["sort"] if params.get("sort") in dict(_SORTS) else "count"
-    unscanned = list_unscanned_queues(rights, broker_id, vhost, [*found.scans, *found.updating])
-    context = {
-        "broker": broker,
-        "vhost": vhost,
-        "found": found,
-        "replays": list_unsuccessful_replays(found.scans),
-        "messages_count": sum(row.scanned.count for row in found.rows),
-        "page": Paginator(sort_rows(subsets[show][1], str(sort)), PAGE_SIZE).get_page(params.get("page")),
-        "chips": [(name, label, len(rows)) for name, (label, rows) in subsets.items()],
-        "show": show,
-        "sort": sort,
-        "sorts": _SORTS,
-        "text": text,
-        "several_brokers": len({scan.broker_id for scan in found.scans}) > 1,
-        "partial": [scan for scan in found.scans if scan.limit_reason],
-        "unscanned": unscanned[:_SHOWN_UNSCANNED],
-        "unscanned_messages": sum(one.messages - (one.scanned or 0) for one in unscanned if one.messages > 0),
-        "unscanned_count": len(unscanned),
-    }
-    return render(request, "letters/all_groups.html", context)
-
-
 def _build_details_context(request: HttpRequest, rights: Rights, details: DeadLetterGroupDetails) -> dict[str, Any]:
     scan, selected, source = details.scan, details.selected_messages, details.summary.source_queue
-    samples = load_sample_messages(scan, details.reader, details.pick_sample_message_positions())
+    samples = load_sample_messages(scan, selected.index, details.reader, details.pick_sample_rows())
     wanted = parse_message_count(request.GET.get("message", ""))
     fields = details.get_displayed_fields(request.GET.getlist("show"))
     shown_names = {field.name for field in fields}
@@ -151,6 +119,10 @@ def _build_details_context(request: HttpRequest, rights: Rights, details: DeadLe
         "actions": get_allowed_actions(rights, scan, details.selection),
         "trace": collapse_library_frames(details.failure.trace),
         "samples": samples,
+        "field_names": selected.index.field_names,
+        "breakdown": build_breakdown(
+            scan, details.selection, selected, read_param(request.GET, "by"), read_param(request.GET, "page")
+        ),
         "sample": next((one for one in samples if one.letter.number == wanted), samples[0] if samples else None),
         "fields": fields,
         "added_fields": request.GET.getlist("show"),
@@ -185,13 +157,11 @@ def _get_group_or_404(request: HttpRequest, broker_id: int) -> FailureGroup:
     return get_failure_group_or_404(rights, get_broker_or_404(rights, broker_id), vhost, queue, key)
 
 
-def _build_group_url(group: FailureGroup) -> str:
-    return get_failure_group_url(group.broker_id, group.vhost, group.queue, group.key)
+def _build_group_url(group: FailureGroup, *, is_archive: bool = False) -> str:
+    return get_failure_group_url(group.broker_id, group.vhost, group.queue, group.key, is_archive=is_archive)
 
 
 urlpatterns: list[URLPattern] = [
-    path("failure-groups", failure_group_list, name="failure_groups"),
-    path("brokers/<id:broker_id>/failure-groups", failure_group_list, name="broker_failure_groups"),
     path("brokers/<id:broker_id>/dead-letters/group", failure_group_page, name="failure_group"),
     path("brokers/<id:broker_id>/dead-letters/group/note", add_group_note, name="failure_group_note"),
     path("brokers/<id:broker_id>/dead-letters/group/silence", silence_or_unsilence_group, name="failure_group_silence"),

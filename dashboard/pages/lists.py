@@ -20,10 +20,12 @@ from dashboard.accounts.guards import build_broker_not_found_error
 from dashboard.accounts.models import User
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.lists.csv_export import export_list_csv
+from dashboard.lists.dead_letters.listing import DEAD_LETTERS
 from dashboard.lists.listing import Listing
 from dashboard.lists.page import build_list_page
 from dashboard.lists.queues.columns import serialize_column_selection
 from dashboard.lists.registry import LISTS
+from dashboard.pages.group_overview import build_group_overview
 from dashboard.pages.responses import CSV, build_download_response
 
 
@@ -56,6 +58,8 @@ def build_list_view(listing: Listing[Any, Any, Any]) -> Callable[..., HttpRespon
         }
         if request.GET.get("part") == "rows":
             return render(request, listing.rows_template, context)
+        if listing is DEAD_LETTERS:
+            context |= build_group_overview(request, broker_id)
         if not listing.swap_template:
             return render(request, listing.template, context)
         # If htmx requests the table, return only the table and the other parts that depend on the query.

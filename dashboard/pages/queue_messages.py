@@ -24,7 +24,8 @@ from brokers.messages import archiving
 from brokers.messages.content import load_content_reader
 from brokers.messages.queue_lock import find_leftover_temporary_policy, get_read_progress
 from brokers.messages.scan import PeekFilter, Scan, group_peeked_messages
-from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan, find_message
+from brokers.messages.scans.segments import find_message
+from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
@@ -38,8 +39,9 @@ from dashboard.confirmations.preview import format_message_count
 from dashboard.pages.queue_header import build_header_context
 from dashboard.pages.responses import build_download_response, redirect_with_full_page_load
 from dashboard.pages.scans import get_queue_or_404, render_dead_letter_queue_page
+from dashboard.queries.messages.archive import get_archive_url
 from dashboard.queries.messages.message_view import encode_message_as_json
-from dashboard.queries.messages.messages_page import SHOWN, MessagesPage, build_archive_page, build_peek_page
+from dashboard.queries.messages.messages_page import SHOWN, MessagesPage, build_peek_page
 from dashboard.queries.messages.peek_callout import (
     MOST,
     USUAL,
@@ -86,8 +88,6 @@ def queue_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
             return _archive_messages(request, broker, queue, count, text)
     except (ActionRefusedError, JobError) as error:
         problem = str(error)
-    if messages is None and not missing:
-        messages = _load_archived_messages(broker, queue)
     return _render_messages_tab(request, broker, queue, callout(), messages, problem)
 
 
@@ -171,7 +171,7 @@ def _archive_messages(request: HttpRequest, broker: Broker, queue: VisibleQueue,
         )
     taken = acting.archive_messages(actor, broker, queue.vhost, queue.name, count, at_most_s=_TAKE_AT_MOST_S)
     messages.success(request, f"Archived {format_message_count(len(taken.ids))}. {taken.fewer}".strip())
-    return redirect_with_full_page_load(request, _build_current_page_url(request, broker, queue))
+    return redirect_with_full_page_load(request, get_archive_url(broker.pk, queue.vhost, queue.name))
 
 
 def _peek_messages(
@@ -216,6 +216,7 @@ def _render_messages_tab(
         "plan": plan,
         "read": read,
         "found": letters,
+        "archived": archiving.get_archived_messages(broker, queue.vhost, queue.name).count(),
         "begin": (request.POST or request.GET).get("from", ""),
         "text": (request.POST or request.GET).get("text", ""),
         # If the broker is unreachable, the callout already shows that error.
@@ -235,11 +236,6 @@ def _render_messages_tab(
     context.update(build_header_context(request, queue, "messages"))
     status = HTTPStatus.UNPROCESSABLE_ENTITY if problem else HTTPStatus.OK
     return render(request, "letters/queue.html", context, status=status)
-
-
-def _load_archived_messages(broker: Broker, queue: VisibleQueue) -> MessagesPage | None:
-    rows = archiving.get_archived_messages(broker, queue.vhost, queue.name)
-    return build_archive_page(rows, clock.now()) if rows.exists() else None
 
 
 def _get_permission_error(rights: Rights, power: Power, broker: Broker, vhost: str) -> str:

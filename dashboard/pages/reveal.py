@@ -17,6 +17,7 @@ from django.views.decorators.http import require_http_methods
 from brokers import clock
 from brokers.messages import archiving
 from brokers.messages.scans import store
+from brokers.messages.scans.segments import find_message
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
@@ -80,8 +81,8 @@ def _find_message(request: HttpRequest, broker: Broker, vhost: str, queue: str, 
             raise ActionRefusedError("This message is no longer in the archive.")
         return convert_archive_row_to_raw_message(row), True
     if "scan" in request.GET:
-        scan = store.find_scan(broker.pk, parse_whole_number(request.GET["scan"]) or 0)
-        stored = store.find_message(scan, digest) if scan and (scan.vhost, scan.queue) == (vhost, queue) else None
+        scan = store.find_latest_scan(broker.pk, vhost, queue)
+        stored = find_message(scan, digest) if scan else None
         if stored is None:
             raise store.ScanUnavailableError
         return stored.letter, not stored.is_body_truncated

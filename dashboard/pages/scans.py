@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
 from dataclasses import replace
-from functools import wraps
 from typing import Any, Final
+from urllib.parse import urlencode
 
 from django.contrib import messages
 from django.core.paginator import Paginator
@@ -20,52 +19,45 @@ from django_htmx.http import HttpResponseClientRefresh
 
 from brokers import clock
 from brokers.messages import archiving
+from brokers.messages.archive_storage import RESTORED
 from brokers.messages.content import load_content_reader
+from brokers.messages.models import Scan
 from brokers.messages.queue_lock import find_leftover_temporary_policy, get_read_progress
 from brokers.messages.scans.index import load_summary
 from brokers.messages.scans.job import get_scan_jobs
 from brokers.messages.scans.removals import get_last_replay_ms
 from brokers.messages.scans.selection import Selection, select_messages
-from brokers.messages.scans.store import MAX_MESSAGES, ScanUnavailableError
+from brokers.messages.scans.store import MAX_MESSAGES, retry_if_rescanned
+from brokers.messages.scans.variants import count_variants
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import describe_missing_permission, get_broker_or_404, require_permission
 from dashboard.accounts.rights import Power, Rights, get_request_rights
 from dashboard.actions import scans as acting
 from dashboard.in_place import get_dialog_parent_url
+from dashboard.lists.dead_letters.unscanned_queues import STATISTICS_DELAY_MS, measure_coverage
 from dashboard.pages.responses import sanitize_local_path
+from dashboard.queries.messages.archive import get_archive_url
+from dashboard.queries.messages.breakdown import build_breakdown
 from dashboard.queries.messages.group_list import build_group_rows
 from dashboard.queries.messages.group_page import split_field_into_label_and_source
 from dashboard.queries.messages.peek_callout import PeekNotice, fetch_peek_notice
 from dashboard.queries.messages.scan_messages import get_allowed_actions, load_messages_for_display
 from dashboard.queries.messages.scan_status import ScanStatus, get_scan_progress, get_scan_status
 from dashboard.queries.messages.selected import (
+    build_place_query,
+    describe_values,
     get_failure_group_url,
     get_scan_messages_url,
+    is_archive_requested,
     parse_message_selection,
     read_param,
 )
+from dashboard.queries.messages.visible_scans import ScanScope, load_visible_scans
 from dashboard.queries.queue_page.visible_queue import VisibleQueue, find_queue
 from dashboard.queries.queues.urls import build_dead_letters_url, build_queue_url
 
 PAGE_SIZE: Final = 50
-# RabbitMQ's statistics can be this much older than the poll that reads them.
-_STATISTICS_DELAY_MS: Final = 15_000
-
-View = Callable[[HttpRequest, int], HttpResponse]
-
-
-def retry_view_if_scan_is_replaced(view: View) -> View:
-    """Decorate a view to retry it once if the queue is rescanned while the view is reading the old scan results."""
-
-    @wraps(view)
-    def wrapper(request: HttpRequest, broker_id: int) -> HttpResponse:
-        try:
-            return view(request, broker_id)
-        except ScanUnavailableError:
-            return view(request, broker_id)
-
-    return wrapper
 
 
 def get_queue_or_404(request: HttpRequest, broker_id: int) -> tuple[VisibleQueue, Broker]:
@@ -87,10 +79,12 @@ def build_scan_context(broker: Broker, vhost: str, queue: str, status: ScanStatu
         "dead": True,
         "found": {"read": status.scan.count if status.scan else 0},
         "whole_url": reverse("pages:whole_letter", args=[broker.pk], query={"vhost": vhost, "name": queue}),
-        "letters_url": build_dead_letters_url(broker.pk, vhost, queue),
+        "letters_url": (get_archive_url if status.is_archive else build_dead_letters_url)(broker.pk, vhost, queue),
+        "place": urlencode(build_place_query(vhost, queue, is_archive=status.is_archive)),
     }
 
 
+@retry_if_rescanned
 def render_dead_letter_queue_page(request: HttpRequest, broker: Broker, queue: VisibleQueue) -> HttpResponse:
     """Show a dead-letter queue's messages, grouped by how they failed.
 
@@ -108,10 +102,7 @@ def render_dead_letter_queue_page(request: HttpRequest, broker: Broker, queue: V
         "may_replay": rights.has_permission(Power.REPLAY, broker.pk, queue.vhost) and queue.detail.type != "stream",
     }
     if status.scan is not None:
-        context |= {
-            "rows": build_group_rows(status.scan),
-            "actions": get_allowed_actions(rights, status.scan, Selection()),
-        } | _find_changes_since_scan(queue, status)
+        context |= _build_groups_context(request, status.scan) | _find_changes_since_scan(queue, status)
     elif status.progress is None:
         context |= {
             "plan": _fetch_peek_notice_for_scan(rights, broker, queue),
@@ -120,16 +111,66 @@ def render_dead_letter_queue_page(request: HttpRequest, broker: Broker, queue: V
     return render(request, "letters/scanned_queue.html", context)
 
 
+@retry_if_rescanned
+def render_archived_groups_page(request: HttpRequest, broker: Broker, vhost: str, name: str) -> HttpResponse:
+    status = get_scan_status(get_request_rights(request), broker, vhost, name, is_archive=True)
+    rows = archiving.get_archived_messages(broker, vhost, name)
+    context = build_scan_context(broker, vhost, name, status) | {
+        "queue_url": build_queue_url(broker.pk, vhost, name),
+        "unscanned": max(0, rows.count() - status.remaining_count),
+        "restored": rows.filter(note__contains=RESTORED).count(),
+        "may_replay": get_request_rights(request).has_permission(Power.REPLAY, broker.pk, vhost),
+        "polled_depth": None,
+    }
+    if status.scan is not None:
+        context |= _build_groups_context(request, status.scan)
+    return render(request, "letters/scanned_queue.html", context)
+
+
+def _build_groups_context(request: HttpRequest, scan: Scan) -> dict[str, Any]:
+    selected, field = select_messages(scan, Selection()), read_param(request.GET, "by")
+    if field:
+        acting.record_scan_view_in_audit_log(get_request_actor(request), scan)
+    return {
+        "rows": build_group_rows(scan),
+        "actions": get_allowed_actions(get_request_rights(request), scan, Selection()),
+        "field_names": selected.index.field_names,
+        "breakdown": field and build_breakdown(scan, Selection(), selected, field, read_param(request.GET, "page")),
+    }
+
+
+def _get_place(request: HttpRequest, broker_id: int) -> tuple[Broker, str, str]:
+    """Return the broker, vhost and queue name in the URL. Requires the peek permission."""
+    rights, vhost = get_request_rights(request), read_param(request.GET, "vhost")
+    broker = get_broker_or_404(rights, broker_id)
+    require_permission(rights, Power.LOOK, broker, vhost)
+    return broker, vhost, read_param(request.GET, "name")
+
+
+def _get_back_url(request: HttpRequest, broker: Broker, vhost: str, name: str) -> str:
+    return sanitize_local_path(request.POST.get("next", "")) or build_dead_letters_url(broker.pk, vhost, name)
+
+
+@require_POST
+def cancel_scan(request: HttpRequest, broker_id: int) -> HttpResponse:
+    place = _get_place(request, broker_id)
+    acting.cancel_scan(get_request_actor(request), *place, is_archive=is_archive_requested(request.GET))
+    return redirect(_get_back_url(request, *place))
+
+
 @never_cache
 @require_POST
 def start_scan(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Start scanning a queue. If the scan has side effects, ask the user to confirm them first."""
+    if is_archive_requested(request.GET):
+        place = _get_place(request, broker_id)
+        if archiving.get_archived_messages(*place).exists():
+            acting.start_scan(get_request_actor(request), *place, MAX_MESSAGES, is_archive=True)
+        return redirect(_get_back_url(request, *place))
     queue, broker = get_queue_or_404(request, broker_id)
     rights = get_request_rights(request)
     require_permission(rights, Power.LOOK, broker, queue.vhost)
-    back_url = sanitize_local_path(request.POST.get("next", "")) or build_dead_letters_url(
-        broker.pk, queue.vhost, queue.name
-    )
+    back_url = _get_back_url(request, broker, queue.vhost, queue.name)
     if "confirmed" not in request.POST:
         plan = _fetch_peek_notice_for_scan(rights, broker, queue)
         # Scanning an empty queue clears the groups of the previous scan.
@@ -144,10 +185,8 @@ def start_scan(request: HttpRequest, broker_id: int) -> HttpResponse:
 @require_safe
 def scan_progress(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Return the progress of a queue's scan for htmx, or reload the page if the scan has ended."""
-    rights, vhost, name = get_request_rights(request), read_param(request.GET, "vhost"), read_param(request.GET, "name")
-    broker = get_broker_or_404(rights, broker_id)
-    require_permission(rights, Power.LOOK, broker, vhost)
-    job = get_scan_jobs(broker.pk, vhost, name).first()
+    broker, vhost, name = _get_place(request, broker_id)
+    job = get_scan_jobs(broker.pk, vhost, name, is_archive=is_archive_requested(request.GET)).first()
     if job is None or not job.is_live:
         return HttpResponseClientRefresh()
     return render(request, "letters/scan_progress_text.html", {"progress": get_scan_progress(job)})
@@ -157,9 +196,7 @@ def scan_progress(request: HttpRequest, broker_id: int) -> HttpResponse:
 @require_http_methods(["GET", "POST"])
 def discard_scan(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Delete a queue's stored scan before it expires."""
-    rights, vhost, name = get_request_rights(request), read_param(request.GET, "vhost"), read_param(request.GET, "name")
-    broker = get_broker_or_404(rights, broker_id)
-    require_permission(rights, Power.LOOK, broker, vhost)
+    broker, vhost, name = _get_place(request, broker_id)
     if request.method == "GET":
         return render(request, "letters/discard_scan.html", build_scan_context(broker, vhost, name, ScanStatus()))
     acting.discard_scan(get_request_actor(request), broker, vhost, name)
@@ -169,26 +206,33 @@ def discard_scan(request: HttpRequest, broker_id: int) -> HttpResponse:
 
 @never_cache
 @require_safe
-@retry_view_if_scan_is_replaced
+@retry_if_rescanned
 def scanned_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """List the scanned messages that match the filters in the URL."""
     rights, vhost, name = get_request_rights(request), read_param(request.GET, "vhost"), read_param(request.GET, "name")
     broker = get_broker_or_404(rights, broker_id)
-    status, selection = get_scan_status(rights, broker, vhost, name), parse_message_selection(request.GET)
+    status = get_scan_status(rights, broker, vhost, name, is_archive=is_archive_requested(request.GET))
+    selection = parse_message_selection(request.GET)
     context, scan = build_scan_context(broker, vhost, name, status), status.scan
     if scan is None:
         return render(request, "letters/scan_messages.html", context)
     acting.record_scan_view_in_audit_log(get_request_actor(request), scan)
-    page = Paginator(select_messages(scan, selection).positions, PAGE_SIZE).get_page(request.GET.get("page"))
-    messages = load_messages_for_display(scan, load_content_reader(name), list(page))
+    selected = select_messages(scan, selection)
+    index, page = selected.index, Paginator(range(selected.count), PAGE_SIZE).get_page(request.GET.get("page"))
+    messages = load_messages_for_display(scan, index, load_content_reader(name), selected.rows[list(page)])
     groups = scan.groups.filter(group__key__in=selection.groups).select_related("group")
     names = [load_summary(scan, group).name for group in groups]
     filters = [
         (", ".join(names) or "Unknown group", replace(selection, groups=())),
         (
-            f"{split_field_into_label_and_source(selection.field)[0]} = {selection.value}",
-            replace(selection, field="", value=""),
+            f"{split_field_into_label_and_source(selection.field)[0]} = {describe_values(selection.values)}",
+            replace(selection, field="", values=()),
         ),
+        (
+            describe_values([one.text for one in count_variants(index, selected.mask)]) or "Selected variants",
+            replace(selection, variants=()),
+        ),
+        (f"Contains {selection.text}", replace(selection, text="")),
         ("Came back", replace(selection, came_back=False)),
         ("Selected messages", replace(selection, digests=())),
     ]
@@ -197,13 +241,18 @@ def scanned_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         "shown": list(zip(messages, [*(message.number for message in messages[1:]), None], strict=False)),
         "selection": selection,
         "group_name": names[0] if len(names) == 1 else "",
-        "group_url": get_failure_group_url(broker.pk, vhost, name, groups[0].group.key) if len(names) == 1 else "",
+        "group_url": get_failure_group_url(broker.pk, vhost, name, groups[0].group.key, is_archive=scan.is_archive)
+        if len(names) == 1
+        else "",
         "chips": [(label, get_scan_messages_url(scan, without)) for label, without in filters if without != selection],
-        "hidden": [
-            (key, value) for key, values in request.GET.lists() if key not in {"text", "page"} for value in values
-        ],
+        "hidden": [(key, value) for key, values in request.GET.lists() if key not in {"q", "page"} for value in values],
         "actions": get_allowed_actions(rights, scan, selection),
+        "checked_params": get_allowed_actions(rights, scan, Selection()).params,
     }
+    if selection.query or selection.text:
+        visible = load_visible_scans(rights, ScanScope(broker.pk, vhost, name, scan.is_archive))
+        cut_count = int((index.records["is_cut"] & index.remaining_mask).sum())
+        context |= {"coverage": measure_coverage(rights, visible), "cut_count": cut_count}
     return render(request, "letters/scan_messages.html", context)
 
 
@@ -232,7 +281,7 @@ def _find_changes_since_scan(queue: VisibleQueue, status: ScanStatus) -> dict[st
     ):
         return changes
     last_read_ms = max(scan.scanned_ms or 0, get_last_replay_ms(scan))
-    if snapshot.at_ms >= last_read_ms + _STATISTICS_DELAY_MS:
+    if snapshot.at_ms >= last_read_ms + STATISTICS_DELAY_MS:
         unacked = queue.get_metric("unacked")
         changes["unacked"] = int(unacked) if unacked > 0 else None
         changes["polled_depth"] = (
@@ -244,6 +293,7 @@ def _find_changes_since_scan(queue: VisibleQueue, status: ScanStatus) -> dict[st
 urlpatterns: list[URLPattern] = [
     path("brokers/<id:broker_id>/dead-letters/scan", start_scan, name="scan"),
     path("brokers/<id:broker_id>/dead-letters/scan/progress", scan_progress, name="scan_progress"),
+    path("brokers/<id:broker_id>/dead-letters/scan/cancel", cancel_scan, name="scan_cancel"),
     path("brokers/<id:broker_id>/dead-letters/scan/discard", discard_scan, name="scan_discard"),
     path("brokers/<id:broker_id>/dead-letters/messages", scanned_messages_page, name="scan_messages"),
 ]

@@ -26,7 +26,6 @@ from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.routing_keys import BudgetSpentError
 from brokers.registry.models import Broker
 from brokers.topology.reading import get_possibly_stale_topology
-from dashboard import formats
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission
 from dashboard.accounts.rights import Power, get_request_rights
@@ -51,7 +50,20 @@ from dashboard.queries.replays.redeliveries import fetch_redelivery_warning
 from dashboard.queries.replays.replay_targets import list_target_queue_names
 
 _VERBS: Final = {"": "Replay", "inbox": "Archive", "nowhere": "Delete"}
-_SELECTION_FIELDS: Final = ("vhost", "name", "scan", "group", "digest", "text", "field", "value", "came_back")
+_SELECTION_FIELDS: Final = (
+    "vhost",
+    "name",
+    "scan",
+    "group",
+    "digest",
+    "text",
+    "field",
+    "value",
+    "came_back",
+    "archived",
+    "variant",
+    "q",
+)
 
 
 @never_cache
@@ -67,15 +79,19 @@ def replay_archive_or_delete_dialog(request: HttpRequest, broker_id: int, away: 
     try:
         found = find_selected_messages(rights, broker, query)
     except ScanUnavailableError as error:
-        return _render_action_error(request, away, error.sentence, build_dead_letters_url(broker.pk, vhost, queue))
+        return render_action_error(
+            request, _VERBS[away], error.sentence, build_dead_letters_url(broker.pk, vhost, queue)
+        )
     # A list posts its checkboxes. Without any, the selection would be the whole scan.
     if request.method == "POST" and "shown" not in request.POST and not ({"digest", "group"} & set(request.POST)):
-        return _render_action_error(request, away, "Select at least one message or failure group.", found.back_url)
-    if not found.selected.count:
-        return _render_action_error(
-            request, away, "These messages were already replayed, archived or deleted.", found.back_url
+        return render_action_error(
+            request, _VERBS[away], "Select at least one message or failure group.", found.back_url
         )
-    query["scan"] = str(found.scan.pk)
+    if not found.selected.count:
+        return render_action_error(
+            request, _VERBS[away], "These messages were already replayed, archived or deleted.", found.back_url
+        )
+    query["scan"] = str(found.selected.scan_id)
     job_request = limit_to_selection(ReplayRequest(vhost, found.scan.queue, away=away), found.scan, found.selected)
     context: dict[str, Any] = {"broker": broker, "found": found, "away": away, "verb": _VERBS[away]}
     context["selection_fields"] = [(name, value) for name, values in query.lists() for value in values]
@@ -212,22 +228,14 @@ def _build_replay_target_form(request: HttpRequest, found: ScanSelection) -> Sel
 
 
 def _build_dialog_context(context: dict[str, Any]) -> dict[str, Any]:
-    found = context["found"]
-    facts = [("Queue", found.scan.queue)]
-    if found.title:
-        facts.append(("Failure group", found.title))
-    if found.selection.field:
-        facts.append(("Filter", f"{found.selection.field} = {found.selection.value}"))
-    if found.selection.text:
-        facts.append(("Containing", found.selection.text))
-    facts.append(("Scanned", formats.format_time_with_seconds(found.scan.scanned_ms, now_ms=clock.now_ms())))
+    facts = context["found"].facts
     return (
         dict.fromkeys(("form", "summary", "prompt", "problem", "todo", "button", "checks")) | context | {"facts": facts}
     )
 
 
-def _render_action_error(request: HttpRequest, away: Away, problem: str, back_url: str) -> HttpResponse:
-    context = {"title": f"{_VERBS[away]} messages", "problem": problem, "back_url": back_url}
+def render_action_error(request: HttpRequest, verb: str, problem: str, back_url: str) -> HttpResponse:
+    context = {"title": f"{verb} messages", "problem": problem, "back_url": back_url}
     return render(request, "replays/unavailable.html", context)
 
 

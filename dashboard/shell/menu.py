@@ -132,8 +132,8 @@ DEAD_LETTERS = Section(
     "dead",
     "d",
     (
-        _build_list_page("Queues", "dead_letters", "letters", "whole_letter", "scan", "scan_*"),
-        _build_list_page("Failure groups", "failure_groups", "failure_group", "failure_group_*"),
+        _build_list_page("Failures", "dead_letters", "letters", "whole_letter", "scan", "scan_*", "failure_group*"),
+        _build_list_page("Search", "message_search"),
         Page("Archive", "inbox", "broker_inbox", ("inbox_*",)),
         REPLAYS,
     ),

@@ -11,6 +11,7 @@ import pytest
 from django.core.management import call_command
 
 from brokers.alerts.models import Rule
+from brokers.messages.archiving import archive_messages
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.cli import client
@@ -150,3 +151,12 @@ def test_errors_explain_what_to_do(warren, live_server):
         status, output, error = warren(*arguments)
         assert (status, output, message in error) == (expected, "", True), (arguments, error)
     assert run_command_if_remote(["up"]) is None
+
+
+def test_search_prints_the_story_of_a_message(warren, watched_broker, vhost, shop):
+    shop.dead_letter([b'{"order": 991234}', b"{}"])
+    archive_messages(watched_broker, vhost, "dead", 2, "sam")
+    status, table, summary = warren("search", "order", "991234", "--broker", "shop")
+    assert (status, summary) == (0, "Searched 2 messages and found 1.\n")
+    assert table.index("order 991234") < table.index("Rejected by a consumer") < table.index("archived by sam")
+    assert warren("search", "order:1")[:2] == (1, "")

@@ -9,7 +9,6 @@ from brokers.content.models import FailureMapping
 from brokers.jobs.models import Job
 from brokers.messages.replay.dry_run import Duplicates, dry_run_replay
 from brokers.messages.replay.spec import Spec, Target
-from brokers.messages.scans.store import read_messages
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from tests.libraries.samples import BODY, PROPERTIES, RECEIVED, SAMPLES, Sample
@@ -18,7 +17,7 @@ from tests.replays.dialogs import Dialog
 from tests.replays.test_selections import url
 from tests.support.builders import make_user
 from tests.support.letters import Shop, replay, run_job_inline
-from tests.support.scans import scan_queue
+from tests.support.scans import read_messages, scan_queue
 
 pytestmark = pytest.mark.slow
 SOURCE = Target("own_queue")

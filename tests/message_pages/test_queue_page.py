@@ -113,7 +113,7 @@ def test_archiving_moves_messages_and_shows_the_count(here: Broker, vhost: str, 
     client = client_of(make_user("a", Role.ADMINISTRATOR))
     page = client.post(build_queue_url(here, vhost), {"do": "take", "count": "4"}, follow=True).content.decode()
     assert "Archived 4 messages." in page
-    assert "4 archived messages" in page
+    assert "Put back 4…" in page
     assert InboxLetter.objects.count() == 4
     assert shop.count("dead") == 5
 

@@ -11,7 +11,6 @@ from brokers.messages.peek_planning import QueueProperties, build_peek_plan
 from brokers.messages.peeking import PeekedMessage, PeekReport, peek_queue
 from brokers.messages.scan import (
     MOST_GROUPS,
-    SPANS,
     FailureGroupCounter,
     PeekFilter,
     group_peeked_messages,
@@ -47,7 +46,7 @@ def build_rejected_properties(error: str, time_s: int = 1_790_000_000, queue: st
 
 
 def add(tally: FailureGroupCounter, position: int, properties: bytes, body: bytes) -> None:
-    tally.add(position, properties, ContentReader().read(RawMessage(b"", b"", properties, body)))
+    tally.add(position, ContentReader().read(RawMessage(b"", b"", properties, body)))
 
 
 def test_messages_with_the_same_cause_form_one_group() -> None:
@@ -61,19 +60,8 @@ def test_messages_with_the_same_cause_form_one_group() -> None:
         )
     add(tally, 31, build_rejected_properties("CardRefused: the card is not valid", 1100), b"{}")
     largest, other = tally.list_groups()
-    assert (largest.count, largest.first_s, largest.last_s, largest.sample) == (30, 1000, 1029, 1)
+    assert (largest.count, largest.sample) == (30, 1)
     assert (other.count, other.sample) == (1, 31)
-    assert sum(largest.died) == 30
-    assert len(largest.died) == len(other.died) <= SPANS
-
-
-def test_histogram_of_failure_times_has_a_limited_size() -> None:
-    tally = FailureGroupCounter()
-    for time_s in (1_790_000_000, 1_790_000_001, 1_500_000_000, 1_790_086_400):
-        add(tally, 1, build_rejected_properties("Gone", time_s), b"")
-    (found,) = tally.list_groups()
-    assert len(found.died) <= SPANS
-    assert (found.died[0], sum(found.died)) == (1, 4)
 
 
 def test_number_of_groups_is_limited() -> None:
@@ -81,13 +69,6 @@ def test_number_of_groups_is_limited() -> None:
     for number in range(MOST_GROUPS + 7):
         add(tally, 1, build_rejected_properties("Gone", queue=f"queue-{number}"), b"")
     assert (len(tally.list_groups()), tally.ungrouped) == (MOST_GROUPS, 7)
-
-
-def test_message_without_a_death_header_has_no_failure_time() -> None:
-    tally = FailureGroupCounter()
-    add(tally, 1, b"\0\0", b"plain")
-    (found,) = tally.list_groups()
-    assert (found.count, found.first_s, found.died) == (1, None, ())
 
 
 @pytest.mark.django_db

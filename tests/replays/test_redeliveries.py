@@ -12,7 +12,6 @@ from django.test import Client
 
 from brokers.messages.models import InboxLetter
 from brokers.messages.scans.job import refresh_scan
-from brokers.messages.scans.store import read_messages
 from dashboard.accounts import tokens
 from dashboard.accounts.models import Role
 from tests.message_pages.conftest import register_queue
@@ -22,7 +21,7 @@ from tests.replays.test_selections import run_job, url
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.letters import Shop, register_test_broker
-from tests.support.scans import scan_queue
+from tests.support.scans import read_messages, scan_queue
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
 GROUPS = ("Timeout", "Declined", "Deadlock", "Currency", "Parse")

@@ -49,7 +49,7 @@ def reads(monkeypatch: pytest.MonkeyPatch) -> list[bytes]:
 
 def url(scan: Scan, action: str, group: int | None = None, **more: str) -> str:
     """Return a dialog's URL. `group` is the rank of a failure group by size, among those that still have messages."""
-    query = {"vhost": scan.vhost, "name": scan.queue, "scan": scan.pk, **more}
+    query = {"vhost": scan.vhost, "name": scan.queue, "scan": scan.revision, **more}
     if group is not None:
         query["group"] = select_messages(scan, Selection()).group_keys[group]
     return f"/brokers/{scan.broker_id}/dead-letters/{action}?{urlencode(query)}"
@@ -121,7 +121,7 @@ def test_api_replays_messages_selected_from_a_scan(here: Broker, vhost: str, sho
     fill_with_failures(shop, 20)
     scan = scan_queue(here, vhost)
     token = tokens.create_token(make_user("api", (Role.ADMINISTRATOR, None, "")), "test")[0]
-    body = {"broker_id": here.pk, "vhost": vhost, "queue": "dead", "scan_id": scan.pk, "dry_run": True}
+    body = {"broker_id": here.pk, "vhost": vhost, "queue": "dead", "scan_id": scan.revision, "dry_run": True}
 
     def post(**more: object) -> tuple[int, dict[str, object]]:
         response = Client().post(
@@ -132,7 +132,7 @@ def test_api_replays_messages_selected_from_a_scan(here: Broker, vhost: str, sho
     assert post(filters={"text": "Read timed out"})[1]["chosen"] == 9
     assert post(filters={"text": "no such text"})[0] == 422
     assert post(filters={"reason": "rejected"})[0] == 422
-    assert post(scan_id=scan.pk + 1)[0] == 409
+    assert post(scan_id=scan.revision + 1)[0] == 409
 
 
 def test_edit_that_breaks_json_needs_confirmation(here: Broker, vhost: str, shop: Shop, admin: Client) -> None:
@@ -151,6 +151,7 @@ def test_edit_that_breaks_json_needs_confirmation(here: Broker, vhost: str, shop
 def test_outdated_dialog_offers_to_reload(here: Broker, vhost: str, shop: Shop, admin: Client) -> None:
     shop.channel.basic_publish("", "dead", b"body")
     outdated = url(scan_queue(here, vhost), "replay")
+    Scan.objects.all().delete()
     scan_queue(here, vhost)
     assert 'href="/group?a=1">Reload page' in admin.get(outdated, headers={"Warren-Dialog": "/group?a=1"}).text
     assert "Reload page" not in admin.get(outdated).text

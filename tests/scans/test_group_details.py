@@ -7,9 +7,11 @@ import traceback
 
 import numpy as np
 import pytest
+from msgspec import msgpack
 
 from brokers.messages.scans.extract import extract_index_entry
 from brokers.messages.scans.fields import FieldCollector, select_distinctive_fields, summarize_fields
+from brokers.messages.scans.index import RECORD, ScanIndex
 from dashboard.queries.messages.histogram import EventMarker, build_histogram
 from dashboard.queries.messages.stack_trace import collapse_library_frames
 from tests.content.samples import build_content_reader, build_sample_message
@@ -79,11 +81,15 @@ def test_histogram_counts_every_failure() -> None:
 
 def test_field_that_distinguishes_a_group_is_found() -> None:
     """One customer causes the last group, in a field that is unique in thousands of earlier messages."""
-    collector, inside = FieldCollector(), np.arange(3000) >= 2900
-    for row in range(3000):
-        customer = "c-7" if inside[row] and row % 10 else f"c-{row}x"
-        collector.add(row, int(inside[row]), {"body.customer": customer, "body.id": str(row), "body.shop": "eu"})
-    [field] = select_distinctive_fields(summarize_fields(collector.build_columns(3000), inside, ~inside))
+    index, inside = ScanIndex(bytearray(3000 * RECORD.itemsize)), np.arange(3000) >= 2900
+    index.records["group"] = inside
+    customers = ["c-7" if inside[row] and row % 10 else f"c-{row}x" for row in range(3000)]
+    columns = {"body.customer": customers, "body.id": list(map(str, range(3000))), "body.shop": ["eu"] * 3000}
+    collector = FieldCollector(index)
+    for step in (collector.learn, collector.encode):
+        for rows in (slice(start, start + 250) for start in range(0, 3000, 250)):
+            step(rows, {name: msgpack.encode(dict(enumerate(values[rows]))) for name, values in columns.items()})
+    [field] = select_distinctive_fields(summarize_fields(collector.columns, inside, ~inside))
     assert (field.name, [(value.value, value.count) for value in field.values]) == ("body.customer", [("c-7", 90)])
 
 

@@ -23,7 +23,7 @@ from tests.support.scans import fill_with_failures, run_scan_jobs, scan_queue
 
 
 def fetch_page_text(client: Client, url: str) -> str:
-    response = client.get(url)
+    response = client.get(url, follow=True)
     assert response.status_code == 200
     main = response.content.decode().partition("<main")[2]
     return " ".join(unescape(re.sub(r"<[^>]+>", " ", main)).split())
@@ -50,7 +50,7 @@ def test_stored_scan_can_be_browsed_without_contacting_the_broker(
     Broker.objects.update(management_url="http://127.0.0.1:1")
 
     assert "Replay 90…" in fetch_page_text(admin, page)
-    assert "Replay 200… Archive 200… Delete 200…" in fetch_page_text(admin, page)
+    assert "Replay 200… Archive 200… Export 200… Delete 200…" in fetch_page_text(admin, page)
     group = fetch_page_text(admin, find_group_url("SocketTimeoutException"))
     assert "Read timed out after 2000 ms calling POST /v2/captures/90" in group
     assert "Show 3 library frames" in group
@@ -65,7 +65,7 @@ def test_stored_scan_can_be_browsed_without_contacting_the_broker(
     assert "Replay 1…" in fetch_page_text(admin, f"{messages}&text=%22order_id%22:+%22ord-123%22")
     assert "Replay 14…" in fetch_page_text(admin, f"{messages}&field=body.currency&value=XAU")
     assert "No matching messages" in fetch_page_text(admin, f"{messages}&field=nothing&group=%00&digest=zz&page=x")
-    assert "200 messages in 8 failure groups, from 1 scanned queue" in fetch_page_text(admin, "/failure-groups")
+    assert "200 messages in 8 groups" in fetch_page_text(admin, "/failure-groups")
     assert "NullPointer" not in fetch_page_text(admin, "/failure-groups?text=deadlock")
     assert set(AuditEntry.objects.filter(action__startswith="letters").values_list("action", "outcome")) == {
         ("letters.scan", "done")
@@ -151,5 +151,5 @@ def test_group_list_offers_a_rescan_if_the_queue_has_grown(here: Broker, vhost: 
     run_scan_jobs()
     append_snapshot(here, {Kind.QUEUE: [build_dead_letter_queue(vhost, "dead", ("work",), ready=830)]})
     page = fetch_page_text(admin, "/failure-groups")
-    assert "These groups don’t include 630 unscanned messages" in page
-    assert "830 200 scanned Rescan" in page
+    assert "630 messages were not scanned. Scanned 200" in page
+    assert "630 Rescan" in page

@@ -21,7 +21,7 @@ from brokers.messages.scans.selection import Selection, select_messages
 from brokers.registry.models import Broker
 from tests.message_pages.conftest import register_queue
 from tests.support.letters import Shop, replay, run_job_inline
-from tests.support.scans import scan_queue
+from tests.support.scans import read_messages, scan_queue
 
 
 def test_content_is_encrypted_and_survives_key_rotation(
@@ -42,7 +42,7 @@ def test_content_is_encrypted_and_survives_key_rotation(
     settings.WARREN_SECRET_KEYS = [new_key, *old_keys]
     call_command("rotate_keys", stdout=StringIO())
     settings.WARREN_SECRET_KEYS = [new_key]
-    assert [one.letter.body for one in store.read_messages(Scan.objects.get(), range(1, 10))] == shop.bodies("dead")
+    assert [one.letter.body for one in read_messages(Scan.objects.get(), range(1, 10))] == shop.bodies("dead")
 
 
 def test_expired_scan_is_deleted_but_its_history_remains(here: Broker, vhost: str, shop: Shop) -> None:
@@ -67,7 +67,7 @@ def test_scan_storage_respects_size_limits(
     scan = scan_queue(here, vhost)
     assert (scan.count, scan.depth, shop.count("dead")) == (10, 11, 11)
     assert "stores at most" in scan.limit_reason
-    assert [(one.is_body_truncated, one.size) for one in store.read_messages(scan, [10])] == [(True, MAX_BYTES + 9)]
+    assert [(one.is_body_truncated, one.size) for one in read_messages(scan, [10])] == [(True, MAX_BYTES + 9)]
     assert select_messages(scan, Selection(groups=(analysis.OTHER,))).count == 4
 
     monkeypatch.setattr(store, "MAX_TOTAL_BYTES", scan.stored_bytes)
@@ -79,8 +79,8 @@ def test_identical_messages_are_counted_separately(here: Broker, vhost: str, sho
     for _ in range(3):
         shop.channel.basic_publish("", "work", b"same")
     scan = scan_queue(here, vhost, "work")
-    digest = store.read_messages(scan, [1])[0].digest
-    assert select_messages(scan, Selection(digests=(digest, digest))).positions == [1, 2]
+    digest = read_messages(scan, [1])[0].digest
+    assert select_messages(scan, Selection(digests=(digest, digest))).rows.tolist() == [0, 1]
     replay(here, vhost, "work", target=Target("inbox"), first=1)
     assert select_messages(refresh_scan(scan), Selection()).count == 2
 
@@ -94,12 +94,15 @@ def test_scan_leaves_messages_in_the_queue(here: Broker, vhost: str, shop: Shop,
     assert "limited to 2" in scan_queue(here, vhost, kind, limit=2).limit_reason
     scan = scan_queue(here, vhost, kind)
     assert scan.limit_reason == ""
-    assert [one.letter.body for one in store.read_messages(scan, range(1, 9))] == [b"0", b"1", b"2", b"3", b"4"]
+    assert [one.letter.body for one in read_messages(scan, range(1, 9))] == [b"0", b"1", b"2", b"3", b"4"]
 
 
-def test_interrupted_scan_does_not_read_the_queue_twice(here: Broker, vhost: str, shop: Shop) -> None:
+def test_interrupted_scan_does_not_read_the_queue_twice(
+    here: Broker, vhost: str, shop: Shop, monkeypatch: pytest.MonkeyPatch
+) -> None:
     job, ending = start_scan(here, vhost, "dead", 100, "maya"), threading.Event()
-    ending.set()
+    load_reader = analysis.load_content_reader
+    monkeypatch.setattr(analysis, "load_content_reader", lambda queue: ending.set() or load_reader(queue))
     lease = worker._acquire_job_lease(job.pk)
     assert lease is not None
     worker.run_job(job.pk, lease, ending)

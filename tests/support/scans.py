@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Iterator
+from collections.abc import Container, Iterable, Iterator
 
 import pika
 
@@ -12,6 +12,7 @@ from brokers.jobs.models import LIVE, Job
 from brokers.messages.models import Scan
 from brokers.messages.scans import SCAN, store
 from brokers.messages.scans.job import start_scan
+from brokers.messages.scans.segments import iter_scanned_messages
 from brokers.registry.models import Broker
 from tests.support.letters import Shop, run_job_inline
 
@@ -47,6 +48,11 @@ def run_scan_jobs() -> list[Job]:
     return [run_job_inline(job) for job in Job.objects.filter(kind=SCAN, state__in=LIVE)]
 
 
+def run_replay_job() -> Job:
+    """Run the replay that a page has just started."""
+    return run_job_inline(Job.objects.get(kind="replay", state__in=LIVE))
+
+
 def scan_queue(broker: Broker, vhost: str, queue: str = "dead", limit: int = store.MAX_MESSAGES) -> Scan:
     """Scan a queue, and return the result."""
     job = run_job_inline(start_scan(broker, vhost, queue, limit, "maya"))
@@ -54,6 +60,18 @@ def scan_queue(broker: Broker, vhost: str, queue: str = "dead", limit: int = sto
     assert job.state == "done", job.sentence
     assert scan is not None
     return scan
+
+
+def read_messages(scan: Scan, positions: Container[int]) -> list[store.StoredMessage]:
+    return [message for message in iter_scanned_messages(scan) if message.position in positions]
+
+
+def publish_failures(shop: Shop, failures: Iterable[tuple[str, object]], queue: str = "dead") -> None:
+    """Publish (error, body) pairs, as a consumer that republishes its failures does."""
+    for error, body in failures:
+        headers = {"x-exception-message": error, "x-original-exchange": "orders", "x-original-routingKey": "order.eu"}
+        properties = pika.BasicProperties("application/json", headers=headers, timestamp=int(time.time()))
+        shop.channel.basic_publish("", queue, json.dumps(body).encode(), properties)
 
 
 def generate_spring_failures(total: int) -> Iterator[tuple[bytes, pika.BasicProperties]]:

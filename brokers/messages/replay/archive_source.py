@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from brokers import clock
 from brokers.jobs.running_job import RunningJob
 from brokers.messages import archive_storage
 from brokers.messages.models import InboxLetter, Place
@@ -90,6 +91,8 @@ class ArchiveSource:
             row.body = b"" if left else row.body
             rows.append(row)
         InboxLetter.objects.bulk_update(rows, ["place", "job", "note", "body"], batch_size=200)
+        departed = InboxLetter.objects.filter(pk__in=[row.pk for row in rows if row.place != Place.HERE])
+        departed.update(left_ms=clock.now_ms(), left_by=self._job.by_whom)
 
     def remove_messages(self, messages: Sequence[SourceMessage]) -> None:
         """Do nothing, because `record_outcomes` already removes the messages from the archive."""

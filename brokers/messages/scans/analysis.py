@@ -1,179 +1,166 @@
-"""Analyzes a scan's stored messages, grouping similar failures and building a search index."""
+"""Analyzes the messages of a draft, and makes the draft the current scan."""
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Hashable, Sequence
-from dataclasses import dataclass, field
-from typing import Final, TypeVar
+from collections.abc import Hashable, Iterable, Iterator
+from typing import Any, Final, TypeVar
 
+import msgspec
 import numpy as np
 from django.db.models import Sum
-from django.db.models.fields.json import KT
 from django.db.models.functions import Length
 
-from brokers.jobs.models import Job
 from brokers.jobs.running_job import RunningJob
 from brokers.messages.content import ContentReader, load_content_reader
-from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanChunk, ScanGroup
-from brokers.messages.replay import dead_lettered_again
-from brokers.messages.replay.replay_job import build_queue_lock_key
-from brokers.messages.replay.spec import REPLAY
-from brokers.messages.replay.watch.results import classify_arrivals_in_scan
+from brokers.messages.models import Scan, ScanChunk
 from brokers.messages.scans import store
-from brokers.messages.scans.extract import extract_index_entry, get_analysis_version, summarize_group
-from brokers.messages.scans.fields import FieldCollector
-from brokers.messages.scans.index import RECORD, GroupSummary, Route, ScanIndex, save_index
-from brokers.messages.scans.regrouping import Regrouping
-from brokers.messages.scans.removals import update_group_counts
-
-MAX_GROUPS: Final = 500
-# The key of the group that collects the messages of all further groups.
-OTHER: Final = "other"
-_OTHER_SUMMARY: Final = GroupSummary(
-    "Other failures", "Other failures", f"Messages beyond the first {MAX_GROUPS} groups"
+from brokers.messages.scans.draft import Draft, renumber
+from brokers.messages.scans.extract import ERROR, extract_index_entry, get_analysis_version
+from brokers.messages.scans.fields import Column, FieldCollector
+from brokers.messages.scans.group_rows import (
+    MAX_GROUPS,
+    OTHER,
+    build_scan_groups,
+    record_repeated_failures,
+    save_scan_groups,
 )
+from brokers.messages.scans.index import ScanIndex, Segment
+from brokers.messages.scans.regrouping import Regrouping
+from brokers.messages.scans.removals import close_removal_events
+from brokers.messages.scans.values import Fields, decode_column, iter_fields, write_entries
+from brokers.messages.scans.variants import VariantFinder
+
+_ANALYZED_COLUMNS: Final = ["group", "failed_s", "route", "token", "replays", "is_cut", "content"]
 
 K = TypeVar("K", bound=Hashable)
 
 
-@dataclass(slots=True)
-class _ScanIndexBuilder:
-    """Builds the index of the messages in a queue scan.
+def analyze_scan(scan: Scan, draft: Draft, running: RunningJob) -> None:
+    """Group and index a draft's new messages, or all of them if the settings have changed, and save the scan.
 
-    To save space, repeated values such as routes are stored once and referred to by number.
+    Raises StopJob and ScanUnavailableError.
     """
-
-    reader: ContentReader
-    regrouping: Regrouping
-    fields: FieldCollector = field(default_factory=FieldCollector)
-    digests: bytearray = field(default_factory=bytearray)
-    records: list[tuple[int, ...]] = field(default_factory=list)
-    groups: dict[str, int] = field(default_factory=dict)
-    routes: dict[Route | None, int] = field(default_factory=dict)
-    tokens: dict[str, int] = field(default_factory=lambda: {"": 0})
-
-    def add(self, message: store.StoredMessage) -> str:
-        """Add a message to the index, and return its searchable text."""
-        content = extract_index_entry(self.reader, message.letter)
-        self.regrouping.add_message(message, content.group_key, content.failed_s)
-        has_room = content.group_key in self.groups or len(self.groups) < MAX_GROUPS
-        group = _get_or_assign_index(self.groups, content.group_key if has_room else OTHER)
-        route, token = (
-            _get_or_assign_index(self.routes, content.route),
-            _get_or_assign_index(self.tokens, content.replay_token),
-        )
-        self.fields.add(len(self.records), group, content.fields)
-        self.digests += bytes.fromhex(message.digest)
-        self.records.append((group, content.failed_s or 0, message.size, route, token, content.replays))
-        return content.search_text
-
-    def build_index(self) -> ScanIndex:
-        records = np.array(self.records, RECORD)
-        return ScanIndex(bytes(self.digests), records, list(self.groups), list(self.routes), list(self.tokens))
-
-
-def analyze_scan(scan: Scan, running: RunningJob, previous: Scan | None = None) -> None:
-    """Group and index the messages in a queue scan, and make it the queue's current scan.
-
-    If `previous` is given, that older scan is marked as expired. Raises StopJob if the job is stopped.
-    """
-    reader = load_content_reader(scan.queue)
+    reader, index = load_content_reader(scan.queue), draft.index
+    version, regrouping = get_analysis_version(reader), Regrouping(scan, reader)
+    if scan.version != version:
+        with running.transaction():
+            Scan.objects.filter(pk=scan.pk).update(version="")
+    _Analyzer(scan, index, reader, regrouping).analyze_segments(running, is_outdated=scan.version != version)
+    chunks = {
+        ScanChunk.Kind.FIELDS: store.encrypt_value(scan, (index.revision, _compare_messages(scan, index, running)))
+    }
+    chunks[ScanChunk.Kind.INDEX] = store.encrypt_value(scan, index)
+    groups, growth = build_scan_groups(scan, index, reader), _count_growth(scan, draft)
+    changes: dict[str, Any] = {"version": version, "revision": index.revision, "removed": b"", "removals_state": ""}
+    if draft.read:
+        changes |= msgspec.structs.asdict(draft.read)
+        changes |= {"previous_ms": scan.scanned_ms, "expires_ms": draft.read.scanned_ms + store.KEPT_MS}
     with running.transaction():
-        Scan.objects.filter(pk=scan.pk).update(version="")
-        scan.chunks.filter(kind=ScanChunk.Kind.SEARCH_TEXT).delete()
-    collector = _ScanIndexBuilder(reader, Regrouping(scan, previous, reader))
-    for messages in store.iter_message_chunks(scan):
-        texts = []
-        for message in messages:
-            running.raise_if_stop_requested()
-            texts.append(collector.add(message))
-        store.write_chunk(scan, ScanChunk.Kind.SEARCH_TEXT, texts, messages[0].position)
-        running.save_progress(counts={"analyzed": messages[-1].position, "total": scan.count})
-    index = collector.build_index()
-    columns = list(collector.fields.build_columns(len(index)))
-    summaries = _summarize_failure_groups(scan, index, reader)
-    if not scan.is_ready:
-        classify_arrivals_in_scan(scan)
-    with running.transaction():
-        scan.chunks.filter(kind__in=[ScanChunk.Kind.INDEX, ScanChunk.Kind.FIELDS]).delete()
-        save_index(scan, index)
-        store.write_chunk(scan, ScanChunk.Kind.FIELDS, columns)
-        groups = _save_failure_groups(scan, index, summaries, previous)
+        current = Scan.objects.filter(pk=scan.pk, expires_ms__gt=0)
+        if not current.update(is_ready=True, **changes):
+            raise store.ScanUnavailableError
+        if draft.read:
+            close_removal_events(scan, draft.read.scanned_ms)
+        scan.chunks.filter(kind__in=[*chunks, ScanChunk.Kind.DRAFT]).delete()
+        for kind, sealed in chunks.items():
+            scan.chunks.create(kind=kind, first=1, sealed=sealed)
+        current.update(stored_bytes=scan.chunks.aggregate(size=Sum(Length("sealed")))["size"])
+        scan.refresh_from_db()
+        save_scan_groups(scan, index, groups, growth)
         for scanned in groups:
-            collector.regrouping.copy_history(scanned.group)
-        _record_repeated_failures(scan, index, groups)
-        scan.version, scan.is_ready, scan.removals_state = get_analysis_version(reader), True, ""
-        scan.stored_bytes = scan.chunks.aggregate(size=Sum(Length("sealed")))["size"]
-        if previous is not None:
-            scan.previous_ms = previous.scanned_ms
-            Scan.objects.filter(pk=previous.pk).update(is_ready=False, expires_ms=0)
-        scan.save(update_fields=["version", "is_ready", "removals_state", "stored_bytes", "previous_ms"])
+            regrouping.copy_history(scanned.group)
+        record_repeated_failures(scan, index, groups)
 
 
-def _get_or_assign_index(numbers: dict[K, int], value: K) -> int:
-    return numbers.setdefault(value, len(numbers))
+class _Analyzer:
+    """Fills in an index's rows. Repeated values such as routes are stored once and referred to by number."""
+
+    def __init__(self, scan: Scan, index: ScanIndex, reader: ContentReader, regrouping: Regrouping) -> None:
+        self._scan, self._index, self._reader, self._regrouping = scan, index, reader, regrouping
+        self._groups, self._tokens = _number(index.group_keys), _number(index.tokens or [""])
+        # Encoded routes need much less memory.
+        self._routes = _number(map(bytes, msgspec.msgpack.decode(index.packed_routes, type=list[msgspec.Raw])))
+        self._listed_keys: set[str] = set()
+
+    def analyze_segments(self, running: RunningJob, *, is_outdated: bool) -> None:
+        index, records = self._index, self._index.records
+        is_due = np.ones(len(index), np.bool_)
+        if not is_outdated:
+            is_old = index.remaining_mask & (records["added"] < index.revision)
+            self._listed_keys = {index.group_keys[number] for number in np.unique(records["group"][is_old])} - {OTHER}
+            is_due = is_old & index.build_mask_for_groups([OTHER] if len(self._listed_keys) < MAX_GROUPS else [])
+        due = [(one, rows) for one, rows in index.list_segments() if not one.is_analyzed or is_due[rows].any()]
+        counts = {"analyzed": 0, "total": sum(segment.count for segment, _ in due)}
+        for segment, rows in due:
+            running.save_progress(counts=counts)
+            self._analyze_segment(segment, rows, running)
+            counts["analyzed"] += segment.count
+        running.save_progress(counts=counts)
+        index.segments = [Segment(segment.number, segment.count, is_analyzed=True) for segment in index.segments]
+        index.group_keys = _pick(self._groups, renumber(records["group"]))
+        index.tokens = _pick(self._tokens, renumber(records["token"], 0))
+        routes = _pick(self._routes, renumber(records["route"]))
+        index.packed_routes = msgspec.Raw(msgspec.msgpack.encode(list(map(msgspec.Raw, routes))))
+
+    def _analyze_segment(self, segment: Segment, rows: slice, running: RunningJob) -> None:
+        index, records = self._index, self._index.records[rows]
+        messages = store.read_chunk(self._scan, ScanChunk.Kind.MESSAGES, list[store.StoredMessage], segment.number)
+        before = records[["group", "added", "removal"]].tolist()
+        entries, analyzed = [], []
+        for message, (last_group, added, removal) in zip(messages, before, strict=True):
+            running.raise_if_stop_requested()
+            entry = extract_index_entry(self._reader, message.letter)
+            if not removal:
+                last_key = index.group_keys[last_group] if added < index.revision else ""
+                self._regrouping.add_message(message, entry.group_key, entry.failed_s, last_key)
+                if len(self._listed_keys) < MAX_GROUPS:
+                    self._listed_keys.add(entry.group_key)
+            is_listed = entry.group_key in (self._groups if removal else self._listed_keys)
+            group = self._groups.setdefault(entry.group_key if is_listed else OTHER, len(self._groups))
+            route = self._routes.setdefault(msgspec.msgpack.encode(entry.route), len(self._routes))
+            token = self._tokens.setdefault(entry.replay_token, len(self._tokens))
+            analyzed.append((group, entry.failed_s or 0, route, token, entry.replays, entry.is_cut, entry.content_hash))
+            entries.append(entry)
+        records[_ANALYZED_COLUMNS] = analyzed
+        write_entries(self._scan, segment, entries)
 
 
-def _summarize_failure_groups(scan: Scan, index: ScanIndex, reader: ContentReader) -> list[GroupSummary]:
-    """Return a summary of each group of similar failures, based on the message that failed most recently."""
-    rows = np.argsort(index.records["failed_s"], kind="stable")
-    latest = dict(zip(index.records["group"][rows].tolist(), (rows + 1).tolist(), strict=True))
-    messages = (store.read_messages(scan, [latest[number]])[0] for number in range(len(index.group_keys)))
-    return [
-        _OTHER_SUMMARY if key == OTHER else summarize_group(reader.read(message.letter))
-        for key, message in zip(index.group_keys, messages, strict=True)
-    ]
+def _compare_messages(scan: Scan, index: ScanIndex, running: RunningJob) -> list[Column]:
+    """Find the variants and the common field values, which depend on all messages."""
+    collector, finder = FieldCollector(index), VariantFinder(len(index.group_keys))
+    remaining = index.remaining_mask
+
+    def iter_segments() -> Iterator[tuple[slice, Fields, list[tuple[int, str]]]]:
+        for rows, fields in iter_fields(scan, index, remaining):
+            running.raise_if_stop_requested()
+            groups, errors = index.records["group"][rows].tolist(), decode_column(fields, ERROR)
+            yield rows, fields, [(groups[at], errors.get(at, "")) for at in np.flatnonzero(remaining[rows]).tolist()]
+
+    for rows, fields, errors in iter_segments():
+        collector.learn(rows, fields)
+        finder.learn(errors)
+    for rows, fields, errors in iter_segments():
+        collector.encode(rows, fields)
+        index.records["variant"][rows][remaining[rows]] = finder.assign(errors)
+    index.variants, index.field_names = finder.variants, collector.names
+    return collector.columns
 
 
-def _save_failure_groups(
-    scan: Scan, index: ScanIndex, summaries: Sequence[GroupSummary], previous: Scan | None
-) -> list[ScanGroup]:
-    place = {"broker_id": scan.broker_id, "vhost": scan.vhost, "queue": scan.queue}
-    known = {group.key: group for group in FailureGroup.objects.filter(**place)}
-    growth = dict(scan.groups.values_list("group_id", "growth"))
-    # A partial scan has no comparable counts.
-    is_comparable = previous is not None and not previous.limit_reason
-    before = dict(previous.groups.values_list("group_id", "count")) if previous else {}
-    groups = [
-        ScanGroup(scan=scan, number=number, sealed=store.encrypt_value(scan, summary))
-        for number, summary in enumerate(summaries)
-    ]
-    update_group_counts(scan, index, groups)
-    for scanned, key, summary in zip(groups, index.group_keys, summaries, strict=True):
-        group = known.get(key) or FailureGroup(key=key, **place)
-        # Without an exception type, the name can be text from a message, which isn't stored unencrypted.
-        group.title = summary.name.replace("\x00", "") if summary.exception or not summary.message else ""
-        group.read_ms = scan.scanned_ms or 0
-        group.first_failure_s = min(filter(None, (group.first_failure_s, scanned.first_failure_s)), default=None)
-        group.save(update_fields=["title", "read_ms", "first_failure_s"] if group.pk else None)
-        scanned.group = group
-        scanned.growth = max(0, scanned.count - before.get(group.pk, 0)) if is_comparable else growth.get(group.pk, 0)
-    scan.groups.all().delete()
-    return ScanGroup.objects.bulk_create(groups, 100)
+def _count_growth(scan: Scan, draft: Draft) -> dict[str, int]:
+    if draft.read is None:
+        return dict(scan.groups.values_list("group__key", "growth"))
+    # After a partial scan, a message that is found for the first time may be old.
+    if not scan.is_ready or scan.limit_reason or scan.is_archive:
+        return {}
+    records = draft.index.records
+    counts = np.bincount(records["group"][records["added"] == draft.index.revision])
+    return dict(zip(draft.index.group_keys, counts.tolist(), strict=False))
 
 
-def _record_repeated_failures(scan: Scan, index: ScanIndex, groups: Sequence[ScanGroup]) -> None:
-    """Count the messages that failed again after a replay, and save the counts."""
-    returned = index.records[index.repeated_failures_mask]
-    if not len(returned):
-        return
-    scanned_ms = scan.scanned_ms or 0
-    by_token = Counter(index.tokens[number] for number in returned["token"].tolist())
-    jobs = Job.objects.filter(kind=REPLAY, source=build_queue_lock_key(scan.broker_id, scan.vhost, scan.queue))
-    for job_id, token, created_ms in jobs.values_list("pk", KT("params__token"), "created_ms"):
-        if token not in by_token:
-            continue
-        dead_lettered_again.record_repeated_failure_counts(
-            Counter({token: by_token[token]}), scan.broker_id, scan.vhost, scan.queue
-        )
-        of_job = returned[returned["token"] == index.tokens.index(token)]
-        for number in np.unique(of_job["group"]).tolist():
-            times = of_job["failed_s"][of_job["group"] == number]
-            last_ms = int(times.max()) * 1000 + 999
-            # Some libraries keep the time of the first failure. Then only the scan's time is known.
-            at_ms = min(last_ms, scanned_ms) if last_ms >= created_ms else scanned_ms
-            event, _ = GroupEvent.objects.get_or_create(
-                group=groups[number].group, kind=GroupEvent.Kind.CAME_BACK, job_id=job_id, defaults={"at_ms": at_ms}
-            )
-            GroupEvent.objects.filter(pk=event.pk, count__lt=len(times)).update(count=len(times), at_ms=at_ms)
+def _number(values: Iterable[K]) -> dict[K, int]:
+    return {value: number for number, value in enumerate(values)}
+
+
+def _pick(values: Iterable[K], numbers: Iterable[int]) -> list[K]:
+    listed = list(values)
+    return [listed[number] for number in numbers]

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from functools import lru_cache
-from itertools import chain, islice
+from hashlib import blake2b
+from itertools import islice
 from typing import Final
 
 from brokers.libraries.catalog import MARKER_HEADERS, TYPE_HEADERS
@@ -23,15 +23,23 @@ from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.deaths import ORIGIN_HEADERS, Origin
 
 # Increase this when the analysis changes, so that stored scans are analyzed again.
-_FORMAT: Final = 1
+_FORMAT: Final = 2
 MAX_SEARCHED_BODY: Final = 256 << 10
-_MAX_FIELDS: Final = 100
-_MAX_FIELD_TEXT: Final = 120
+_MAX_VALUES: Final = 2000
+MAX_VALUE_TEXT: Final = 500
+_MAX_KEY_FIELD_TEXT: Final = 120
+# Separates the values of a field that is inside an array.
+SEPARATOR: Final = ", "
+# The field that holds the exception message.
+ERROR: Final = "error"
 _MAX_MESSAGE: Final = 500
 _REPLAYS_HEADER: Final = frozenset({REPLAYS})
-_PROPERTIES: Final = ("app_id", "user_id", "content_type", "correlation_id", "reply_to")
+_PROPERTIES: Final = ("message_id", "type", "app_id", "user_id", "content_type", "correlation_id", "reply_to")
 # These define the group or describe the failure, so they would always look distinctive.
-_GROUP_HEADERS: Final = frozenset((*ORIGIN_HEADERS, *TYPE_HEADERS, *MARKER_HEADERS))
+_GROUP_FIELDS: Final = frozenset(
+    {f"header.{name.decode()}" for name in (*ORIGIN_HEADERS, *TYPE_HEADERS, *MARKER_HEADERS)}
+    | {"source_queue", "message_type", "reason", "property.type", "property.message_id"}
+)
 _FAILURE_FIELD: Final = re.compile(
     r"exception|error|trace(back)?$|fault|rejection|poison|-death|x-warren-|x-original-|time(stamp)?$", re.IGNORECASE
 )
@@ -51,6 +59,8 @@ class IndexEntry:
     replays: int
     fields: dict[str, str]
     search_text: str
+    is_cut: bool
+    content_hash: int
 
 
 def get_analysis_version(reader: ContentReader) -> str:
@@ -69,18 +79,31 @@ def extract_index_entry(reader: ContentReader, message: RawMessage) -> IndexEntr
     if route is not None and route != shown_route:
         masked_key = shown_route.routing_key if shown_route else MASK.encode()
         route = Route(route.exchange, route.routing_key, route.queue, masked_key, route.has_exchange)
-    fields = chain(
-        _iter_metadata_fields(masked, shown_route),
-        ((f"body.{path}", text) for path, text in content.iter_body_fields()),
-    )
+    group, failure = content.failure_group, read_failure_details(content)
+    fields = {
+        ERROR: " ".join(failure.message[:_MAX_MESSAGE].split()),
+        "exception": group.exception,
+        "source_queue": group.source_queue,
+        "message_type": group.message_type,
+        "reason": group.reason,
+    }
+    fields |= {
+        name: text[:MAX_VALUE_TEXT] for name, text in _iter_metadata_fields(masked, shown_route) if MASK not in text
+    }
+    text = _build_search_text(content, [group.title, *fields.values()])
+    body_fields = list(islice(content.iter_body_fields(), _MAX_VALUES + 1))
+    fields |= _join_repeated_fields(body_fields)
+    identity = fields.get("property.message_id", "").encode() + message.body
     return IndexEntry(
         group_key=content.group_key,
         failed_s=read_failure_time(message.properties, message.body),
         route=route,
         replay_token=read_replay_id(message.properties),
         replays=_read_replay_count(message.properties),
-        fields={name: text for name, text in islice(fields, _MAX_FIELDS) if _is_indexable_field(name, text)},
-        search_text=_build_search_text(content),
+        fields={name: value for name, value in fields.items() if value},
+        search_text=text,
+        is_cut=len(body_fields) > _MAX_VALUES or max(content.size, len(content.body.data)) > MAX_SEARCHED_BODY,
+        content_hash=int.from_bytes(blake2b(identity, digest_size=8).digest()),
     )
 
 
@@ -101,7 +124,15 @@ def summarize_group(content: Content) -> GroupSummary:
     )
 
 
-def _build_search_text(content: Content) -> str:
+def _join_repeated_fields(pairs: Iterable[tuple[str, str]]) -> dict[str, str]:
+    values: dict[str, dict[str, None]] = {}
+    for path, text in pairs:
+        values.setdefault(path, {})[text[:MAX_VALUE_TEXT]] = None
+    return {f"body.{path}": SEPARATOR.join(texts) for path, texts in values.items()}
+
+
+def _build_search_text(content: Content, shown: Iterable[str]) -> str:
+    """Return the message's text, plus any of the values in `shown` that pages display in another form."""
     body = (content.body.data or content.masked_message.body)[:MAX_SEARCHED_BODY]
     text = b"\n".join((content.masked_message.routing_key, content.masked_message.properties, body)).decode(
         errors="replace"
@@ -110,6 +141,7 @@ def _build_search_text(content: Content) -> str:
         # JSON can escape any character, and users search for the text that they see.
         unescaped = set(text.split('"'))
         text = "\n".join((text, *(value for _, value in content.iter_body_fields() if value not in unescaped)))
+    text = "\n".join((text, *(value for value in shown if value not in text)))
     return text.casefold().encode(errors="replace").decode()
 
 
@@ -123,20 +155,18 @@ def _iter_metadata_fields(message: RawMessage, route: Route | None) -> Iterator[
         if value := getattr(properties, name):
             yield f"property.{name}", value.decode(errors="replace")
     for header, field in properties.headers or ():
-        if header not in _GROUP_HEADERS and isinstance(field.value, bytes | int | float):
+        if isinstance(field.value, bytes | int | float):
             text = field.value.decode(errors="replace") if isinstance(field.value, bytes) else str(field.value).lower()
             yield f"header.{header.decode(errors='replace')}", text
 
 
-def _is_indexable_field(name: str, text: str) -> bool:
-    return (
-        0 < len(text) <= _MAX_FIELD_TEXT and text.isprintable() and MASK not in text and _is_indexable_field_name(name)
-    )
+def is_key_field(name: str) -> bool:
+    """Return whether a field can say something about a group that its exception doesn't."""
+    return is_short_text(name) and name not in _GROUP_FIELDS and not _FAILURE_FIELD.search(name)
 
 
-@lru_cache(maxsize=2048)
-def _is_indexable_field_name(name: str) -> bool:
-    return len(name) <= _MAX_FIELD_TEXT and name.isprintable() and not _FAILURE_FIELD.search(name)
+def is_short_text(text: str) -> bool:
+    return len(text) <= _MAX_KEY_FIELD_TEXT and text.isprintable()
 
 
 def _build_route(origin: Origin | None) -> Route | None:

@@ -1,11 +1,12 @@
-"""Stores the field values of scanned messages, and finds the values that are typical of a failure."""
+"""Finds the field values that are typical of a failure."""
 
 from __future__ import annotations
 
 import math
-from array import array
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from functools import cached_property
 from typing import Final
 
 import msgspec
@@ -13,13 +14,18 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.messages.models import Scan, ScanChunk
-from brokers.messages.scans.index import Mask
-from brokers.messages.scans.store import read_chunk
+from brokers.messages.scans.extract import is_key_field, is_short_text
+from brokers.messages.scans.index import Mask, ScanIndex
+from brokers.messages.scans.store import ScanUnavailableError, read_chunk
+from brokers.messages.scans.values import Fields, decode_column
 
 MAX_FIELDS: Final = 300
 # A message's code is one byte: no value, one of the field's most common values, or any other value.
 _ABSENT, _OTHER, _MAX_VALUES = 0, 255, 254
-_MAX_CANDIDATES: Final = 5_000
+_MAX_CANDIDATES: Final = 500
+_MAX_NAMES: Final = 1000
+# The most bytes in all columns together, which limits the fields of a very large scan.
+_MAX_CODES: Final = 32 << 20
 _SHOWN_VALUES: Final = 3
 
 
@@ -33,13 +39,7 @@ class Column(msgspec.Struct, frozen=True):
 
     name: str
     values: list[str]
-    codes: bytes
-
-    def build_mask_for_value(self, value: str) -> Mask:
-        """Return a boolean array that selects the messages in which this field equals `value`."""
-        code = self.values.index(value) + 1 if value in self.values else -1
-        mask: Mask = np.frombuffer(self.codes, np.uint8).astype(np.int16) == code
-        return mask
+    codes: bytearray
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,63 +68,62 @@ class FieldSummary:
     score: float
 
 
-@dataclass(slots=True)
-class _CollectedField:
-    rows: array[int] = field(default_factory=lambda: array("I"))
-    hashes: array[int] = field(default_factory=lambda: array("q"))
-    texts: dict[int, str] = field(default_factory=dict)
-    last_by_group: dict[int, int] = field(default_factory=dict)
-
-
 class FieldCollector:
-    """Collects the field values of the messages in a queue scan.
+    """Builds the columns with bounded memory. Pass every segment to `learn`, and then to `encode`."""
 
-    To limit memory use, it stores a hash of every value, but keeps the text only for values that are likely to be
-    common.
-    """
+    def __init__(self, index: ScanIndex) -> None:
+        self._size = len(index)
+        # A value that dominates a small group can be rare overall, so each group's first and last values are kept.
+        groups, self._is_example = index.records["group"], np.zeros(len(index), np.bool_)
+        self._is_example[np.unique(groups, return_index=True)[1]] = True
+        self._is_example[::-1][np.unique(groups[::-1], return_index=True)[1]] = True
+        self._names: Counter[str] = Counter()
+        self._counts: dict[str, Counter[str]] = {}
+        self._examples: dict[str, set[str]] = {}
 
-    def __init__(self) -> None:
-        self._fields: dict[str, _CollectedField] = {}
+    @property
+    def names(self) -> list[str]:
+        """The names of the most common fields."""
+        return sorted(name for name, _ in self._names.most_common(_MAX_NAMES) if name.isprintable())
 
-    def add(self, row: int, group: int, values: Mapping[str, str]) -> None:
-        """Add one message's fields."""
-        for name, value in values.items():
-            collected = self._fields.get(name)
-            if collected is None:
-                if len(self._fields) >= MAX_FIELDS:
-                    continue
-                collected = self._fields[name] = _CollectedField()
-            hashed = hash(value)
-            collected.rows.append(row)
-            collected.hashes.append(hashed)
-            # A value that dominates one group repeats there, even if the field is unique everywhere else.
-            if len(collected.texts) < _MAX_VALUES or (
-                collected.last_by_group.get(group) == hashed and len(collected.texts) < _MAX_CANDIDATES
-            ):
-                collected.texts[hashed] = value
-            collected.last_by_group[group] = hashed
+    @cached_property
+    def columns(self) -> list[Column]:
+        """A column for each field in which at least two messages have the same value."""
+        common = {
+            name: [value for value, count in self._counts[name].most_common(_MAX_VALUES) if count > 1]
+            for name in sorted(self._counts, key=lambda name: -self._names[name])
+        }
+        names = [name for name, values in common.items() if values][: _MAX_CODES // max(1, self._size)]
+        return [Column(name, common[name], bytearray(self._size)) for name in names]
 
-    def build_columns(self, count: int) -> Iterator[Column]:
-        """Yield a `Column` for each field in which at least two messages have the same value.
+    def learn(self, rows: slice, fields: Fields) -> None:
+        examples = np.flatnonzero(self._is_example[rows]).tolist()
+        for name in fields:
+            column = decode_column(fields, name)
+            self._names[name] += len(column)
+            if name in self._counts or (len(self._counts) < MAX_FIELDS and is_key_field(name)):
+                counts, kept = self._counts.setdefault(name, Counter()), self._examples.setdefault(name, set())
+                counts.update(filter(is_short_text, column.values()))
+                kept.update(column[offset] for offset in examples if offset in column)
+                if len(counts) > 3 * _MAX_CANDIDATES + len(kept):
+                    common = dict(counts.most_common(_MAX_CANDIDATES))
+                    self._counts[name] = Counter(common | {value: counts[value] for value in kept})
+        if len(self._names) > 10 * _MAX_NAMES:
+            self._names = Counter(dict(self._names.most_common(_MAX_NAMES)))
 
-        `count` is the total number of messages in the scan.
-        """
-        for name, collected in self._fields.items():
-            hashes, inverse, counts = np.unique(collected.hashes, return_inverse=True, return_counts=True)
-            known = np.flatnonzero(np.isin(hashes, list(collected.texts)) & (counts > 1))
-            common = known[np.argsort(-counts[known], kind="stable")][:_MAX_VALUES]
-            if not len(common):
-                continue
-            code_by_hash = np.full(len(hashes), _OTHER, np.uint8)
-            code_by_hash[common] = np.arange(1, len(common) + 1)
-            codes = np.full(count, _ABSENT, np.uint8)
-            codes[np.asarray(collected.rows)] = code_by_hash[inverse]
-            yield Column(name, [collected.texts[hashed] for hashed in hashes[common].tolist()], codes.tobytes())
+    def encode(self, rows: slice, fields: Fields) -> None:
+        for column in self.columns:
+            codes = {value: code for code, value in enumerate(column.values, 1)}
+            for offset, value in decode_column(fields, column.name).items():
+                column.codes[rows.start + offset] = codes.get(value, _OTHER)
 
 
 def load_columns(scan: Scan) -> list[Column]:
-    """Load the stored field values of a scan's messages. Raises ScanUnavailableError."""
-    return read_chunk(scan, ScanChunk.Kind.FIELDS, list[Column])
+    """Load the common field values of a scan's messages. Raises ScanUnavailableError."""
+    revision, columns = read_chunk(scan, ScanChunk.Kind.FIELDS, tuple[int, list[Column]])
+    if revision != scan.revision:
+        raise ScanUnavailableError
+    return columns
 
 
 def summarize_fields(columns: Iterable[Column], inside: Mask, outside: Mask) -> list[FieldSummary]:

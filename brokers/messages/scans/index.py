@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from enum import StrEnum
+from functools import cached_property
+from itertools import pairwise
 from typing import Any, Final
 
 import msgspec
@@ -12,14 +14,36 @@ from numpy.typing import NDArray
 
 from brokers.messages.identity import DIGEST_SIZE
 from brokers.messages.models import Scan, ScanChunk, ScanGroup
-from brokers.messages.scans.store import decrypt_value, read_chunk, write_chunk
+from brokers.messages.scans.store import ScanUnavailableError, decrypt_value, get_scan_id, read_chunk
 
 Mask = NDArray[np.bool_]
+Rows = NDArray[np.intp]
 
+DIGEST: Final = np.dtype(f"V{DIGEST_SIZE}")
 # `group`, `route` and `token` are numbers in the index's lists. `failed_s` is 0 if the time is unknown.
+_FORMAT_1_COLUMNS: Final = [
+    ("group", "<u2"),
+    ("failed_s", "<i8"),
+    ("size", "<u4"),
+    ("route", "<u4"),
+    ("token", "<u4"),
+    ("replays", "<u2"),
+]
 RECORD: Final = np.dtype(
-    [("group", "<u2"), ("failed_s", "<i8"), ("size", "<u4"), ("route", "<u4"), ("token", "<u4"), ("replays", "<u2")]
+    [
+        *_FORMAT_1_COLUMNS,
+        ("variant", "u1"),  # a number in the group's list of variants
+        ("is_cut", "?"),  # only part of the message is searchable
+        ("content", "<u8"),  # a hash of the message ID and body, which usually survives a replay
+        ("digest", DIGEST),
+        ("position", "<u4"),  # in the queue, at the last read
+        ("added", "<u4"),  # the ID of the scan that first found the message
+        ("removal", "<u4"),  # a number in the list of removals, counted from 1. 0 if the message is still there
+        ("origin", "<i8"),  # an archived message's ID, or a queued message's delivery count. -1 if there is none
+    ]
 )
+# Marks a `Scan.removals_state` that belongs to `RecentRemovals`. Warren 1.0 stored a bit mask.
+REMOVALS_FORMAT: Final = "v2"
 
 
 class Route(msgspec.Struct, frozen=True, array_like=True):
@@ -48,31 +72,93 @@ class GroupSummary(msgspec.Struct, frozen=True):
     source_queue: str = ""
     message_type: str = ""
     reason: str = ""
+    # How many variants the remaining messages have, and the exception text that they all share.
+    variants: int = 0
+    shared_text: str = ""
 
 
-class _StoredIndex(msgspec.Struct):
-    digests: bytes
-    records: bytes
-    group_keys: list[str]
-    routes: list[Route | None]
-    tokens: list[str]
+class RemovalKind(StrEnum):
+    REPLAYED = "replayed"
+    ARCHIVED = "archived"
+    DELETED = "deleted"
+    PUT_BACK = "put_back"
+    GONE = "gone"  # not removed by Warren
 
 
-@dataclass(frozen=True, slots=True)
-class ScanIndex:
-    """A compact index of the scanned messages, with one row per message in queue order."""
+class Removal(msgspec.Struct, frozen=True, array_like=True):
+    """Why some of a scan's messages are no longer in their queue or in the archive."""
 
-    digests: bytes
-    records: NDArray[Any]
-    group_keys: list[str]
-    routes: list[Route | None]
-    tokens: list[str]
+    kind: RemovalKind
+    at_ms: int
+    by_whom: str = ""
+    job_id: int | None = None
+
+
+class RecentRemovals(msgspec.Struct):
+    """The removals since a scan's last read. `numbers` replaces the index's `removal` column."""
+
+    numbers: bytes
+    removals: list[Removal]
+
+
+class Segment(msgspec.Struct, frozen=True, array_like=True):
+    """Consecutive rows whose messages are stored together, in the chunks whose `first` is `number`."""
+
+    number: int
+    count: int
+    is_analyzed: bool = False
+
+
+class ScanIndex(msgspec.Struct, dict=True):
+    """A compact index with one row per stored message, including recently removed ones. Rows are not in queue order."""
+
+    packed: bytearray = msgspec.field(default_factory=bytearray, name="records")
+    segments: list[Segment] = []
+    group_keys: list[str] = []
+    # Decoded on demand, because every message can have its own routing key.
+    packed_routes: msgspec.Raw = msgspec.field(default=msgspec.Raw(msgspec.msgpack.encode([])), name="routes")
+    tokens: list[str] = []
+    # Each group's variants.
+    variants: list[list[str]] = []
+    field_names: list[str] = []
+    removals: list[Removal] = []
+    # When the messages were read, by scan ID.
+    reads: dict[int, int] = {}
+    revision: int = 0
+    # Only in an index that Warren 1.0 stored.
+    digests: bytes | None = None
 
     def __len__(self) -> int:
-        return len(self.records)
+        return len(self.packed) // RECORD.itemsize
 
-    def get_digest(self, row: int) -> bytes:
-        return self.digests[row * DIGEST_SIZE : (row + 1) * DIGEST_SIZE]
+    @property
+    def records(self) -> NDArray[Any]:
+        return np.frombuffer(self.packed, RECORD)
+
+    @cached_property
+    def routes(self) -> list[Route | None]:
+        return msgspec.msgpack.decode(self.packed_routes, type=list[Route | None])
+
+    @property
+    def remaining_mask(self) -> Mask:
+        """A boolean array that selects the messages that have not been removed."""
+        mask: Mask = self.records["removal"] == 0
+        return mask
+
+    def list_segments(self, among: Mask | None = None) -> list[tuple[Segment, slice]]:
+        """Return each segment with its rows, or only those that contain one of the messages in `among`."""
+        found, start = [], 0
+        for segment in self.segments:
+            rows = slice(start, start + segment.count)
+            start = rows.stop
+            if among is None or among[rows].any():
+                found.append((segment, rows))
+        return found
+
+    def list_rows(self, mask: Mask) -> Rows:
+        """Return the selected rows in queue order."""
+        rows = np.flatnonzero(mask)
+        return rows[np.argsort(self.records["position"][rows], kind="stable")]
 
     @property
     def repeated_failures_mask(self) -> Mask:
@@ -92,15 +178,14 @@ class ScanIndex:
         listed. If `among` is given, only the messages it selects are considered.
         """
         mask = np.zeros(len(self), np.bool_)
-        column = np.frombuffer(self.digests, f"S{DIGEST_SIZE}")
+        matcher = DigestMatcher(self, self.remaining_mask if among is None else among)
         for digest in digests:
             try:
                 wanted = bytes.fromhex(digest)
             except ValueError:
                 continue
-            if len(wanted) == DIGEST_SIZE:
-                matches = (column == wanted) & ~mask
-                mask[np.flatnonzero(matches if among is None else matches & among)[:1]] = True
+            if len(wanted) == DIGEST_SIZE and (row := matcher.claim(wanted)) is not None:
+                mask[row] = True
         return mask
 
     def get_failure_time_range(self, mask: Mask) -> tuple[int | None, int | None]:
@@ -114,27 +199,56 @@ class ScanIndex:
         return times[times > 0]
 
 
-def save_index(scan: Scan, index: ScanIndex) -> int:
-    """Store the index and return its size in bytes."""
-    stored = _StoredIndex(index.digests, index.records.tobytes(), index.group_keys, index.routes, index.tokens)
-    return write_chunk(scan, ScanChunk.Kind.INDEX, stored)
+class DigestMatcher:
+    """Finds rows by digest. Each row is returned once, and identical messages are returned in queue order."""
+
+    def __init__(self, index: ScanIndex, among: Mask) -> None:
+        rows = index.list_rows(among)
+        digests = index.records["digest"][rows].view(f"S{DIGEST_SIZE}")
+        order = np.argsort(digests, kind="stable")
+        self._rows, self._digests = rows[order], digests[order]
+        self._claimed = np.zeros(len(rows) + 1, np.uint32)
+
+    def claim(self, digest: bytes) -> int | None:
+        first = int(self._digests.searchsorted(digest))
+        at = first + int(self._claimed[first])
+        # NumPy strips trailing zero bytes.
+        if at >= len(self._rows) or self._digests[at] != digest.rstrip(b"\0"):
+            return None
+        self._claimed[first] += 1
+        return int(self._rows[at])
 
 
-def load_index(scan: Scan) -> ScanIndex:
-    """Return a scan's index. Raises ScanUnavailableError."""
-    stored = read_chunk(scan, ScanChunk.Kind.INDEX, _StoredIndex)
-    records = np.frombuffer(stored.records, RECORD)
-    return ScanIndex(stored.digests, records, stored.group_keys, stored.routes, stored.tokens)
+def load_index(scan: Scan, *, with_recent_removals: bool = True) -> ScanIndex:
+    """Return a scan's index. Raises ScanUnavailableError, also if the scan has changed since it was loaded."""
+    index = read_chunk(scan, ScanChunk.Kind.INDEX, ScanIndex)
+    if index.revision != scan.revision:
+        raise ScanUnavailableError
+    index.packed_routes = index.packed_routes.copy()
+    if index.digests is not None:
+        _convert_format_1(scan, index, index.digests)
+    if with_recent_removals and scan.removed and scan.removals_state.startswith(REMOVALS_FORMAT):
+        recent = decrypt_value(scan, scan.removed, RecentRemovals)
+        index.records["removal"], index.removals = np.frombuffer(recent.numbers, "<u4"), recent.removals
+    return index
+
+
+def _convert_format_1(scan: Scan, index: ScanIndex, digests: bytes) -> None:
+    """Convert an index of Warren 1.0, whose segments are numbered by the position of their first message."""
+    old = np.frombuffer(index.packed, np.dtype(_FORMAT_1_COLUMNS))
+    index.packed, index.digests = bytearray(len(old) * RECORD.itemsize), None
+    records = index.records
+    for name, _ in _FORMAT_1_COLUMNS:
+        records[name] = old[name]
+    records["digest"], records["position"] = np.frombuffer(digests, DIGEST), np.arange(1, len(old) + 1)
+    records["added"], records["origin"] = get_scan_id(scan), -1
+    chunks = scan.chunks.filter(kind=ScanChunk.Kind.MESSAGES, first__lte=len(old))
+    starts = sorted(chunks.values_list("first", flat=True))
+    index.segments = [Segment(first, end - first) for first, end in pairwise([*starts, len(old) + 1])]
+    index.variants = [[""] for _ in index.group_keys]
+    index.reads = {get_scan_id(scan): scan.scanned_ms or 0}
 
 
 def load_summary(scan: Scan, group: ScanGroup) -> GroupSummary:
     """Return the decrypted summary of one of a scan's failure groups. Raises ScanUnavailableError."""
     return decrypt_value(scan, group.sealed, GroupSummary)
-
-
-def get_mask_of_remaining_messages(scan: Scan) -> Mask:
-    """Return a boolean array that selects the scanned messages that Warren has not removed from the queue."""
-    if not scan.removed:
-        return np.ones(scan.count, np.bool_)
-    mask: Mask = np.unpackbits(np.frombuffer(scan.removed, np.uint8), count=scan.count) == 0
-    return mask

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from typing import Final
 
+from django.db import IntegrityError
 from django.db.models import Exists, OuterRef, QuerySet
 
 from brokers import clock
@@ -14,15 +16,16 @@ from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.running_job import JobFailedError, RunningJob
 from brokers.messages.content import load_content_reader
-from brokers.messages.memory_budget import ARCHIVE_ADVICE, REORDERED
-from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanGroup
-from brokers.messages.peeking import PeekedMessage, PeekReport
+from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanChunk, ScanGroup
+from brokers.messages.replay.watch.results import classify_arrivals_in_scan
 from brokers.messages.scans import SCAN, store
 from brokers.messages.scans.analysis import analyze_scan
+from brokers.messages.scans.draft import Draft, get_next_revision
 from brokers.messages.scans.extract import get_analysis_version
-from brokers.messages.scans.queue_read import read_queue
+from brokers.messages.scans.index import load_index
 from brokers.messages.scans.removals import exclude_removed_messages_from_scan
 from brokers.messages.scans.signals import queue_scanned
+from brokers.messages.scans.sources import draft_archive_scan, draft_queue_scan
 from brokers.registry.models import Broker
 
 # After a failed analysis, requests don't start another one for this long.
@@ -38,15 +41,21 @@ class ScanOutdatedError(store.ScanUnavailableError):
         )
 
 
-def get_scan_jobs(broker_id: int, vhost: str, queue: str) -> QuerySet[Job]:
+def get_scan_jobs(broker_id: int, vhost: str, queue: str, *, is_archive: bool = False) -> QuerySet[Job]:
     """Return a queue's scan jobs, newest first."""
+    source = _build_scan_lock_key(broker_id, vhost, queue, is_archive=is_archive)
     # Only restoring a backup pauses a scan, and nothing resumes it.
-    return _get_scan_jobs_including_paused(broker_id, vhost, queue).exclude(state=JobState.PAUSED).order_by("-pk")
+    return Job.objects.filter(kind=SCAN, source=source).exclude(state=JobState.PAUSED).order_by("-pk")
 
 
 def start_scan(broker: Broker, vhost: str, queue: str, limit: int, by_whom: str, **params: int) -> Job:
     """Queue a scan of up to `limit` messages. Raises BusyError if the queue is already being scanned."""
     return _enqueue_scan_job(broker, vhost, queue, by_whom, limit=min(limit, store.MAX_MESSAGES), **params)
+
+
+def start_archive_scan(broker: Broker, vhost: str, queue: str, by_whom: str = "") -> Job:
+    """Queue a scan of a queue's archived messages. Raises BusyError if one is in progress."""
+    return _enqueue_scan_job(broker, vhost, queue, by_whom, archive=1)
 
 
 def refresh_scan(scan: Scan) -> Scan:
@@ -58,7 +67,7 @@ def refresh_scan(scan: Scan) -> Scan:
     if not store.can_decrypt(scan):
         raise store.ScanUnavailableError("This scan was encrypted with a key that is no longer in the key list.")
     if scan.version != get_analysis_version(load_content_reader(scan.queue)):
-        last = get_scan_jobs(scan.broker_id, scan.vhost, scan.queue).first()
+        last = get_scan_jobs(scan.broker_id, scan.vhost, scan.queue, is_archive=scan.is_archive).first()
         if (
             last
             and last.state == JobState.FAILED
@@ -67,7 +76,9 @@ def refresh_scan(scan: Scan) -> Scan:
         ):
             raise store.ScanUnavailableError("Warren could not apply new masking or decoding settings to this scan.")
         with suppress(jobs.BusyError):
-            _enqueue_scan_job(scan.broker, scan.vhost, scan.queue, "", scan=scan.pk)
+            _enqueue_scan_job(
+                scan.broker, scan.vhost, scan.queue, "", scan=scan.pk, **({"archive": 1} if scan.is_archive else {})
+            )
         raise ScanOutdatedError
     exclude_removed_messages_from_scan(scan)
     return scan
@@ -87,11 +98,7 @@ def delete_old_scans() -> None:
     If the remaining scans exceed the storage limit, also delete the oldest of them.
     """
     discard_scans(Scan.objects.filter(expires_ms__lte=clock.now_ms()))
-    total = 0
-    for pk, size in list(store.get_usable_scans().order_by("-pk").values_list("pk", "stored_bytes")):
-        total += size
-        if total > store.MAX_TOTAL_BYTES:
-            discard_scans(Scan.objects.filter(pk=pk))
+    _enforce_storage_limit()
     unscanned = FailureGroup.objects.exclude(Exists(ScanGroup.objects.filter(group=OuterRef("pk"))))
     has_history = Exists(GroupEvent.objects.filter(group=OuterRef("pk")))
     # Links to a group keep working for a while after its scan has expired.
@@ -101,107 +108,92 @@ def delete_old_scans() -> None:
 
 
 def run_scan(running: RunningJob) -> None:
-    """Run a scan job, which reads a queue's messages and analyzes them.
+    """Run a scan job, which reads the messages of a queue or its archive, and analyzes the new ones.
 
     If the job's parameters name an existing scan, only the analysis is repeated.
     """
-    broker, vhost, queue = running.job.broker, running.params["vhost"], running.params["queue"]
+    broker = running.job.broker
     if broker is None:
         raise JobFailedError("The broker was removed.")
-    scans = Scan.objects.filter(broker=broker, vhost=vhost, queue=queue)
     if "scan" in running.params:
-        for outdated in scans.filter(pk=running.params["scan"], is_ready=True):
-            # The scan can be discarded at any time.
-            with suppress(store.ScanUnavailableError):
-                analyze_scan(outdated, running)
+        for outdated in broker.scans.filter(pk=running.params["scan"], is_ready=True):
+            with _stop_if_discarded(outdated, running):
+                index = load_index(outdated, with_recent_removals=False)
+                index.revision = get_next_revision(outdated, running)
+                index.reads[index.revision] = outdated.scanned_ms or 0
+                analyze_scan(outdated, Draft(index), running)
         return
-    scan = (
-        scans.filter(pk=running.progress["scan"]).first()
-        if running.progress
-        else _read_queue_into_scan(running, broker)
-    )
-    if scan is None or scan.scanned_ms is None:
-        # Each read can count toward a delivery limit, so only a user starts another one.
+    # Each read of a queue can count toward a delivery limit, so a resumed job doesn't repeat it.
+    is_resumed = "scan" in running.progress and not running.params.get("archive")
+    scan = broker.scans.filter(pk=running.progress["scan"]).first() if is_resumed else _open_scan(running, broker)
+    if scan is None or (is_resumed and not scan.chunks.filter(kind=ScanChunk.Kind.DRAFT).exists()):
         raise JobFailedError("The scan was interrupted. The messages are still in the queue.")
-    previous = store.get_usable_scans().filter(pk__in=scans.exclude(pk=scan.pk)).first()
-    if previous is not None:
-        with suppress(store.ScanUnavailableError):
-            exclude_removed_messages_from_scan(previous)
-    analyze_scan(scan, running, previous)
-    queue_scanned.send(Scan, scan=scan, job=running.job)
-    store.delete_scans(scans.exclude(pk=scan.pk))
-    delete_old_scans()
-    archived = f" Archived {scan.archived:,} at the delivery limit." if scan.archived else ""
-    running.sentence = f"Scanned {scan.count:,} message{'' if scan.count == 1 else 's'}.{archived}"
+    with _stop_if_discarded(scan, running):
+        if scan.is_archive:
+            analyze_scan(scan, draft_archive_scan(scan, running), running)
+        else:
+            if not is_resumed:
+                store.write_chunk(scan, ScanChunk.Kind.DRAFT, draft_queue_scan(scan, running))
+            analyze_scan(scan, store.read_chunk(scan, ScanChunk.Kind.DRAFT, Draft), running)
+            classify_arrivals_in_scan(scan)
+            queue_scanned.send(Scan, scan=scan, job=running.job)
+        exclude_removed_messages_from_scan(scan)
+        archived = f" Archived {scan.archived:,} at the delivery limit." if scan.archived else ""
+        running.sentence = f"Scanned {scan.count:,} message{'' if scan.count == 1 else 's'}.{archived}"
+    _enforce_storage_limit()
 
 
-def _read_queue_into_scan(running: RunningJob, broker: Broker) -> Scan:
-    vhost, queue, limit = (running.params[name] for name in ("vhost", "queue", "limit"))
-    with running.transaction():
-        scan = store.create_scan(broker, vhost, queue, running.job.by_whom)
-        running.progress["scan"] = scan.pk
-        Job.objects.filter(pk=running.job.pk).update(progress=running.progress)
-    writer = store.MessageWriter(scan)
+@contextmanager
+def _stop_if_discarded(scan: Scan, running: RunningJob) -> Iterator[None]:
+    """End the block if the scan is deleted, which a user or a purge can do at any time."""
+    try:
+        yield
+    except (store.ScanUnavailableError, IntegrityError):
+        if Scan.objects.filter(pk=scan.pk, expires_ms__gt=0).exists():
+            raise
+        running.sentence = "The scan was discarded."
 
-    def store_message(message: PeekedMessage) -> None:
-        scan.scanned_ms = clock.now_ms()
-        if message.inbox_id is None:
-            writer.add(message)
-        if message.position % 100 == 0:
-            running.save_progress(counts={"read": message.position})
 
-    report = read_queue(running, broker, store_message)
-    writer.flush()
-    scan.scanned_ms = scan.scanned_ms or clock.now_ms()
-    scan.count, scan.archived = writer.count, report.taken
-    scan.depth = None if report.facts.ready is None else max(0, report.facts.ready - report.taken)
-    scan.limit_reason = _explain_why_scan_is_incomplete(report, writer, limit)
-    scan.save()
-    running.save_progress(counts={"read": report.count, "analyzed": 0, "total": scan.count})
+def _open_scan(running: RunningJob, broker: Broker) -> Scan:
+    """Return the scan to update, or a new one."""
+    vhost, queue, is_archive = running.params["vhost"], running.params["queue"], "archive" in running.params
+    scan = store.find_latest_scan(broker.pk, vhost, queue, is_archive=is_archive)
+    if scan is None or not store.can_decrypt(scan):
+        discard_scans(broker.scans.filter(vhost=vhost, queue=queue, is_archive=is_archive))
+        scan = store.create_scan(broker, vhost, queue, running.job.by_whom, is_archive=is_archive)
+    soon_ms = clock.now_ms() + clock.HOUR_MS
+    Scan.objects.filter(pk=scan.pk, expires_ms__range=(1, soon_ms)).update(expires_ms=soon_ms)
+    scan.chunks.filter(kind=ScanChunk.Kind.DRAFT).delete()
+    running.persist_progress({"scan": scan.pk})
     return scan
 
 
-def _explain_why_scan_is_incomplete(report: PeekReport, writer: store.MessageWriter, limit: int) -> str:
-    ready = report.facts.ready
-    if writer.is_full:
-        return f"A scan stores at most {store.MAX_SCAN_BYTES >> 20} MiB of compressed messages."
-    if report.memory_limit:
-        reordered = "" if report.order_kept else f" {REORDERED}"
-        return f"The scan stopped because {report.memory_limit.value}.{reordered} {ARCHIVE_ADVICE}"
-    if report.fewer:
-        return report.fewer.replace("The peek", "The scan")
-    if report.count == ready or (ready or 0) < report.count < limit:
-        return ""
-    if report.count >= store.MAX_MESSAGES:
-        return f"A scan reads at most {store.MAX_MESSAGES:,} messages."
-    if report.count >= limit:
-        return f"The scan was limited to {limit:,} messages."
-    if report.count >= report.plan.letters:
-        return "Because of the queue’s delivery limit, Warren reads one message at a time and stops early."
-    return "The other messages expired or went to consumers during the scan." if ready is not None else ""
+def _enforce_storage_limit() -> None:
+    total, scans = 0, store.get_usable_scans().filter(is_archive=False)
+    for pk, size in list(scans.order_by("-scanned_ms").values_list("pk", "stored_bytes")):
+        total += size
+        if total > store.MAX_TOTAL_BYTES:
+            discard_scans(Scan.objects.filter(pk=pk))
 
 
 def _enqueue_scan_job(broker: Broker, vhost: str, queue: str, by_whom: str, **params: int) -> Job:
-    for paused in _get_scan_jobs_including_paused(broker.pk, vhost, queue).filter(state=JobState.PAUSED):
+    source = _build_scan_lock_key(broker.pk, vhost, queue, is_archive="archive" in params)
+    for paused in Job.objects.filter(kind=SCAN, source=source, state=JobState.PAUSED):
         with suppress(jobs.JobEndedError):
             jobs.cancel_job(paused.pk)
     return jobs.create_job(
         SCAN,
         title=f"Scan of {queue}",
-        source=_build_scan_lock_key(broker.pk, vhost, queue),
+        source=source,
         broker=broker,
         params={"vhost": vhost, "queue": queue, **params},
         by_whom=by_whom,
     )
 
 
-def _get_scan_jobs_including_paused(broker_id: int, vhost: str, queue: str) -> QuerySet[Job]:
-    return Job.objects.filter(kind=SCAN, source=_build_scan_lock_key(broker_id, vhost, queue))
-
-
-def _build_scan_lock_key(broker_id: int, vhost: str, queue: str) -> str:
-    """Return the lock key that allows only one scan job per queue at a time.
+def _build_scan_lock_key(broker_id: int, vhost: str, queue: str, *, is_archive: bool) -> str:
+    """Return the lock key that allows only one job per scan at a time.
 
     It differs from the key that replays use, so that a paused replay doesn't prevent a scan.
     """
-    return json.dumps([SCAN, broker_id, vhost, queue])
+    return json.dumps(["archive scan" if is_archive else SCAN, broker_id, vhost, queue])

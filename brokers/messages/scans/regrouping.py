@@ -9,26 +9,23 @@ from django.db.models import Q
 
 from brokers.messages.content import ContentReader
 from brokers.messages.models import FailureGroup, GroupEvent, Scan
-from brokers.messages.scans.index import load_index
-from brokers.messages.scans.store import ScanUnavailableError, StoredMessage
+from brokers.messages.scans.store import StoredMessage
 
 
 class Regrouping:
     """Finds the stored groups that the messages of a group belonged to."""
 
-    def __init__(self, scan: Scan, previous: Scan | None, reader: ContentReader) -> None:
+    def __init__(self, scan: Scan, reader: ContentReader) -> None:
         groups = FailureGroup.objects.filter(broker_id=scan.broker_id, vhost=scan.vhost, queue=scan.queue)
         self._reader = reader
         self._known = set(groups.values_list("key", flat=True))
         self._with_history = {
             group.key: group for group in groups.filter(Q(events__isnull=False) | Q(silenced=True)).distinct()
         }
-        self._last_keys = _load_keys_by_digest(previous or scan) if self._with_history else {}
         self._former_keys: dict[str, set[str]] = {}
 
-    def add_message(self, message: StoredMessage, key: str, failed_s: int | None) -> None:
-        """Record which group a message was in before it got the group key `key`."""
-        last_key = self._last_keys.get(message.digest)
+    def add_message(self, message: StoredMessage, key: str, failed_s: int | None, last_key: str) -> None:
+        """Record which group a message was in before it got `key`. `last_key` is empty for a newly stored message."""
         if not self._with_history or last_key == key or (not last_key and key in self._known):
             return
         for former in {last_key} if last_key else self._reader.read(message.letter).list_former_group_keys():
@@ -60,15 +57,3 @@ class Regrouping:
 def _identify_event(event: GroupEvent) -> tuple[object, ...]:
     """Return a value that is unique among one group's events."""
     return event.kind, event.job_id or event.at_ms, event.scan_number, event.text
-
-
-def _load_keys_by_digest(scan: Scan) -> dict[str, str]:
-    """Return each message's group key in a scan's last analysis. Empty if the scan is new or has expired."""
-    try:
-        index = load_index(scan)
-    except ScanUnavailableError:
-        return {}
-    return {
-        index.get_digest(row).hex(): index.group_keys[number]
-        for row, number in enumerate(index.records["group"].tolist())
-    }

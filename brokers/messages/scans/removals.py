@@ -1,98 +1,94 @@
-"""Updates a stored queue scan when Warren removes some of the scanned messages from the queue.
+"""Updates a scan when Warren removes some of its messages from the queue or the archive.
 
 Removals are detected from the replay logs and the archive, which cover the UI, the API and the CLI alike.
 """
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator
 from functools import lru_cache
 from hashlib import blake2b
+from itertools import chain
 from typing import Final
 
 import numpy as np
 from django.db import transaction
-from django.db.models import Count, Max, Q, QuerySet
+from django.db.models import Count, Max, Q, QuerySet, Sum
 from numpy.typing import NDArray
 
 from brokers import clock
 from brokers.jobs.models import Job, JobState
-from brokers.messages.archive_storage import compute_rescue_digest
-from brokers.messages.models import GroupEvent, InboxLetter, LedgerPage, Scan, ScanGroup
+from brokers.messages.archive_storage import compute_rescue_digest, get_stored_messages
+from brokers.messages.models import GroupEvent, InboxLetter, LedgerPage, Place, Scan, ScanGroup
 from brokers.messages.replay import ledger
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY
-from brokers.messages.scans.index import ScanIndex, get_mask_of_remaining_messages, load_index
-from brokers.messages.scans.store import ScanUnavailableError, iter_message_chunks
+from brokers.messages.scans.group_rows import COUNTED_FIELDS, update_group_counts
+from brokers.messages.scans.index import (
+    REMOVALS_FORMAT,
+    DigestMatcher,
+    RecentRemovals,
+    Removal,
+    RemovalKind,
+    ScanIndex,
+    load_index,
+)
+from brokers.messages.scans.segments import iter_scanned_messages
+from brokers.messages.scans.store import ScanUnavailableError, encrypt_value
 
-_TREND_POINTS: Final = 48
 _MAX_FAILURE_POINTS: Final = 240
-_KINDS: Final = {"inbox": GroupEvent.Kind.ARCHIVED, "nowhere": GroupEvent.Kind.DELETED}
-
-
-@dataclass(frozen=True, slots=True)
-class _Removal:
-    kind: GroupEvent.Kind
-    at_ms: int
-    by_whom: str
-    job_id: int | None
-    digests: Counter[bytes]
+_KINDS_BY_TARGET: Final = {"inbox": RemovalKind.ARCHIVED, "nowhere": RemovalKind.DELETED}
+_KINDS_BY_PLACE: Final[dict[str, RemovalKind]] = {
+    Place.REPLAYED: RemovalKind.REPLAYED,
+    Place.DISCARDED: RemovalKind.DELETED,
+    Place.PUT_BACK: RemovalKind.PUT_BACK,
+}
+_IDS_PER_QUERY: Final = 900
 
 
 def exclude_removed_messages_from_scan(scan: Scan) -> None:
-    """Update a scan to leave out the messages that Warren has since removed from the queue.
-
-    Raises ScanUnavailableError.
-    """
+    """Update a scan to leave out the messages that Warren has since removed. Raises ScanUnavailableError."""
     state = _compute_removals_fingerprint(scan)
     if state == scan.removals_state:
         return
-    index = load_index(scan)
-    removed = np.zeros(len(index), np.bool_)
-    group_ids = dict(scan.groups.values_list("number", "group_id"))
+    index, groups = load_index(scan, with_recent_removals=False), list(scan.groups.all())
+    group_ids = {group.number: group.group_id for group in groups}
     events: list[GroupEvent] = []
-    rows_by_digest: defaultdict[bytes, list[int]] = defaultdict(list)
-    for removal in _iter_message_removals(scan):
-        if not rows_by_digest:
-            for row in reversed(range(len(index))):
-                rows_by_digest[index.get_digest(row)].append(row)
-        rows = [rows_by_digest[digest].pop() for digest in removal.digests.elements() if rows_by_digest.get(digest)]
-        removed[rows] = True
-        events += _build_removal_events(scan, index, removal, rows, group_ids)
-    scan.removed, scan.removals_state = np.packbits(removed).tobytes(), state
+    for removal, rows in (_iter_archive_removals if scan.is_archive else _iter_queue_removals)(scan, index):
+        index.removals.append(removal)
+        index.records["removal"][rows] = len(index.removals)
+        if removal.kind in GroupEvent.Kind.values:
+            events += _build_removal_events(scan, index, removal, rows, group_ids)
+    removed = encrypt_value(scan, RecentRemovals(index.records["removal"].tobytes(), index.removals))
+    if max(group_ids, default=-1) >= len(index.group_keys):
+        raise ScanUnavailableError
+    update_group_counts(scan, index, groups)
     with transaction.atomic():
         # Updating the row first makes concurrent requests take turns.
-        current = Scan.objects.filter(pk=scan.pk, version=scan.version)
-        if not current.update(removed=scan.removed, removals_state=state):
+        current = Scan.objects.filter(pk=scan.pk, revision=scan.revision)
+        if not current.update(removed=removed, removals_state=state):
             raise ScanUnavailableError
         GroupEvent.objects.filter(group_id__in=group_ids.values(), scan_number=scan.pk).delete()
         GroupEvent.objects.bulk_create(events)
-        groups = list(scan.groups.defer("sealed"))
-        update_group_counts(scan, index, groups)
-        ScanGroup.objects.bulk_update(groups, ["count", "came_back", "first_failure_s", "last_failure_s", "trend"], 100)
+        ScanGroup.objects.bulk_update(groups, COUNTED_FIELDS, 100)
+    scan.removed, scan.removals_state = removed, state
 
 
-def update_group_counts(scan: Scan, index: ScanIndex, groups: Sequence[ScanGroup]) -> None:
-    """Recompute the message count and failure times of each of a scan's failure groups.
+def close_removal_events(scan: Scan, read_ms: int) -> None:
+    """Make the history of the removals before a new read permanent. Later removals are counted again."""
+    groups = scan.broker.failure_groups.filter(vhost=scan.vhost, queue=scan.queue)
+    events = GroupEvent.objects.filter(group__in=groups, scan_number=scan.pk)
+    events.filter(at_ms__gt=read_ms).delete()
+    events.update(scan_number=read_ms)
 
-    The caller must save the groups.
-    """
-    left, came_back, numbers = (
-        get_mask_of_remaining_messages(scan),
-        index.repeated_failures_mask,
-        index.records["group"].copy(),
-    )
-    first_s, last_s = index.get_failure_time_range(left)
-    for group in groups:
-        mask = left & (numbers == group.number)
-        times = index.get_failure_times(mask)
-        group.count, group.came_back = int(mask.sum()), int((mask & came_back).sum())
-        group.first_failure_s, group.last_failure_s, group.trend = None, None, []
-        if len(times) and first_s and last_s:
-            group.first_failure_s, group.last_failure_s = int(times.min()), int(times.max())
-            group.trend = np.histogram(times, _TREND_POINTS, (first_s, last_s + 1))[0].tolist()
+
+def get_messages_in_archive(scan: Scan) -> QuerySet[InboxLetter]:
+    return get_stored_messages().filter(broker_id=scan.broker_id, vhost=scan.vhost, queue=scan.queue)
+
+
+def list_archive_ids(scan: Scan) -> NDArray[np.int64]:
+    """Return the IDs of the queue's archived messages, oldest first."""
+    return np.sort(np.fromiter(get_messages_in_archive(scan).values_list("pk", flat=True).iterator(), np.int64))
 
 
 def get_last_replay_ms(scan: Scan) -> int:
@@ -117,61 +113,75 @@ def _get_archived_messages(scan: Scan) -> QuerySet[InboxLetter]:
 
 
 def _compute_removals_fingerprint(scan: Scan) -> str:
-    """Return a hash that changes whenever Warren may have removed messages from the scanned queue."""
-    pages = LedgerPage.objects.filter(job__in=_get_replays_since_scan(scan).values("pk"))
-    state = (
-        pages.aggregate(Max("pk"), Max("settled_ms"), Count("settled_ms")),
-        _get_archived_messages(scan).aggregate(Max("pk")),
-    )
-    return blake2b(repr(state).encode(), digest_size=16).hexdigest()
+    """Return a hash that changes whenever Warren may have removed some of a scan's messages."""
+    if scan.is_archive:
+        left = _get_archived_messages(scan).filter(place__in=list(_KINDS_BY_PLACE))
+        state = left.aggregate(Count("pk"), Sum("pk"))
+    else:
+        pages = LedgerPage.objects.filter(job__in=_get_replays_since_scan(scan).values("pk"))
+        state = pages.aggregate(Max("pk"), Max("settled_ms"), Count("settled_ms"))
+        state |= _get_archived_messages(scan).aggregate(archived=Max("pk"))
+    return REMOVALS_FORMAT + blake2b(repr(state).encode(), digest_size=15).hexdigest()
 
 
-def _iter_message_removals(scan: Scan) -> Iterator[_Removal]:
-    archived_by_jobs: Counter[bytes] = Counter()
-    jobs = (
-        _get_replays_since_scan(scan)
-        .order_by("pk")
-        .values_list("pk", "by_whom", "params__target__kind", "params__inbox")
-    )
-    for job_id, by_whom, target, from_archive in jobs:
-        if from_archive:
-            continue
-        lines = list(ledger.iter_logged_messages(job_id, ledger.LEFT, Q(written_ms__gte=scan.scanned_ms)))
-        if lines:
-            digests = Counter(line.entry.digest for line in lines)
-            if target == "inbox":
-                archived_by_jobs += digests
-            yield _Removal(_KINDS.get(target, GroupEvent.Kind.REPLAYED), lines[0].written_ms, by_whom, job_id, digests)
-    batches: defaultdict[str, list[tuple[int, bytes]]] = defaultdict(list)
+def _iter_archive_removals(scan: Scan, index: ScanIndex) -> Iterator[tuple[Removal, list[int]]]:
+    ids = index.records["origin"]
+    missing = np.flatnonzero(index.remaining_mask & ~np.isin(ids, list_archive_ids(scan)))
+    batches: dict[object, tuple[Removal, list[int]]] = {}
+    now_ms = clock.now_ms()
+    for start in range(0, len(missing), _IDS_PER_QUERY):
+        rows = missing[start : start + _IDS_PER_QUERY]
+        left = InboxLetter.objects.filter(pk__in=ids[rows].tolist())
+        found = {row[0]: row[1:] for row in left.values_list("pk", "place", "left_ms", "left_by", "job_id")}
+        for row in rows.tolist():
+            place, at_ms, by_whom, job_id = found.get(ids[row], ("", None, None, None))
+            job_id = job_id if place == Place.REPLAYED else None
+            removal = Removal(_KINDS_BY_PLACE.get(place, RemovalKind.GONE), at_ms or now_ms, by_whom or "", job_id)
+            batches.setdefault((place, job_id or removal.at_ms // 60_000, by_whom), (removal, []))[1].append(row)
+    return iter(batches.values())
+
+
+def _iter_queue_removals(scan: Scan, index: ScanIndex) -> Iterator[tuple[Removal, list[int]]]:
+    matcher, is_archived_by_job = DigestMatcher(index, index.remaining_mask), np.zeros(len(index), np.bool_)
+    jobs = _get_replays_since_scan(scan).order_by("pk")
+    for job_id, by_whom, target, from_archive in jobs.values_list(
+        "pk", "by_whom", "params__target__kind", "params__inbox"
+    ):
+        lines = ledger.iter_logged_messages(job_id, ledger.LEFT, Q(written_ms__gte=scan.scanned_ms))
+        if not from_archive and (first := next(lines, None)):
+            rows = [row for line in chain([first], lines) if (row := matcher.claim(line.entry.digest)) is not None]
+            is_archived_by_job[rows] = target == "inbox"
+            yield Removal(_KINDS_BY_TARGET.get(target, RemovalKind.REPLAYED), first.written_ms, by_whom, job_id), rows
+    if not index.remaining_mask.any():
+        return
+    counted = DigestMatcher(index, is_archived_by_job)
+    batches: dict[str, tuple[Removal, list[int]]] = {}
     archived = _get_archived_messages(scan).filter(taken_ms__gt=scan.scanned_ms).order_by("pk")
-    rows = archived.values_list("taken_ms", "taken_by", "digest", "rescue_digest")
-    for taken_ms, by_whom, stored_digest, rescue_digest in rows:
-        digest = bytes(stored_digest)
-        if rescue_digest:
-            digest = _map_rescue_digests(scan, scan.scanned_ms).get(bytes(rescue_digest), digest)
-        if archived_by_jobs[digest] > 0:
-            archived_by_jobs[digest] -= 1
-        else:
-            batches[by_whom].append((taken_ms, digest))
-    for by_whom, batch in batches.items():
-        yield _Removal(GroupEvent.Kind.ARCHIVED, batch[-1][0], by_whom, None, Counter(digest for _, digest in batch))
+    for taken_ms, by_whom, stored, rescue in archived.values_list(
+        "taken_ms", "taken_by", "digest", "rescue_digest"
+    ).iterator():
+        digest = (
+            _map_rescue_digests(scan, scan.scanned_ms).get(bytes(rescue), bytes(stored)) if rescue else bytes(stored)
+        )
+        if counted.claim(digest) is None and (row := matcher.claim(digest)) is not None:
+            batches.setdefault(by_whom, (Removal(RemovalKind.ARCHIVED, taken_ms, by_whom), []))[1].append(row)
+    yield from batches.values()
 
 
 @lru_cache(maxsize=2)
 def _map_rescue_digests(scan: Scan, _scanned_ms: int | None) -> dict[bytes, bytes]:
     """Return each scanned message's digest, keyed by the digest that identifies it in a safety queue.
 
-    The time is part of the cache key, because a restored database can reuse a scan's ID.
+    The time is part of the cache key, because a rescan keeps the scan's row.
     """
     return {
         compute_rescue_digest(message.letter, scan.queue): bytes.fromhex(message.digest)
-        for chunk in iter_message_chunks(scan)
-        for message in chunk
+        for message in iter_scanned_messages(scan)
     }
 
 
 def _build_removal_events(
-    scan: Scan, index: ScanIndex, removal: _Removal, rows: list[int], group_ids: dict[int, int]
+    scan: Scan, index: ScanIndex, removal: Removal, rows: list[int], group_ids: dict[int, int]
 ) -> Iterator[GroupEvent]:
     records = index.records[rows]
     for number in np.unique(records["group"]).tolist():
@@ -186,7 +196,8 @@ def _build_removal_events(
             count=len(times),
             job_id=removal.job_id,
             scan_number=scan.pk,
-            failures=_build_time_histogram(times[times > 0]),
+            # The event that archived the messages already has their failure times.
+            failures=[] if scan.is_archive else _build_time_histogram(times[times > 0]),
         )
 
 

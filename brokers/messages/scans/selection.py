@@ -11,27 +11,30 @@ from functools import cached_property
 
 import numpy as np
 
-from brokers.messages.models import Scan, ScanChunk
-from brokers.messages.scans.fields import load_columns
-from brokers.messages.scans.index import Mask, Route, ScanIndex, get_mask_of_remaining_messages, load_index
-from brokers.messages.scans.store import list_chunk_start_positions, read_chunk
-from brokers.messages.text_search import build_casefolded_variants
+from brokers.messages.models import Scan
+from brokers.messages.scans.index import Mask, Route, Rows, ScanIndex, load_index
+from brokers.messages.scans.query import match_query, match_text
+from brokers.messages.scans.store import ScanUnavailableError, get_scan_id
+from brokers.messages.scans.values import iter_values
+from brokers.messages.scans.variants import build_mask_for_variants
 
 
 @dataclass(frozen=True, slots=True)
 class Selection:
     """Filters for the messages in a queue scan. A message must match every filter that is set.
 
-    `digests` lists individual messages by their hex digests. `field` and `value` form a single filter: the named
-    message field must have that value.
+    `digests` lists individual messages by their hex digests. `field` must have one of `values`, where "" means none.
+    `text` is matched literally, and `query` is a search with terms.
     """
 
     groups: tuple[str, ...] = ()
     digests: tuple[str, ...] = ()
     text: str = ""
     field: str = ""
-    value: str = ""
+    values: tuple[str, ...] = ()
     came_back: bool = False
+    variants: tuple[str, ...] = ()
+    query: str = ""
 
     def to_query(self) -> dict[str, str | tuple[str, ...]]:
         """Return the filters that are set, as URL parameters."""
@@ -40,7 +43,9 @@ class Selection:
             "digest": self.digests,
             "text": self.text,
             "field": self.field,
-            "value": self.value,
+            "value": self.values,
+            "variant": self.variants,
+            "q": self.query,
             "came_back": "1" if self.came_back else "",
         }
         return {name: value for name, value in query.items() if value}
@@ -52,21 +57,26 @@ class SelectedMessages:
 
     index: ScanIndex
     mask: Mask
+    scan_id: int
 
     @cached_property
     def count(self) -> int:
         return int(self.mask.sum())
 
+    @cached_property
+    def rows(self) -> Rows:
+        """The messages' rows in the index, in queue order."""
+        return self.index.list_rows(self.mask)
+
     @property
-    def positions(self) -> list[int]:
-        """The messages' positions in the scan, in queue order."""
-        positions: list[int] = (np.flatnonzero(self.mask) + 1).tolist()
-        return positions
+    def scanned_ms(self) -> int:
+        return self.index.reads[self.scan_id]
 
     @property
     def digests(self) -> list[bytes]:
         """One digest for each message, in queue order."""
-        return [self.index.get_digest(row) for row in np.flatnonzero(self.mask).tolist()]
+        digests: list[bytes] = self.index.records["digest"][self.rows].tolist()
+        return digests
 
     @property
     def size(self) -> int:
@@ -106,33 +116,30 @@ class SelectedMessages:
         return Counter(dict(zip(values.tolist(), counts.tolist(), strict=True)))
 
 
-def select_messages(scan: Scan, selection: Selection) -> SelectedMessages:
+def select_messages(scan: Scan, selection: Selection, scan_id: int | None = None) -> SelectedMessages:
     """Return the messages in a scan that match `selection`.
 
-    Call `job.refresh_scan` first, so that the scan is up to date. Raises ScanUnavailableError.
+    Pass an earlier `scan_id` to leave out the messages that later rescans added. Call `job.refresh_scan` first, so that
+    the scan is up to date. Raises ScanUnavailableError.
     """
-    index, mask = load_index(scan), get_mask_of_remaining_messages(scan)
+    index, scan_id = load_index(scan), get_scan_id(scan) if scan_id is None else scan_id
+    if scan_id not in index.reads:
+        raise ScanUnavailableError
+    mask = index.remaining_mask & (index.records["added"] <= scan_id)
     if selection.groups:
         mask &= index.build_mask_for_groups(selection.groups)
+    if selection.variants:
+        mask &= build_mask_for_variants(index, selection.variants)
     if selection.came_back:
         mask &= index.repeated_failures_mask
-    if selection.field:
-        column = next((column for column in load_columns(scan) if column.name == selection.field), None)
-        mask &= column.build_mask_for_value(selection.value) if column else False
     if selection.digests:
         mask = index.build_mask_for_digests(selection.digests, among=mask)
     if selection.text:
-        mask = _search_text(scan, selection.text, mask)
-    return SelectedMessages(index, mask)
-
-
-def _search_text(scan: Scan, text: str, among: Mask) -> Mask:
-    forms, found = build_casefolded_variants(text), np.zeros(len(among), np.bool_)
-    starts = list_chunk_start_positions(scan)
-    for first, end in zip(starts, [*starts[1:], scan.count + 1], strict=False):
-        rows = slice(first - 1, end - 1)
-        if among[rows].any():
-            texts = read_chunk(scan, ScanChunk.Kind.SEARCH_TEXT, list[str], first)
-            for form in forms:
-                found[rows] |= [form in searched for searched in texts]
-    return found & among
+        mask = match_text(scan, index, selection.text, mask)
+    if selection.query:
+        mask = match_query(scan, index, selection.query, mask)
+    if selection.field:
+        wanted = set(selection.values)
+        for rows, values in iter_values(scan, index, selection.field, mask):
+            mask[rows] &= [value in wanted for value in values]
+    return SelectedMessages(index, mask, scan_id)

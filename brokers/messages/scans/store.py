@@ -3,40 +3,36 @@
 from __future__ import annotations
 
 import os
-from bisect import bisect_right
-from collections.abc import Iterable, Iterator
-from dataclasses import replace
-from functools import lru_cache
-from typing import Final, TypeVar
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from functools import lru_cache, wraps
+from typing import Final, ParamSpec, TypeVar
 
 import msgspec
 import zstandard
 from cryptography.fernet import InvalidToken
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from django.conf import settings
-from django.db.models import QuerySet
+from django.db.models import QuerySet, Sum
 
 from brokers import clock
 from brokers.batch_delete import delete_in_batches
 from brokers.clock import DAY_MS
-from brokers.content.decoding.values import MAX_BYTES
 from brokers.messages.errors import MessagesError
 from brokers.messages.models import Scan, ScanChunk
-from brokers.messages.peeking import PeekedMessage
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.credentials import get_fernet
 from brokers.registry.models import Broker
 
 KEPT_MS: Final = DAY_MS
-MAX_MESSAGES: Final = 100_000
-# Limits in bytes: one scan's messages after compression, and all scans together.
-MAX_SCAN_BYTES: Final = 256 << 20
-MAX_TOTAL_BYTES: Final = 2 << 30
-# Opening a message decrypts its whole chunk, so chunks are small.
-_CHUNK_MESSAGES: Final = 250
-_CHUNK_BYTES: Final = 1 << 20
+MAX_MESSAGES: Final = 1_000_000
+# Limits in bytes: one queue scan's messages after compression, and all queue scans together.
+MAX_SCAN_BYTES: Final = 1 << 30
+MAX_TOTAL_BYTES: Final = 4 << 30
+_CHUNKS_PER_QUERY: Final = 20
 _NONCE_SIZE: Final = 12
 
+P = ParamSpec("P")
 T = TypeVar("T")
 
 
@@ -58,6 +54,7 @@ class StoredMessage(msgspec.Struct, frozen=True, array_like=True):
     letter: RawMessage
     size: int
     delivery_count: int | None = None
+    archive_id: int | None = None
 
     @property
     def is_body_truncated(self) -> bool:
@@ -65,44 +62,20 @@ class StoredMessage(msgspec.Struct, frozen=True, array_like=True):
         return self.size > len(self.letter.body)
 
 
-class MessageWriter:
-    """Stores a scan's messages as they are read from the queue.
+def retry_if_rescanned(function: Callable[P, T]) -> Callable[P, T]:
+    """Decorate a function that loads scans and reads them, to call it again if one is updated in between."""
 
-    Once the scan reaches its size limit, further messages are not stored and `is_full` becomes true.
-    """
+    @wraps(function)
+    def wrapper(*args: P.args, **kwargs: P.kwargs) -> T:
+        for _ in range(2):
+            with suppress(ScanUnavailableError):
+                return function(*args, **kwargs)
+        return function(*args, **kwargs)
 
-    def __init__(self, scan: Scan) -> None:
-        self.count = 0
-        self.stored_bytes = 0
-        self.is_full = False
-        self._scan = scan
-        self._pending: list[StoredMessage] = []
-        self._pending_bytes = 0
-
-    def add(self, found: PeekedMessage) -> None:
-        """Add a message to the scan. Messages must be added in queue order."""
-        if self.stored_bytes >= MAX_SCAN_BYTES:
-            self.is_full = True
-            return
-        message, size = found.letter, len(found.letter.body)
-        if size > MAX_BYTES:
-            # The decoder reads no further, so masking and grouping give the same result as for the whole body.
-            message = replace(message, body=message.body[: MAX_BYTES + 1])
-        self.count += 1
-        self._pending.append(StoredMessage(self.count, found.digest, message, size, found.delivery_count))
-        self._pending_bytes += len(message.properties) + len(message.body)
-        if len(self._pending) >= _CHUNK_MESSAGES or self._pending_bytes >= _CHUNK_BYTES:
-            self.flush()
-
-    def flush(self) -> None:
-        """Write the buffered messages to the database."""
-        if self._pending:
-            first = self._pending[0].position
-            self.stored_bytes += write_chunk(self._scan, ScanChunk.Kind.MESSAGES, self._pending, first)
-        self._pending, self._pending_bytes = [], 0
+    return wrapper
 
 
-def create_scan(broker: Broker, vhost: str, queue: str, by_whom: str) -> Scan:
+def create_scan(broker: Broker, vhost: str, queue: str, by_whom: str, *, is_archive: bool = False) -> Scan:
     """Create an empty scan with its own encryption key."""
     sealed_key = get_fernet().encrypt(AESGCM.generate_key(256))
     return Scan.objects.create(
@@ -110,24 +83,32 @@ def create_scan(broker: Broker, vhost: str, queue: str, by_whom: str) -> Scan:
         vhost=vhost,
         queue=queue,
         by_whom=by_whom,
+        is_archive=is_archive,
         sealed_key=sealed_key,
         expires_ms=clock.now_ms() + KEPT_MS,
     )
 
 
 def get_usable_scans() -> QuerySet[Scan]:
-    """Return the scans that are complete and have not expired. There is at most one per queue."""
+    """Return the scans that are complete and have not expired. A queue and its archive have at most one each."""
     return Scan.objects.filter(is_ready=True, expires_ms__gt=clock.now_ms())
 
 
-def find_scan(broker_id: int, scan_id: int) -> Scan | None:
-    """Return a scan, or None if it has expired or was replaced."""
-    return get_usable_scans().filter(broker_id=broker_id, pk=scan_id).first()
+def find_latest_scan(broker_id: int, vhost: str, queue: str, *, is_archive: bool = False) -> Scan | None:
+    """Return the current scan of a queue or of its archive."""
+    scans = get_usable_scans().filter(broker_id=broker_id, vhost=vhost, queue=queue, is_archive=is_archive)
+    return scans.order_by("-pk").first()
 
 
-def find_latest_scan(broker_id: int, vhost: str, queue: str) -> Scan | None:
-    """Return a queue's current scan."""
-    return get_usable_scans().filter(broker_id=broker_id, vhost=vhost, queue=queue).order_by("-pk").first()
+def get_scan_id(scan: Scan) -> int:
+    """Return the ID that URLs and the API use. It changes with each rescan. Warren 1.0 used the primary key."""
+    return scan.revision or scan.pk
+
+
+def count_remaining_messages(scan: Scan) -> int:
+    """Count the scanned messages that Warren has not removed."""
+    count: int = scan.groups.aggregate(total=Sum("count", default=0))["total"]
+    return count
 
 
 def encrypt_value(scan: Scan, value: object) -> bytes:
@@ -138,7 +119,7 @@ def encrypt_value(scan: Scan, value: object) -> bytes:
 
 def decrypt_value(scan: Scan, sealed: bytes | memoryview, kind: type[T]) -> T:
     """Decrypt and decode a value with the scan's key. Raises ScanUnavailableError."""
-    data = bytes(sealed)
+    data = memoryview(sealed)
     packed = _get_cipher(scan).decrypt(data[:_NONCE_SIZE], data[_NONCE_SIZE:], None)
     return msgspec.msgpack.decode(zstandard.decompress(packed), type=kind)
 
@@ -158,46 +139,15 @@ def read_chunk(scan: Scan, kind: ScanChunk.Kind, value_type: type[T], first: int
     return decrypt_value(scan, sealed, value_type)
 
 
-def list_chunk_start_positions(scan: Scan) -> list[int]:
-    """Return the position of the first message in each of a scan's stored chunks.
-
-    The scan's searchable text is stored separately, and is split at the same positions.
-    """
-    chunks = ScanChunk.objects.filter(scan=scan, kind=ScanChunk.Kind.MESSAGES)
-    starts = list(chunks.order_by("first").values_list("first", flat=True))
-    if scan.count and not starts:
-        raise ScanUnavailableError
-    return starts
-
-
-def iter_message_chunks(scan: Scan) -> Iterator[list[StoredMessage]]:
-    """Yield all messages in queue order, one chunk at a time."""
-    for first in list_chunk_start_positions(scan):
-        yield read_chunk(scan, ScanChunk.Kind.MESSAGES, list[StoredMessage], first)
-
-
-def read_messages(scan: Scan, positions: Iterable[int]) -> list[StoredMessage]:
-    """Return the messages at these positions, in the given order. Unknown positions are skipped."""
-    wanted, starts = (
-        [position for position in positions if 1 <= position <= scan.count],
-        list_chunk_start_positions(scan),
-    )
-    found: dict[int, StoredMessage] = {}
-    first, chunk = 0, list[msgspec.Raw]()
-    for position in sorted(wanted):
-        if position >= first + len(chunk):
-            first = starts[bisect_right(starts, position) - 1]
-            chunk = read_chunk(scan, ScanChunk.Kind.MESSAGES, list[msgspec.Raw], first)
-        found[position] = msgspec.msgpack.decode(chunk[position - first], type=StoredMessage)
-    return [found[position] for position in wanted]
-
-
-def find_message(scan: Scan, digest: str) -> StoredMessage | None:
-    """Return the first message with this hexadecimal digest."""
-    from brokers.messages.scans.index import load_index  # noqa: PLC0415 - the index is stored through this module
-
-    positions = load_index(scan).build_mask_for_digests([digest]).nonzero()[0] + 1
-    return next(iter(read_messages(scan, positions[:1].tolist())), None)
+def iter_chunks(scan: Scan, kind: ScanChunk.Kind, value_type: type[T], numbers: Sequence[int]) -> Iterator[T]:
+    """Yield one chunk of each of these segments. Raises ScanUnavailableError."""
+    for start in range(0, len(numbers), _CHUNKS_PER_QUERY):
+        batch = numbers[start : start + _CHUNKS_PER_QUERY]
+        found = dict(ScanChunk.objects.filter(scan=scan, kind=kind, first__in=batch).values_list("first", "sealed"))
+        if len(found) < len(batch):
+            raise ScanUnavailableError
+        for number in batch:
+            yield decrypt_value(scan, found[number], value_type)
 
 
 def delete_scans(scans: QuerySet[Scan]) -> None:

@@ -52,6 +52,7 @@ _LABELS: Final = {
     "letters.count_as_arrived": "Mark messages as delivered",
     "letters.delete": "Delete messages",
     "letters.describe_group": "Edit failure group",
+    "letters.cancel_scan": "Cancel scan",
     "letters.discard_scan": "Discard scan",
     "letters.discard": "Delete archived messages",
     "letters.dry_run": "Preview replay",

@@ -99,7 +99,9 @@ class Palette:
             Group("Pages", _filter_entries([*views, *self._pages], text)[:OTHERS_SHOWN]),
             Group("Actions", self._search_actions(text, best, OTHERS_SHOWN)),
         ]
-        return sorted((group for group in groups if group.entries), key=lambda group: group.entries[0].nearness)
+        groups = sorted((group for group in groups if group.entries), key=lambda group: group.entries[0].nearness)
+        url = reverse("pages:message_search", query={"q": text})
+        return [*groups, Group("Messages", [PaletteEntry(f"Search failed messages for “{text}”", url, "dead")])]
 
     def _get_sort_key(self, hit: SearchHit) -> tuple[object, ...]:
         item = hit.item

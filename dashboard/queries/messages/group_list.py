@@ -4,23 +4,19 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Final, Literal
 
 from django.db.models import OuterRef, Subquery
 
 from brokers.messages.models import GroupEvent, Scan, ScanGroup
 from brokers.messages.scans.index import GroupSummary, load_summary
-from brokers.messages.scans.job import ScanOutdatedError, refresh_scan
-from brokers.messages.scans.store import ScanUnavailableError, get_usable_scans
 from brokers.teams.models import Team
 from brokers.teams.ownership import Owners, Ownership, load_owners
-from dashboard.accounts.rights import Power, Rights
 from dashboard.cells import SparklinePaths
 from dashboard.charts.sparkline import render_sparkline
 from dashboard.queries.messages.scan_status import datetime_from_ms
-from dashboard.queries.messages.selected import get_failure_group_url
-from dashboard.queries.queues.urls import build_dead_letters_url
+from dashboard.queries.messages.selected import get_failure_group_url, get_scan_url
 
 Sort = Literal["count", "last_seen", "first_seen"]
 _SORT_KEYS: Final[dict[str, Callable[[ScanGroup], int | None]]] = {
@@ -46,11 +42,12 @@ class DeadLetterGroupRow:
 
     @property
     def url(self) -> str:
-        return get_failure_group_url(self.scan.broker_id, self.scan.vhost, self.scan.queue, self.key)
+        scan = self.scan
+        return get_failure_group_url(scan.broker_id, scan.vhost, scan.queue, self.key, is_archive=scan.is_archive)
 
     @property
     def queue_url(self) -> str:
-        return build_dead_letters_url(self.scan.broker_id, self.scan.vhost, self.scan.queue)
+        return get_scan_url(self.scan)
 
     @property
     def scanned_at(self) -> dt.datetime | None:
@@ -73,18 +70,6 @@ class DeadLetterGroupRow:
         summary = self.summary
         parts = summary.title, summary.message, summary.exception, summary.message_type, summary.source_queue
         return text.casefold() in "\n".join((*parts, self.scan.queue, self.team.name if self.team else "")).casefold()
-
-
-@dataclass(slots=True)
-class DeadLetterGroupList:
-    """The dead letters of all scanned queues, grouped by error.
-
-    A queue whose messages are currently being regrouped has no rows, and is listed in `updating`.
-    """
-
-    rows: list[DeadLetterGroupRow] = field(default_factory=list)
-    scans: list[Scan] = field(default_factory=list)
-    updating: list[Scan] = field(default_factory=list)
 
 
 def build_group_rows(scan: Scan, owners: Owners | None = None) -> list[DeadLetterGroupRow]:
@@ -120,22 +105,6 @@ def sort_rows(rows: Sequence[DeadLetterGroupRow], sort: str) -> list[DeadLetterG
     return sorted(rows, key=lambda row: (row.scanned.group.silenced, -(key(row.scanned) or 0)))
 
 
-def list_all_failure_groups(
-    rights: Rights, broker_id: int | None = None, vhost: str = "", queue: str = ""
-) -> DeadLetterGroupList:
-    """Return the groups of similar dead letters in all scanned queues that the user may read."""
-    filters = {"broker_id": broker_id, "vhost": vhost, "queue": queue}
-    scans = get_usable_scans().filter(**{name: value for name, value in filters.items() if value})
-    found, owners = DeadLetterGroupList(), load_owners()
-    for scan in scans.select_related("broker").order_by("pk"):
-        if not rights.has_permission(Power.LOOK, scan.broker_id, scan.vhost):
-            continue
-        try:
-            found.rows += build_group_rows(refresh_scan(scan), owners)
-        except ScanOutdatedError:
-            found.updating.append(scan)
-        except ScanUnavailableError:
-            continue  # The queue is listed as not scanned.
-        else:
-            found.scans.append(scan)
-    return found
+def list_all_failure_groups(scans: Sequence[Scan]) -> list[DeadLetterGroupRow]:
+    owners = load_owners()
+    return [row for scan in scans for row in build_group_rows(scan, owners)]

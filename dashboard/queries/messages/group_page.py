@@ -16,7 +16,6 @@ from django.http import Http404
 from brokers.messages.content import ContentReader, load_content_reader
 from brokers.messages.groups.details import FailureDetails
 from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanGroup
-from brokers.messages.scans.analysis import OTHER
 from brokers.messages.scans.extract import read_failure_details
 from brokers.messages.scans.fields import (
     FieldSummary,
@@ -25,9 +24,10 @@ from brokers.messages.scans.fields import (
     select_distinctive_fields,
     summarize_fields,
 )
-from brokers.messages.scans.index import GroupSummary, Mask, get_mask_of_remaining_messages, load_summary
+from brokers.messages.scans.group_rows import OTHER
+from brokers.messages.scans.index import GroupSummary, Mask, Rows, load_summary
+from brokers.messages.scans.segments import iter_messages
 from brokers.messages.scans.selection import SelectedMessages, Selection, select_messages
-from brokers.messages.scans.store import read_messages
 from brokers.registry.models import Broker
 from dashboard import formats
 from dashboard.accounts.guards import require_permission
@@ -127,8 +127,8 @@ class DeadLetterGroupDetails:
     @property
     def percent_of_scanned_messages(self) -> str:
         """This group's size as a percentage of all scanned messages that are still in the queue."""
-        return _format_percent(
-            self.selected_messages.count / max(1, int(get_mask_of_remaining_messages(self.scan).sum()))
+        return format_percent(
+            self.selected_messages.count / max(1, int(self.selected_messages.index.remaining_mask.sum()))
         )
 
     @cached_property
@@ -136,13 +136,14 @@ class DeadLetterGroupDetails:
         """The exception and stack trace of the latest failure."""
         if self.group.key == OTHER:
             return FailureDetails()
-        latest = self._list_message_positions_newest_first(self._group_membership_mask)[:1]
-        return read_failure_details(self.reader.read(read_messages(self.scan, latest)[0].letter))
+        selected = self.selected_messages
+        rows = self._list_rows_newest_first(selected.mask if selected.count else self._group_membership_mask)
+        return read_failure_details(self.reader.read(next(iter_messages(self.scan, selected.index, rows)).letter))
 
     @cached_property
     def histogram(self) -> Histogram | None:
         index, mask = self.selected_messages.index, self.selected_messages.mask
-        removed = [pair for event in self.events for pair in event.failures]
+        removed = [] if self.scan.is_archive else [pair for event in self.events for pair in event.failures]
         now_ms = max([self.scan.scanned_ms or 0, *(event.at_ms for event in self.events if event.count)])
         failed, came_back = (
             index.get_failure_times(mask & ~index.repeated_failures_mask),
@@ -173,7 +174,8 @@ class DeadLetterGroupDetails:
 
         The fields that best distinguish this group from the other messages come first.
         """
-        return summarize_fields(load_columns(self.scan), self.selected_messages.mask, ~self._group_membership_mask)
+        others = self.selected_messages.index.remaining_mask & ~self._group_membership_mask
+        return summarize_fields(load_columns(self.scan), self.selected_messages.mask, others)
 
     def get_displayed_fields(self, added: Sequence[str]) -> list[CommonFieldValues]:
         """Return the message fields to display, each with its most common values.
@@ -184,11 +186,10 @@ class DeadLetterGroupDetails:
         shown += [field for field in self.field_summaries if field.name in added and field not in shown]
         return [self._format_common_field_values(field) for field in shown]
 
-    def pick_sample_message_positions(self) -> list[int]:
-        """Return the positions of the sample messages: the newest, the oldest, and some spread evenly between them."""
-        positions = self._list_message_positions_newest_first(self.selected_messages.mask)
-        steps = np.linspace(0, len(positions) - 1, min(SAMPLES, len(positions))).round().astype(int)
-        return [positions[step] for step in steps.tolist()]
+    def pick_sample_rows(self) -> Rows:
+        """Return the rows of the sample messages: the newest, the oldest, and some spread evenly between them."""
+        rows = self._list_rows_newest_first(self.selected_messages.mask)
+        return rows[np.linspace(0, len(rows) - 1, min(SAMPLES, len(rows))).round().astype(np.intp)]
 
     def list_chart_notes(self, rights: Rights) -> list[Annotation]:
         """Return the deploys, incidents and notes for the queues involved in these failures, newest first."""
@@ -225,22 +226,21 @@ class DeadLetterGroupDetails:
         """A boolean mask that selects this group's messages, including those removed since the scan."""
         return self.selected_messages.index.build_mask_for_groups([self.group.key])
 
-    def _list_message_positions_newest_first(self, mask: Mask) -> list[int]:
-        rows = np.flatnonzero(mask)
-        order = np.argsort(self.selected_messages.index.records["failed_s"][rows], kind="stable")[::-1]
-        positions: list[int] = (rows[order] + 1).tolist()
-        return positions
+    def _list_rows_newest_first(self, mask: Mask) -> Rows:
+        index = self.selected_messages.index
+        rows = index.list_rows(mask)
+        return rows[np.argsort(index.records["failed_s"][rows], kind="stable")[::-1]]
 
     def _format_common_field_values(self, field: FieldSummary) -> CommonFieldValues:
         values = tuple(
             FieldValueRow(
                 value.value,
                 value.count,
-                _format_percent(value.share),
+                format_percent(value.share),
                 f"{max(2, 100 * value.share):.0f}%",
                 _describe_value_frequency(value),
                 get_scan_messages_url(
-                    self.scan, Selection(groups=(self.group.key,), field=field.name, value=value.value)
+                    self.scan, Selection(groups=(self.group.key,), field=field.name, values=(value.value,))
                 ),
             )
             for value in field.values
@@ -257,18 +257,16 @@ def split_field_into_label_and_source(name: str) -> tuple[str, str]:
     return (
         (formats.escape_bidi_controls(label), _FIELD_SOURCES[source])
         if source in _FIELD_SOURCES
-        else (name, "Original")
+        else (name, "Original" if name == "routing_key" else "Failure")
     )
 
 
 def _describe_value_frequency(value: FieldValue) -> str:
-    text = f"{value.value}: {_format_percent(value.share)} of this group"
-    return (
-        text if value.share_elsewhere is None else f"{text}, {_format_percent(value.share_elsewhere)} of other groups"
-    )
+    text = f"{value.value}: {format_percent(value.share)} of this group"
+    return text if value.share_elsewhere is None else f"{text}, {format_percent(value.share_elsewhere)} of other groups"
 
 
-def _format_percent(share: float) -> str:
+def format_percent(share: float) -> str:
     """Format a fraction as a percentage.
 
     Values close to 0 or 1 are shown as `<1%` or `>99%`, because rounding them would hide rare cases.

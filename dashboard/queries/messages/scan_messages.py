@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from urllib.parse import urlencode
+from typing import Final, NamedTuple
+from urllib.parse import parse_qsl, urlencode
 
 from brokers.messages.content import Content, ContentReader
 from brokers.messages.failure_time import read_failure_time
-from brokers.messages.models import Scan
+from brokers.messages.models import InboxLetter, Scan
 from brokers.messages.replay.dead_lettered_again import read_replay_id
+from brokers.messages.scans.index import Rows, ScanIndex
+from brokers.messages.scans.segments import iter_messages
 from brokers.messages.scans.selection import Selection
-from brokers.messages.scans.store import StoredMessage, read_messages
+from brokers.messages.scans.store import StoredMessage
 from brokers.registry.models import BrokerObject
 from brokers.series.metrics import Kind
 from dashboard import formats
@@ -29,6 +31,20 @@ from dashboard.queries.messages.selected import build_query_params_for_action
 from dashboard.queries.queues.arrays import decode_queue_detail
 
 
+class ActionButton(NamedTuple):
+    label: str
+    page: str
+    icon: str = ""
+    css: str = ""
+
+
+_REPLAY: Final = ActionButton("Replay", "pages:replay_selection", "replay")
+_ARCHIVE: Final = ActionButton("Archive", "pages:archive_selection", "inbox")
+_PUT_BACK: Final = ActionButton("Put back", "pages:inbox_put_back")
+_EXPORT: Final = ActionButton("Export", "pages:scan_export", "down")
+_DELETE: Final = ActionButton("Delete", "pages:delete_selection", css="btn--danger")
+
+
 @dataclass(frozen=True, slots=True)
 class AllowedActions:
     """Whether the user may replay or delete the selected messages.
@@ -36,10 +52,25 @@ class AllowedActions:
     `unavailable` gives the reason if neither action is allowed.
     """
 
-    query: str
+    params: list[tuple[str, str]]
+    is_archive: bool
     can_replay: bool
     can_delete: bool
     unavailable: str = ""
+
+    @property
+    def query(self) -> str:
+        return urlencode(self.params)
+
+    @property
+    def buttons(self) -> list[ActionButton]:
+        buttons = []
+        if self.can_replay:
+            buttons += [_REPLAY, _PUT_BACK if self.is_archive else _ARCHIVE]
+        buttons.append(_EXPORT)
+        if self.can_delete:
+            buttons.append(_DELETE._replace(page="pages:inbox_delete") if self.is_archive else _DELETE)
+        return buttons
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,26 +84,27 @@ class SampleMessage:
 
 def get_allowed_actions(rights: Rights, scan: Scan, selection: Selection) -> AllowedActions:
     """Return the actions that the user may run on the selected messages."""
-    query = urlencode(build_query_params_for_action(scan, selection), doseq=True)
+    query = parse_qsl(urlencode(build_query_params_for_action(scan, selection), doseq=True), keep_blank_values=True)
+    may_purge = rights.has_permission(Power.PURGE, scan.broker_id, scan.vhost)
     queues = BrokerObject.objects.filter(broker_id=scan.broker_id, kind=Kind.QUEUE.value, vhost=scan.vhost)
     detail = queues.filter(name=scan.queue).values_list("detail", flat=True).first()
-    if detail is not None and decode_queue_detail(bytes(detail)).type == "stream":
+    if not scan.is_archive and detail is not None and decode_queue_detail(bytes(detail)).type == "stream":
         unavailable = "Messages can’t be removed from a stream."
     elif not rights.has_permission(Power.REPLAY, scan.broker_id, scan.vhost):
         unavailable = describe_missing_permission(rights, Power.REPLAY, scan.broker, scan.vhost)
     else:
-        return AllowedActions(
-            query, can_replay=True, can_delete=rights.has_permission(Power.PURGE, scan.broker_id, scan.vhost)
-        )
-    return AllowedActions(query, can_replay=False, can_delete=False, unavailable=unavailable)
+        return AllowedActions(query, scan.is_archive, can_replay=True, can_delete=may_purge)
+    return AllowedActions(
+        query, scan.is_archive, can_replay=False, can_delete=scan.is_archive and may_purge, unavailable=unavailable
+    )
 
 
-def load_messages_for_display(scan: Scan, reader: ContentReader, positions: Sequence[int]) -> list[MessageView]:
-    """Load the scanned messages at `positions` for display, with sensitive values masked.
+def load_messages_for_display(scan: Scan, index: ScanIndex, reader: ContentReader, rows: Rows) -> list[MessageView]:
+    """Load the scanned messages in `rows` for display, with sensitive values masked.
 
     Each message's one-line preview shows the body fields that distinguish it from the others.
     """
-    messages = read_messages(scan, positions)
+    messages = list(iter_messages(scan, index, rows))
     contents = [reader.read(message.letter) for message in messages]
     letters = [
         _build_scanned_message_view(scan, message, content) for message, content in zip(messages, contents, strict=True)
@@ -81,12 +113,12 @@ def load_messages_for_display(scan: Scan, reader: ContentReader, positions: Sequ
     return [replace(message, start=text or message.start) for message, text in zip(letters, texts, strict=True)]
 
 
-def load_sample_messages(scan: Scan, reader: ContentReader, positions: Sequence[int]) -> list[SampleMessage]:
-    """Load the scanned messages at `positions` as samples, each with a short label.
+def load_sample_messages(scan: Scan, index: ScanIndex, reader: ContentReader, rows: Rows) -> list[SampleMessage]:
+    """Load the scanned messages in `rows` as samples, each with a short label.
 
     Sensitive values are masked.
     """
-    messages = read_messages(scan, positions)
+    messages = list(iter_messages(scan, index, rows))
     contents = [reader.read(message.letter) for message in messages]
     samples = []
     for message, content, fields in zip(messages, contents, find_distinguishing_fields(contents), strict=True):
@@ -101,11 +133,18 @@ def _build_scanned_message_view(scan: Scan, message: StoredMessage, content: Con
     count = message.delivery_count
     detail = "no delivery count" if count is None else f"delivery count {count}"
     end = MessageEvent(datetime_from_ms(scan.scanned_ms), "ok", "ok", "Scanned by", scan.by_whom or "Warren", detail)
-    letter = build_message_view(message.position, content, message.digest, end)
+    note = ""
+    if message.archive_id and (
+        row := InboxLetter.objects.defer("body", "properties").filter(pk=message.archive_id).first()
+    ):
+        end = MessageEvent(datetime_from_ms(row.taken_ms), "ok", "ok", "Archived by", row.taken_by or "Warren", detail)
+        note = row.note
+    letter = build_message_view(message.position, content, message.digest, end, inbox_id=message.archive_id, note=note)
     letter = replace(
         letter, died=parse_header_timestamp(read_failure_time(message.letter.properties, message.letter.body))
     )
     if not message.is_body_truncated:
         return letter
-    note = "The scan stores only the start of this body. Downloading the message reads the queue again."
+    if not scan.is_archive:
+        note = "The scan stores only the start of this body. Downloading the message reads the queue again."
     return replace(letter, size=formats.format_size(message.size), note=note, download="")

@@ -8,13 +8,12 @@ from typing import Final
 
 from brokers import clock
 from brokers.clock import HOUR_MS
-from brokers.jobs.models import Job, JobState
+from brokers.jobs.models import Job, JobRequest, JobState
 from brokers.jobs.services import get_worker_last_seen
-from brokers.messages.memory_budget import ARCHIVE_ADVICE
 from brokers.messages.models import Scan
-from brokers.messages.scans.index import get_mask_of_remaining_messages
+from brokers.messages.scans.archive import list_archives, update_archive_scan
 from brokers.messages.scans.job import ScanOutdatedError, get_scan_jobs, refresh_scan
-from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
+from brokers.messages.scans.store import ScanUnavailableError, count_remaining_messages, find_latest_scan
 from brokers.registry.models import Broker
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Power, Rights
@@ -32,6 +31,11 @@ class ScanProgress:
     text: str
     percent: int | None = None
 
+    @property
+    def can_cancel(self) -> bool:
+        """New masking settings must be applied before the scan can be shown."""
+        return "scan" not in self.job.params
+
 
 @dataclass(frozen=True, slots=True)
 class ScanStatus:
@@ -43,6 +47,7 @@ class ScanStatus:
     scan: Scan | None = None
     progress: ScanProgress | None = None
     error: str = ""
+    is_archive: bool = False
 
     @property
     def scanned_at(self) -> dt.datetime | None:
@@ -59,14 +64,9 @@ class ScanStatus:
         return list_unsuccessful_replays([self.scan]) if self.scan else []
 
     @property
-    def is_memory_limited(self) -> bool:
-        """Whether the broker's memory ended the scan early."""
-        return self.scan is not None and ARCHIVE_ADVICE in self.scan.limit_reason
-
-    @property
     def remaining_count(self) -> int:
         """The number of scanned messages that Warren has not removed from the queue."""
-        return int(get_mask_of_remaining_messages(self.scan).sum()) if self.scan else 0
+        return count_remaining_messages(self.scan) if self.scan else 0
 
     @property
     def removed_message_count(self) -> int:
@@ -79,26 +79,29 @@ def datetime_from_ms(at_ms: int | None) -> dt.datetime | None:
     return None if at_ms is None else dt.datetime.fromtimestamp(at_ms / 1000, dt.UTC)
 
 
-def get_scan_status(rights: Rights, broker: Broker, vhost: str, queue: str) -> ScanStatus:
+def get_scan_status(rights: Rights, broker: Broker, vhost: str, queue: str, *, is_archive: bool = False) -> ScanStatus:
     """Return the status of a queue's latest scan, including any scan that is in progress.
 
     Raises RefusedError if the user lacks the peek permission.
     """
     require_permission(rights, Power.LOOK, broker, vhost)
+    if is_archive and vhost and queue:
+        for archive in list_archives(broker.pk, vhost, queue):
+            update_archive_scan(archive)
     # The job is read first. If it ends in between, the page polls once more instead of showing the old scan as final.
-    jobs = get_scan_jobs(broker.pk, vhost, queue)
-    job, scan, error = jobs.first(), find_latest_scan(broker.pk, vhost, queue), ""
+    jobs = get_scan_jobs(broker.pk, vhost, queue, is_archive=is_archive)
+    job, scan, error = jobs.first(), find_latest_scan(broker.pk, vhost, queue, is_archive=is_archive), ""
     try:
         scan = scan and refresh_scan(scan)
     except ScanOutdatedError:
-        return ScanStatus(progress=get_scan_progress(jobs[0]))
+        return ScanStatus(progress=get_scan_progress(jobs[0]), is_archive=is_archive)
     except ScanUnavailableError as unavailable:
         scan, error = None, unavailable.sentence
     if job is not None and job.is_live:
-        return ScanStatus(scan, get_scan_progress(job))
+        return ScanStatus(scan, get_scan_progress(job), is_archive=is_archive)
     if job is not None and job.state == JobState.FAILED and clock.now_ms() - (job.ended_ms or 0) < _SHOW_FAILURE_MS:
         error = describe_scan_failure(rights, broker, job)
-    return ScanStatus(scan, error=error)
+    return ScanStatus(scan, error=error, is_archive=is_archive)
 
 
 def describe_scan_failure(rights: Rights, broker: Broker, job: Job) -> str:
@@ -120,6 +123,10 @@ def get_scan_progress(job: Job) -> ScanProgress:
         and clock.now_ms() - max(job.created_ms, get_worker_last_seen() or 0) > _NO_WORKER_MS
     ):
         return ScanProgress(job, "The scan can’t start because no jobs worker is running.")
+    if job.asked == JobRequest.CANCEL:
+        return ScanProgress(job, "Canceling the scan…")
+    if "total" in counts and counts["analyzed"] == counts["total"]:
+        return ScanProgress(job, "Finding variants and key fields…")
     if counts.get("total"):
         verb = "Applying new masking or decoding settings" if is_update else "Grouping messages"
         text = f"{verb}: {counts['analyzed']:,} of {counts['total']:,}"
@@ -127,5 +134,6 @@ def get_scan_progress(job: Job) -> ScanProgress:
     if is_update:
         return ScanProgress(job, "Applying new masking or decoding settings…")
     if counts.get("read"):
-        return ScanProgress(job, f"Reading the queue: {counts['read']:,} messages so far")
+        source = "archive" if "archive" in job.params else "queue"
+        return ScanProgress(job, f"Reading the {source}: {counts['read']:,} messages so far")
     return ScanProgress(job, "Starting the scan…")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -9,17 +10,23 @@ from django.db.models import Max
 from django.http import QueryDict
 from django.urls import reverse
 
+from brokers import clock
 from brokers.messages.models import GroupEvent, Scan
 from brokers.messages.scans.index import load_summary
 from brokers.messages.scans.job import refresh_scan
 from brokers.messages.scans.selection import SelectedMessages, Selection, select_messages
-from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
+from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan, get_scan_id
+from brokers.messages.scans.variants import count_variants
 from brokers.registry.models import Broker
+from dashboard import formats
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Power, Rights
+from dashboard.ids import parse_whole_number
+from dashboard.queries.messages.archive import get_archive_url
 from dashboard.queries.queues.urls import build_dead_letters_url
 
 MAX_SEARCH: Final = 1000
+_LISTED: Final = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +42,28 @@ class ScanSelection:
     title: str
     back_url: str
 
+    @property
+    def filters(self) -> list[tuple[str, str]]:
+        """A label and a value for each filter."""
+        selection, variants = self.selection, count_variants(self.selected.index, self.selected.mask)
+        listed = [f"{variant.count:,} × {variant.text}" for variant in variants]
+        filters = {
+            "Failure group": self.title,
+            "Variants": _join_some(listed) if selection.variants or (self.title and len(variants) > 1) else "",
+            "Filter": selection.field and f"{selection.field} = {describe_values(selection.values)}",
+            "Containing": selection.text,
+            "Search": selection.query,
+        }
+        return [(label, formats.escape_bidi_controls(value)) for label, value in filters.items() if value]
+
+    @property
+    def facts(self) -> list[tuple[str, str]]:
+        """What a dialog shows about the selection."""
+        if self.scan.is_archive:
+            return [("Archived from", self.scan.queue), *self.filters]
+        scanned = formats.format_time_with_seconds(self.selected.scanned_ms, now_ms=clock.now_ms())
+        return [("Queue", self.scan.queue), *self.filters, ("Scanned", scanned)]
+
     def find_last_failure_timestamp(self) -> int | None:
         """Return the last time that one of the selected messages' errors occurred, in Unix seconds.
 
@@ -45,6 +74,19 @@ class ScanSelection:
         returns = GroupEvent.objects.filter(group__in=groups, kind=GroupEvent.Kind.CAME_BACK)
         returned_ms = returns.aggregate(last=Max("at_ms"))["last"] or 0
         return max(index.get_failure_time_range(index.build_mask_for_groups(keys))[1] or 0, returned_ms // 1000) or None
+
+
+def describe_values(values: Sequence[str]) -> str:
+    return _join_some([value or "(no value)" for value in values])
+
+
+def _join_some(texts: Sequence[str]) -> str:
+    more = f"; and {len(texts) - _LISTED:,} more" if len(texts) > _LISTED else ""
+    return "; ".join(texts[:_LISTED]) + more
+
+
+def is_archive_requested(query: QueryDict) -> bool:
+    return query.get("archived") == "1"
 
 
 def read_param(query: QueryDict, name: str) -> str:
@@ -59,7 +101,9 @@ def parse_message_selection(query: QueryDict) -> Selection:
         digests=tuple(query.getlist("digest")),
         text=read_param(query, "text").strip()[:MAX_SEARCH],
         field=read_param(query, "field"),
-        value=read_param(query, "value"),
+        values=tuple(query.getlist("value")),
+        variants=tuple(query.getlist("variant")),
+        query=read_param(query, "q").strip()[:MAX_SEARCH],
         came_back=query.get("came_back") == "1",
     )
 
@@ -72,32 +116,45 @@ def find_selected_messages(rights: Rights, broker: Broker, query: QueryDict) -> 
     """
     vhost, queue = read_param(query, "vhost"), read_param(query, "name")
     require_permission(rights, Power.LOOK, broker, vhost)
-    scan = find_latest_scan(broker.pk, vhost, queue)
-    if scan is None or query.get("scan", str(scan.pk)) != str(scan.pk):
+    scan = find_latest_scan(broker.pk, vhost, queue, is_archive=is_archive_requested(query))
+    if scan is None:
         raise ScanUnavailableError
     selection = parse_message_selection(query)
-    selected = select_messages(refresh_scan(scan), selection)
+    scan_id = parse_whole_number(read_param(query, "scan")) or 0 if "scan" in query else None
+    selected = select_messages(refresh_scan(scan), selection, scan_id)
     group = scan.groups.filter(group__key=selection.groups[0]).first() if len(selection.groups) == 1 else None
     if group is None:
-        return ScanSelection(scan, selection, selected, "", build_dead_letters_url(broker.pk, vhost, queue))
-    back_url = get_failure_group_url(broker.pk, vhost, queue, selection.groups[0])
+        return ScanSelection(scan, selection, selected, "", get_scan_url(scan))
+    back_url = get_failure_group_url(broker.pk, vhost, queue, selection.groups[0], is_archive=scan.is_archive)
     return ScanSelection(scan, selection, selected, load_summary(scan, group).title, back_url)
 
 
-def get_failure_group_url(broker_id: int, vhost: str, queue: str, key: str) -> str:
+def build_place_query(vhost: str, queue: str, *, is_archive: bool) -> dict[str, str]:
+    """Return the query parameters that identify a queue or its archive."""
+    return {"vhost": vhost, "name": queue} | ({"archived": "1"} if is_archive else {})
+
+
+def get_scan_url(scan: Scan) -> str:
+    """Return the URL that lists a scan's groups."""
+    return (get_archive_url if scan.is_archive else build_dead_letters_url)(scan.broker_id, scan.vhost, scan.queue)
+
+
+def get_failure_group_url(broker_id: int, vhost: str, queue: str, key: str, *, is_archive: bool = False) -> str:
     """Return the permanent URL of the page for a group of similar dead letters."""
-    return reverse("pages:failure_group", args=[broker_id], query={"vhost": vhost, "name": queue, "group": key})
+    query = build_place_query(vhost, queue, is_archive=is_archive) | {"group": key}
+    return reverse("pages:failure_group", args=[broker_id], query=query)
 
 
 def get_scan_messages_url(scan: Scan, selection: Selection) -> str:
     """Return the URL that lists the selected messages of the queue's current scan."""
-    query = {"vhost": scan.vhost, "name": scan.queue, **selection.to_query()}
+    query = {**build_place_query(scan.vhost, scan.queue, is_archive=scan.is_archive), **selection.to_query()}
     return reverse("pages:scan_messages", args=[scan.broker_id], query=query)
 
 
 def build_query_params_for_action(scan: Scan, selection: Selection) -> dict[str, str | tuple[str, ...]]:
     """Return the query parameters for an action on the selected messages.
 
-    They include the scan's ID, so that a new scan can't change which messages are affected.
+    They include the scan's ID, so that the action leaves out the messages that a rescan adds.
     """
-    return {"vhost": scan.vhost, "name": scan.queue, "scan": str(scan.pk), **selection.to_query()}
+    place = build_place_query(scan.vhost, scan.queue, is_archive=scan.is_archive)
+    return {**place, "scan": str(get_scan_id(scan)), **selection.to_query()}

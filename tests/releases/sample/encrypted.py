@@ -60,9 +60,14 @@ def read_encrypted_values() -> dict[str, dict[int, Any]]:
         "undo_steps": (AuditStep, decrypt_undo_steps),
         "second_factors": (Authenticator, _read_second_factor),
         "refresh_tokens": (Identity, lambda row: get_fernet().decrypt(bytes(row.sealed_refresh_token)).decode()),
-        "scans": (Scan, lambda row: list(store.iter_message_chunks(row))),
+        "scans": (Scan, _read_scan),
     }
     return {name: {row.pk: read(row) for row in model.objects.all()} for name, (model, read) in readers.items()}
+
+
+def _read_scan(row: Scan) -> list[list[store.StoredMessage]]:
+    chunks = row.chunks.filter(kind=ScanChunk.Kind.MESSAGES).order_by("first")
+    return [store.decrypt_value(row, chunk.sealed, list[store.StoredMessage]) for chunk in chunks]
 
 
 def _read_second_factor(row: Authenticator) -> str | list[str]:

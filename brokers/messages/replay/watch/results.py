@@ -11,7 +11,7 @@ from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.watch.failures import FailureCounter
 from brokers.messages.replay.watch.queues import count_removed_messages
 from brokers.messages.replay.watch.state import MAX_WATCH_MS, Watch, load_watch, serialize_watch
-from brokers.messages.scans import store
+from brokers.messages.scans.segments import iter_scanned_messages
 
 
 @transaction.atomic
@@ -45,8 +45,7 @@ def classify_arrivals_in_scan(scan: Scan) -> None:
             continue
         removed = count_removed_messages(*place, queue.since_ms) - count_removed_messages(*place, scan.scanned_ms + 1)
         counter = FailureCounter(queue, job.params["token"], scan.count, scan.count + removed)
-        for messages in store.iter_message_chunks(scan):
-            for message in messages:
-                counter.add(message.letter)
+        for message in iter_scanned_messages(scan):
+            counter.add(message.letter)
         counter.save(*place, scan.scanned_ms)
         save_watch(job, watch, job.follow_up_ms)

@@ -1,0 +1,68 @@
+"""Exports selected messages from scans, in the JSON Lines format that Warren can publish."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from functools import cached_property
+from typing import Final
+
+import msgspec
+
+from brokers.content.decoding.values import MAX_BYTES
+from brokers.messages.archive_storage import get_stored_messages
+from brokers.messages.content import load_content_reader
+from brokers.messages.models import Scan
+from brokers.messages.scans.index import Mask, ScanIndex
+from brokers.messages.scans.segments import iter_messages
+from brokers.messages.scans.store import ScanUnavailableError, StoredMessage
+from brokers.rabbitmq.amqp.fields import CodecError
+from brokers.rabbitmq.amqp.raw_message import RawMessage, message_to_json
+
+_PIECE_BYTES: Final = 256 << 10
+
+
+@dataclass(frozen=True)
+class ScanExport:
+    """The selected messages of one scan, except for those whose bodies Warren has only in part."""
+
+    scan: Scan
+    index: ScanIndex
+    selected: Mask
+
+    @cached_property
+    def _exported(self) -> Mask:
+        return self.selected if self.scan.is_archive else self.selected & (self.index.records["size"] <= MAX_BYTES)
+
+    @property
+    def count(self) -> int:
+        return int(self._exported.sum())
+
+    @property
+    def too_large(self) -> int:
+        return int(self.selected.sum()) - self.count
+
+    def iter_pieces(self) -> Iterator[bytes]:
+        """Yield whole lines, masked and in queue order. Raises ScanUnavailableError."""
+        reader, piece = load_content_reader(self.scan.queue), bytearray()
+        for message in iter_messages(self.scan, self.index, self.index.list_rows(self._exported)):
+            raw = _load_whole_message(message)
+            try:
+                fields = message_to_json(reader.read(raw).export())
+            except CodecError:
+                fields = message_to_json(reader.read(RawMessage(raw.exchange, raw.routing_key, body=raw.body)).export())
+                fields["remark"] = "The message properties can't be read."
+            piece += msgspec.json.encode(fields) + b"\n"
+            if len(piece) >= _PIECE_BYTES:
+                yield bytes(piece)
+                piece.clear()
+        yield bytes(piece)
+
+
+def _load_whole_message(message: StoredMessage) -> RawMessage:
+    if not message.is_body_truncated:
+        return message.letter
+    body = get_stored_messages().filter(pk=message.archive_id or 0).values_list("body", flat=True).first()
+    if body is None:
+        raise ScanUnavailableError("A message left the archive during the export.")
+    return replace(message.letter, body=bytes(body))

@@ -1,0 +1,109 @@
+"""Saves a scan's failure groups and their counts."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+import msgspec
+import numpy as np
+from django.db.models.fields.json import KT
+
+from brokers.jobs.models import Job
+from brokers.messages.content import ContentReader
+from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanGroup
+from brokers.messages.replay import dead_lettered_again
+from brokers.messages.replay.replay_job import build_queue_lock_key
+from brokers.messages.replay.spec import REPLAY
+from brokers.messages.scans import store
+from brokers.messages.scans.extract import summarize_group
+from brokers.messages.scans.index import GroupSummary, ScanIndex, load_summary
+from brokers.messages.scans.segments import iter_messages
+from brokers.messages.scans.variants import count_variants, find_shared_text
+
+MAX_GROUPS: Final = 500
+# The key of the group that collects the messages of all further groups.
+OTHER: Final = "other"
+_OTHER_SUMMARY: Final = GroupSummary(
+    "Other failures", "Other failures", f"Messages beyond the first {MAX_GROUPS} groups"
+)
+_TREND_POINTS: Final = 48
+COUNTED_FIELDS: Final = ("count", "came_back", "first_failure_s", "last_failure_s", "trend", "sealed")
+
+
+def build_scan_groups(scan: Scan, index: ScanIndex, reader: ContentReader) -> list[ScanGroup]:
+    """Return an unsaved row for each group that has messages, described by its latest failure."""
+    rows = index.list_rows(index.remaining_mask)
+    rows = rows[np.argsort(index.records["failed_s"][rows], kind="stable")][::-1]
+    numbers, latest = np.unique(index.records["group"][rows], return_index=True)
+    groups = []
+    for number, message in zip(numbers.tolist(), iter_messages(scan, index, rows[latest]), strict=True):
+        summary = _OTHER_SUMMARY if index.group_keys[number] == OTHER else summarize_group(reader.read(message.letter))
+        groups.append(ScanGroup(scan=scan, number=number, sealed=store.encrypt_value(scan, summary)))
+    update_group_counts(scan, index, groups)
+    return groups
+
+
+def update_group_counts(scan: Scan, index: ScanIndex, groups: Sequence[ScanGroup]) -> None:
+    """Recompute the `COUNTED_FIELDS` of a scan's groups. The caller must save them."""
+    left, came_back, numbers = index.remaining_mask, index.repeated_failures_mask, index.records["group"].copy()
+    first_s, last_s = index.get_failure_time_range(left)
+    for group in groups:
+        mask = left & (numbers == group.number)
+        times, variants = index.get_failure_times(mask), count_variants(index, mask)
+        group.count, group.came_back = int(mask.sum()), int((mask & came_back).sum())
+        group.first_failure_s, group.last_failure_s, group.trend = None, None, []
+        if len(times) and first_s and last_s:
+            group.first_failure_s, group.last_failure_s = int(times.min()), int(times.max())
+            group.trend = np.histogram(times, _TREND_POINTS, (first_s, last_s + 1))[0].tolist()
+        summary = load_summary(scan, group)
+        shared = "" if index.group_keys[group.number] == OTHER else find_shared_text(variants)
+        summary = msgspec.structs.replace(
+            summary, variants=len(variants), shared_text=shared or summary.shared_text or summary.message
+        )
+        group.sealed = store.encrypt_value(scan, summary)
+
+
+def save_scan_groups(scan: Scan, index: ScanIndex, groups: Sequence[ScanGroup], growth: Mapping[str, int]) -> None:
+    """Replace a scan's groups. `growth` counts the new messages by group key."""
+    place = {"broker_id": scan.broker_id, "vhost": scan.vhost, "queue": scan.queue}
+    known = {group.key: group for group in FailureGroup.objects.filter(**place)}
+    for scanned in groups:
+        key, summary = index.group_keys[scanned.number], load_summary(scan, scanned)
+        # The scans of a queue and of its archive can find a group at the same time.
+        group = known.get(key) or FailureGroup.objects.get_or_create(key=key, defaults={"read_ms": 0}, **place)[0]
+        # Without an exception type, the name can be text from a message, which isn't stored unencrypted.
+        group.title = summary.name.replace("\x00", "") if summary.exception or not summary.message else ""
+        group.read_ms = max(group.read_ms, scan.scanned_ms or 0)
+        group.first_failure_s = min(filter(None, (group.first_failure_s, scanned.first_failure_s)), default=None)
+        group.save(update_fields=["title", "read_ms", "first_failure_s"])
+        scanned.group, scanned.growth = group, growth.get(key, 0)
+    scan.groups.all().delete()
+    ScanGroup.objects.bulk_create(groups, 100)
+
+
+def record_repeated_failures(scan: Scan, index: ScanIndex, groups: Sequence[ScanGroup]) -> None:
+    """Count the messages that failed again after a replay, and save the counts."""
+    returned = index.records[index.repeated_failures_mask & index.remaining_mask]
+    if not len(returned):
+        return
+    scanned_ms, by_number = scan.scanned_ms or 0, {scanned.number: scanned.group for scanned in groups}
+    by_token = Counter(index.tokens[number] for number in returned["token"].tolist())
+    jobs = Job.objects.filter(kind=REPLAY, source=build_queue_lock_key(scan.broker_id, scan.vhost, scan.queue))
+    for job_id, token, created_ms in jobs.values_list("pk", KT("params__token"), "created_ms"):
+        if token not in by_token:
+            continue
+        dead_lettered_again.record_repeated_failure_counts(
+            Counter({token: by_token[token]}), scan.broker_id, scan.vhost, scan.queue
+        )
+        of_job = returned[returned["token"] == index.tokens.index(token)]
+        for number in np.unique(of_job["group"]).tolist():
+            times = of_job["failed_s"][of_job["group"] == number]
+            last_ms = int(times.max()) * 1000 + 999
+            # Some libraries keep the time of the first failure. Then only the scan's time is known.
+            at_ms = min(last_ms, scanned_ms) if last_ms >= created_ms else scanned_ms
+            event, _ = GroupEvent.objects.get_or_create(
+                group=by_number[number], kind=GroupEvent.Kind.CAME_BACK, job_id=job_id, defaults={"at_ms": at_ms}
+            )
+            GroupEvent.objects.filter(pk=event.pk, count__lt=len(times)).update(count=len(times), at_ms=at_ms)

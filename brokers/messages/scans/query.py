@@ -1,0 +1,113 @@
+"""Matches a user's search against scanned messages.
+
+A search matches if a message contains it as typed, or if each of its terms matches:
+
+- `word` or `"some words"` is text anywhere in the message.
+- `name:value` is a field with exactly that value. `*` stands for any text.
+- `name value`, as lists display fields, is a field that contains the value, in the messages that have the field.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from dataclasses import dataclass
+from fnmatch import translate
+from typing import Final
+
+import numpy as np
+
+from brokers.messages.models import Scan
+from brokers.messages.scans.extract import ERROR, SEPARATOR
+from brokers.messages.scans.index import Mask, ScanIndex
+from brokers.messages.scans.values import Fields, decode_column, iter_fields, iter_texts, narrow_by_words
+from brokers.messages.text_search import build_casefolded_variants
+
+_TERM: Final = re.compile(r'(?:(?P<name>[^\s:"]+):(?=\S))?(?:"(?P<quoted>[^"]+)"(?!\S)|(?P<word>\S+))')
+# Lists put a dot between fields, and an ellipsis where they leave out text.
+_LIST_MARKS: Final = re.compile(r"\s·\s|…")
+_STRAIGHT_QUOTES: Final = str.maketrans("“”", '""')
+# Lists cut off values at about this length.
+_CUT_VALUE: Final = 40
+# `error:timeout` is meant as part of the value.
+_PROSE_FIELDS: Final = frozenset({ERROR, "exception"})
+
+
+def match_text(scan: Scan, index: ScanIndex, text: str, among: Mask) -> Mask:
+    """Select the messages that contain a text, ignoring case and JSON whitespace."""
+    found = narrow_by_words(scan, index, text, among)
+    for rows, texts in iter_texts(scan, index, found):
+        found[rows] &= _Segment(texts, {}).find_text(text)
+    return found
+
+
+def match_query(scan: Scan, index: ScanIndex, query: str, among: Mask) -> Mask:
+    """Select the messages that match a search."""
+    parts = [part.strip() for part in _LIST_MARKS.split(query.casefold()) if part.strip()] or [query]
+    found = narrow_by_words(scan, index, " ".join(parts).translate(_STRAIGHT_QUOTES), among)
+    for (rows, texts), (_, fields) in zip(iter_texts(scan, index, found), iter_fields(scan, index, found), strict=True):
+        for part in parts:
+            found[rows] &= _Segment(texts, fields).match(part)
+    return found
+
+
+@dataclass(frozen=True, slots=True)
+class _Segment:
+    texts: list[str]
+    fields: Fields
+
+    def match(self, query: str) -> Mask:
+        terms = list(_TERM.finditer(query.translate(_STRAIGHT_QUOTES)))
+        found = np.ones(len(self.texts), np.bool_)
+        while terms and found.any():
+            term = terms.pop(0)
+            value = term["quoted"] or term["word"]
+            if term["name"]:
+                found &= self._find_value(term["name"], value) | self.find_text(term[0])
+            elif terms and not terms[0]["name"] and not term["quoted"] and self._list_fields(value.strip('":')):
+                after = terms.pop(0)
+                is_cut = not terms and len(after[0]) >= _CUT_VALUE
+                found &= self._find_pair(value.strip('":'), after["quoted"] or after["word"], is_cut=is_cut)
+            else:
+                found &= self.find_text(value)
+        if " " not in query:
+            return found
+        # A displayed value can look like a term, as in `at 12:30`.
+        name, _, rest = query.partition(" ")
+        return found | self.find_text(query) | self._find_in_fields(name, _build_word_test(rest))
+
+    def find_text(self, text: str) -> Mask:
+        found = np.zeros(len(self.texts), np.bool_)
+        for form in build_casefolded_variants(text):
+            found |= [form in searched for searched in self.texts]
+        return found
+
+    def _find_value(self, name: str, value: str) -> Mask:
+        pattern = re.sub(r"[?[]", r"[\g<0>]", f"*{value}*" if name in _PROSE_FIELDS else value)
+        return self._find_in_fields(name, re.compile(translate(pattern)).match)
+
+    def _find_pair(self, name: str, value: str, *, is_cut: bool) -> Mask:
+        as_words = ~self._find_in_fields(name, bool) & self.find_text(name) & self.find_text(value)
+        in_field = self._find_in_fields(name, (lambda text: value in text) if is_cut else _build_word_test(value))
+        return in_field | as_words | self.find_text(f"{name} {value}")
+
+    def _find_in_fields(self, name: str, test: Callable[[str], object]) -> Mask:
+        found = np.zeros(len(self.texts), np.bool_)
+        for field in self._list_fields(name):
+            column = decode_column(self.fields, field)
+            matching = {
+                value
+                for value in set(column.values())
+                if test(value.casefold()) or ("[]" in field and any(map(test, value.casefold().split(SEPARATOR))))
+            }
+            found[[offset for offset, value in column.items() if value in matching]] = True
+        return found
+
+    def _list_fields(self, name: str) -> list[str]:
+        """Return the fields whose path ends with a name: `id` and `customer.id` both mean `body.customer.id`."""
+        ending = f".{name}".replace("[]", "")
+        return [field for field in self.fields if f".{field}".casefold().replace("[]", "").endswith(ending)]
+
+
+def _build_word_test(word: str) -> Callable[[str], object]:
+    return re.compile(rf"(?<![^\W_]){re.escape(word)}(?![^\W_])").search

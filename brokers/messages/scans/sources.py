@@ -1,0 +1,88 @@
+"""Reads a queue or its archived messages into the draft of a scan."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import numpy as np
+
+from brokers import clock
+from brokers.jobs.running_job import RunningJob
+from brokers.messages.archive_storage import iter_message_batches
+from brokers.messages.export import to_peeked_message
+from brokers.messages.memory_budget import ARCHIVE_ADVICE, REORDERED
+from brokers.messages.models import Scan
+from brokers.messages.peeking import PeekedMessage, PeekReport
+from brokers.messages.scans import store
+from brokers.messages.scans.draft import Draft, DraftBuilder, Read
+from brokers.messages.scans.index import DigestMatcher
+from brokers.messages.scans.queue_read import read_queue
+from brokers.messages.scans.removals import list_archive_ids
+
+_BATCH: Final = 500
+
+
+def draft_queue_scan(scan: Scan, running: RunningJob) -> Draft:
+    builder = DraftBuilder(scan, running)
+    matcher = DigestMatcher(builder.index, builder.index.remaining_mask)
+    count, read_ms, is_full = 0, 0, False
+
+    def store_message(found: PeekedMessage) -> None:
+        nonlocal count, read_ms, is_full
+        read_ms = clock.now_ms()
+        if found.position % 100 == 0:
+            running.save_progress(counts={"read": found.position})
+        if found.inbox_id is not None or is_full:
+            return
+        if (row := matcher.claim(bytes.fromhex(found.digest))) is not None:
+            builder.keep(row, count + 1, found.delivery_count)
+        elif builder.stored_bytes < store.MAX_SCAN_BYTES:
+            size = len(found.letter.body)
+            builder.add(store.StoredMessage(count + 1, found.digest, found.letter, size, found.delivery_count))
+        else:
+            is_full = True
+            return
+        count += 1
+
+    report = read_queue(running, scan.broker, store_message)
+    running.save_progress(counts={"read": report.count})
+    depth = None if report.facts.ready is None else max(0, report.facts.ready - report.taken)
+    reason = _explain_why_scan_is_incomplete(report, running.params["limit"], is_full=is_full)
+    return builder.build(Read(read_ms or clock.now_ms(), running.job.by_whom, count, depth, reason, report.taken))
+
+
+def draft_archive_scan(scan: Scan, running: RunningJob) -> Draft:
+    builder = DraftBuilder(scan, running)
+    ids, read_ms, known = list_archive_ids(scan), clock.now_ms(), builder.index.records["origin"].copy()
+    rows = np.flatnonzero(np.isin(known, ids))
+    builder.keep(rows, ids.searchsorted(known[rows]) + 1)
+    count = len(rows)
+    for batch in iter_message_batches(ids[~np.isin(ids, known)].tolist(), _BATCH):
+        running.raise_if_stop_requested()
+        for row in batch:
+            position, digest = int(ids.searchsorted(row.pk)) + 1, bytes(row.digest).hex()
+            raw = to_peeked_message(position, row).letter
+            builder.add(store.StoredMessage(position, digest, raw, row.size, row.delivery_count, row.pk))
+        count += len(batch)
+        running.save_progress(counts={"read": count})
+    return builder.build(Read(read_ms, "", count, count))
+
+
+def _explain_why_scan_is_incomplete(report: PeekReport, limit: int, *, is_full: bool) -> str:
+    ready = report.facts.ready
+    if is_full:
+        return f"A scan stores at most {store.MAX_SCAN_BYTES >> 30} GiB of compressed messages."
+    if report.memory_limit:
+        reordered = "" if report.order_kept else f" {REORDERED}"
+        return f"The scan stopped because {report.memory_limit.value}.{reordered} {ARCHIVE_ADVICE}"
+    if report.fewer:
+        return report.fewer.replace("The peek", "The scan")
+    if report.count == ready or (ready or 0) < report.count < limit:
+        return ""
+    if report.count >= store.MAX_MESSAGES:
+        return f"A scan reads at most {store.MAX_MESSAGES:,} messages."
+    if report.count >= limit:
+        return f"The scan was limited to {limit:,} messages."
+    if report.count >= report.plan.letters:
+        return "Because of the queue’s delivery limit, Warren reads one message at a time and stops early."
+    return "The other messages expired or went to consumers during the scan." if ready is not None else ""

@@ -1,0 +1,7 @@
+"""`warren search`, which is implemented in `dashboard.cli.search`."""
+
+from dashboard.management.base import RemoteCommand
+
+
+class Command(RemoteCommand):
+    help = "Search scanned and archived messages. Exits with status 1 if none match."

@@ -1,0 +1,58 @@
+"""Lists the scans that a user may read."""
+
+from __future__ import annotations
+
+from dataclasses import asdict, dataclass, field
+from typing import Final
+
+from brokers import clock
+from brokers.messages.models import Scan
+from brokers.messages.scans.archive import Archive, list_archives, update_archive_scan
+from brokers.messages.scans.job import ScanOutdatedError, refresh_scan
+from brokers.messages.scans.store import ScanUnavailableError, get_usable_scans
+from dashboard.accounts.rights import Power, Rights
+
+# How long a request spends on scanning small archives. Workers scan the others.
+_WAIT_S: Final = 1.0
+
+
+@dataclass(frozen=True, slots=True)
+class ScanScope:
+    """Filters for scans. An empty value matches all."""
+
+    broker_id: int | None = None
+    vhost: str = ""
+    queue: str = ""
+    is_archive: bool | None = None
+
+
+@dataclass(slots=True)
+class VisibleScans:
+    """`updating` has the scans that are hidden while new masking or decoding settings are applied."""
+
+    scope: ScanScope
+    scans: list[Scan] = field(default_factory=list)
+    updating: list[Scan] = field(default_factory=list)
+    # Includes the archives that the user can see but not read.
+    archives: list[Archive] = field(default_factory=list)
+
+
+def load_visible_scans(rights: Rights, scope: ScanScope) -> VisibleScans:
+    found, end = VisibleScans(scope), clock.monotonic() + _WAIT_S
+    if scope.is_archive is not False:
+        archives = list_archives(scope.broker_id, scope.vhost, scope.queue)
+        found.archives = [one for one in archives if rights.can_see_vhost(one.broker_id, one.vhost)]
+    for archive in found.archives:
+        if rights.has_permission(Power.LOOK, archive.broker_id, archive.vhost):
+            update_archive_scan(archive, may_wait=clock.monotonic() < end)
+    filters = {name: value for name, value in asdict(scope).items() if value not in {None, ""}}
+    for scan in get_usable_scans().filter(**filters).select_related("broker").order_by("pk"):
+        if not rights.has_permission(Power.LOOK, scan.broker_id, scan.vhost):
+            continue
+        try:
+            found.scans.append(refresh_scan(scan))
+        except ScanOutdatedError:
+            found.updating.append(scan)
+        except ScanUnavailableError:
+            continue  # The queue is listed as not scanned.
+    return found
