@@ -19,6 +19,8 @@ from brokers.content.masking.rules import Rules
 from brokers.content.models import BodyFormat, BodySchema, DecodingRule, FailureMapping, MaskingRule
 from brokers.libraries.mapping import FieldPaths
 
+# Increase this when decoding or masking gives a different result, so that stored scans are analyzed again.
+_CODE_VERSION: Final = 2
 NO_RULES: Final = Rules(())
 NO_DECODERS: Final = Decoders((), {})
 _NAME_KINDS: Final = frozenset({MaskingRule.Kind.FIELD, MaskingRule.Kind.PATH})
@@ -28,7 +30,7 @@ _NAME_KINDS: Final = frozenset({MaskingRule.Kind.FIELD, MaskingRule.Kind.PATH})
 class ContentSettings:
     """The current settings for decoding and masking messages.
 
-    - `version`: a hash that changes whenever a rule or schema changes.
+    - `version`: a hash that changes with the rules, the schemas and the code that applies them.
     - `last_name_rule`: the ID of the newest rule that masks by field name or path, or 0 if there is none.
     """
 
@@ -57,7 +59,7 @@ def load_settings() -> ContentSettings:
         FailureMapping.objects.all(), key=lambda row: (-len(row.pattern.replace("*", "")), "*" in row.pattern)
     )
     mappings = tuple((row.pattern, FieldPaths(row.error, row.trace, row.source_queue, row.group_by)) for row in rows)
-    version = blake2b(repr((masking, decoding, digests, *mappings)).encode(), digest_size=8).hexdigest()
+    version = blake2b(repr((_CODE_VERSION, masking, decoding, digests, *mappings)).encode(), digest_size=8).hexdigest()
     return ContentSettings(
         _build_decoders(decoding, digests), _compile_rules(masking), version, last_name_rule, mappings
     )

@@ -11,7 +11,7 @@ import tempfile
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
-from typing import Final
+from typing import Any, Final
 
 from brokers.content.decoding.values import SchemaError
 from brokers.content.models import BodyFormat
@@ -24,6 +24,9 @@ _COMPILE_TIMEOUT_S: Final = 30
 _IMPORT: Final = re.compile(rb"""\bimport\s+(?:public\s+|weak\s+)?["']([^"'\n]{1,500})["']""")
 _SAFE_PATH: Final = re.compile(r"(?:\w[\w .+()-]{0,99}/){0,20}\w[\w .+()-]{0,99}", re.ASCII)
 _AVRO_SUFFIXES: Final = frozenset({".avsc", ".json"})
+_STRING_OR_COMMENT: Final = re.compile(r'("(?:[^"\\]++|\\.?)*+"?)|//[^\n]*+|/\*.*?(?:\*/|\Z)', re.DOTALL)
+# Where Confluent Schema Registry and AWS Glue put a schema, and the name of its format.
+_WRAPPER_FIELDS: Final = {"schema": "schemaType", "SchemaDefinition": "DataFormat"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +49,7 @@ def read_uploaded_schema(files: Mapping[str, bytes]) -> UploadedSchema:
     if suffixes == {".proto"}:
         body_format, content = BodyFormat.PROTOBUF, _compile_proto_files(files)
     elif suffixes <= _AVRO_SUFFIXES:
-        body_format, content = BodyFormat.AVRO, json.dumps([_read_json(*file) for file in files.items()]).encode()
+        body_format, content = _combine_json_files(files)
     elif suffixes.isdisjoint({".proto", *_AVRO_SUFFIXES}):
         # Concatenating Protobuf messages merges them.
         body_format, content = BodyFormat.PROTOBUF, b"".join(files.values())
@@ -60,9 +63,45 @@ def read_uploaded_schema(files: Mapping[str, bytes]) -> UploadedSchema:
     return UploadedSchema(body_format, content, types)
 
 
+def _combine_json_files(files: Mapping[str, bytes]) -> tuple[BodyFormat, bytes]:
+    """Combine Avro schemas, or the responses of a schema registry, which can also hold .proto files."""
+    documents = {name: _read_json(name, content) for name, content in files.items()}
+    avro, protos = [], {}
+    for name, document in documents.items():
+        kind, schema = _unwrap_schema(document)
+        if kind == "AVRO":
+            is_text = isinstance(schema, str) and schema is not document
+            avro.append(_read_json(f"The schema in {name}", schema.encode(errors="replace")) if is_text else schema)
+        elif kind == "PROTOBUF":
+            protos[str(PurePosixPath(name).with_suffix(".proto"))] = str(schema).encode(errors="replace")
+        elif kind == "JSON":
+            raise SchemaError(f"{name} is a JSON Schema. Warren reads JSON bodies without a schema.")
+        else:
+            raise SchemaError(f"{name} has the schema type {kind!r:.40}. Upload an Avro or Protobuf schema.")
+    if avro and protos:
+        raise SchemaError("Upload Avro and Protobuf schemas separately.")
+    return (
+        (BodyFormat.PROTOBUF, _compile_proto_files(protos)) if protos else (BodyFormat.AVRO, json.dumps(avro).encode())
+    )
+
+
+def _unwrap_schema(document: object) -> tuple[object, Any]:
+    """Return the name of a schema's format, and the schema without its registry's wrapper."""
+    if isinstance(document, dict):
+        for field, format_field in _WRAPPER_FIELDS.items():
+            if field in document and "type" not in document:
+                return document.get(format_field) or "AVRO", document[field]
+        if document.get("type") == "object":
+            return "JSON", document
+    return "AVRO", document
+
+
 def _read_json(name: str, content: bytes) -> object:
+    """Parse JSON that may have comments, as Avro's Java tools allow."""
     try:
-        return json.loads(content)
+        text = content.decode(json.detect_encoding(content))
+        # Comments become spaces, so that errors have the right line and column.
+        return json.loads(_STRING_OR_COMMENT.sub(lambda match: match[1] or re.sub(r".", " ", match[0]), text))
     except json.JSONDecodeError as error:
         raise SchemaError(f"{name}: invalid JSON at line {error.lineno}, column {error.colno}.") from error
     except (ValueError, RecursionError) as error:

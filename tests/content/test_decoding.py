@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import gzip
+import io
 import json
 import pickle
 from pathlib import Path
 from typing import Any
 
 import cbor2
+import fastavro
 import msgspec
 import pytest
 
@@ -17,6 +19,7 @@ from brokers.content.decoding.values import SchemaError
 from brokers.content.uploads import read_uploaded_schema
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from tests.content.samples import (
+    AVRO_CUSTOMER,
     AVRO_FILES,
     PROTO_FILES,
     build_content_reader,
@@ -152,6 +155,10 @@ def test_pickle_is_never_loaded(tmp_path: Path) -> None:
         ({"a.avsc": b'{"type":\n'}, "invalid JSON at line 2"),
         ({"a.avsc": b'{"type": "record"}'}, "Avro schema is invalid"),
         ({"a.avsc": b'"string"'}, "define no"),
+        ({"a.avsc": b'/* a\nb */ {"type": }'}, "line 2, column 15"),
+        ({"a.avsc": b'{"name": "A"}'}, "attribute 'type' is missing"),
+        ({"a.json": b'{"schema": "{"}'}, "The schema in a.json: invalid JSON"),
+        ({"a.json": b'{"schemaType": "JSON", "schema": "{}"}'}, "is a JSON Schema"),
         ({"a.pb": b"not a descriptor set"}, "not a Protobuf descriptor set"),
         ({"a.pb": b"", "a.avsc": b""}, "one kind of file"),
     ],
@@ -165,3 +172,78 @@ def test_compiling_a_schema_has_a_time_limit(monkeypatch):
     monkeypatch.setattr("brokers.content.uploads._COMPILE_TIMEOUT_S", 0.001)
     with pytest.raises(SchemaError, match="Compiling took over"):
         read_uploaded_schema({"a.proto": b'syntax = "proto3"; message A {}'})
+
+
+@all_cases(
+    "text",
+    [
+        json.dumps({"subject": "customer-value", "id": 7, "schema": json.dumps(AVRO_CUSTOMER)}),
+        json.dumps({"DataFormat": "AVRO", "SchemaDefinition": json.dumps(AVRO_CUSTOMER)}),
+        '\ufeff/* The "License\n */\n' + json.dumps(AVRO_CUSTOMER | {"doc": "https://example.com/*"}) + " // end",
+        json.dumps({"schemaType": "PROTOBUF", "schema": 'syntax = "proto3"; package billing; message Customer {}'}),
+    ],
+)
+def test_schema_may_have_a_registry_wrapper_or_comments(text: str) -> None:
+    assert read_uploaded_schema({"customer.json": text.encode()}).types == ["billing.Customer"]
+
+
+@all_cases(
+    "payload, properties, expected",
+    [
+        (b"\0\x08\x07", {"type": "shop.Order"}, {"id": 7}),
+        (b"\x04\x02\0\x08\x07", {"type": "shop.Order"}, {"id": 7}),
+        (b"\0\x08\x07", {}, {"#1": 7}),
+        (b'{"id": 7}', {}, {"id": 7}),
+        (b'{"id": 7}'.ljust(200), {"content_type": "application/json"}, {"id": 7}),
+        (msgspec.msgpack.encode({"id": 7}), {}, {"id": 7}),
+        (cbor2.dumps({"id": 7}), {"content_type": "application/cbor"}, {"id": 7}),
+    ],
+)
+def test_confluent_framing_is_skipped(payload: bytes, properties: dict[str, str], expected: object) -> None:
+    assert decode_body(build_sample_message(b"\0\0\0\0\x07" + payload, **properties))[1] == expected
+
+
+@all_cases(
+    "kind, logical_type, value",
+    [
+        ("long", "timestamp-millis", 1767225600000000),
+        ("long", "timestamp-millis", 2**63 - 1),
+        ("int", "date", -(2**31)),
+        ("int", "time-millis", 10**8),
+        ("string", "uuid", ""),
+        ("boolean", "unknown", True),
+        ("float", "unknown", -1.5),
+    ],
+)
+def test_invalid_avro_value_keeps_its_underlying_type(kind: str, logical_type: str, value: object) -> None:
+    fields = [
+        {"name": "bad", "type": {"type": kind, "logicalType": logical_type}},
+        {"name": "good", "type": {"type": "long", "logicalType": "timestamp-millis"}},
+    ]
+    stream = io.BytesIO()
+    fastavro.writer(stream, {"type": "record", "name": "R", "fields": fields}, [{"bad": value, "good": 0}])
+    assert decode_body(build_sample_message(stream.getvalue()))[1] == {
+        "bad": value,
+        "good": "1970-01-01T00:00:00+00:00",
+    }
+
+
+def test_one_invalid_value_leaves_the_other_fields_readable() -> None:
+    def decode(body: bytes, **properties: str) -> Any:
+        return decode_body(build_sample_message(body.replace(b"Ada", b"Ad\xe1"), **properties))[1]
+
+    document, shown = {"id": 7, "customer": {"name": "Ada"}}, {"id": 7, "customer": {"name": "QWTh"}}
+    assert decode(encode_protobuf_order(**document), type="shop.Order") == shown
+    assert decode(msgspec.msgpack.encode(document)) == shown
+    invoice = encode_avro_invoice().replace(b"\x02\x02\x06vat", b"\x12\x02\x06vat")
+    assert decode(invoice, type="billing.Invoice") == INVOICE | shown | {"state": 9}
+    assert decode(msgspec.msgpack.encode([7, msgspec.msgpack.Ext(-1, b"\xff" * 8)])) == [7, "/" * 12]
+    tagged = ["Ada", cbor2.CBORTag(0, "soon"), cbor2.CBORTag(1, 2**62), cbor2.CBORTag(37, b"")]
+    assert decode(cbor2.dumps(tagged), content_type="application/cbor") == ["Ad\ufffd", "soon", 2**62, ""]
+    order = encode_protobuf_order(id=7, payer={"@type": "x/shop.Customer", "name": "Bob"})
+    assert decode(order.replace(b"\x03Bob", b"\x09Bob"), type="shop.Order")["id"] == 7
+
+
+def test_protobuf_float_keeps_its_value() -> None:
+    order = {"prices": {"a": 123456.78, "b": 0.1, "c": 16777216.0}}
+    assert decode_body(build_sample_message(encode_protobuf_order(**order), type="shop.Order"))[1] == order

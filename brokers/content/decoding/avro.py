@@ -1,18 +1,19 @@
-"""Decodes Avro with fastavro.
+"""Decodes Avro. fastavro parses the schemas and converts logical types.
 
-A few bytes can expand to millions of values (for example, an array of nulls), and fastavro doesn't limit this. Each
-message body is therefore scanned to check its size before it is decoded.
+The values are read here, because fastavro rejects a whole body for one bad value, and doesn't limit the number of
+values: a few bytes can expand to an array of millions of nulls.
 """
 
 from __future__ import annotations
 
-import io
 import json
+import struct
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
 from typing import Any, Final
 
 import fastavro
+from fastavro.read import LOGICAL_READERS
 from fastavro.schema import SchemaParseException, UnknownType
 
 from brokers.content.decoding.compression import decompress
@@ -23,13 +24,12 @@ from brokers.content.decoding.values import (
     DecodeBudget,
     DecodeError,
     SchemaError,
+    decode_string,
     to_json_value,
 )
 
 CONTAINER_MAGIC: Final = b"Obj\x01"
-# The header sizes of Avro's single-object encoding and of Confluent's wire format.
-_PREFIXES: Final = {b"\xc3\x01": 10, b"\x00": 5}
-_SIZES: Final = {"null": 0, "boolean": 1, "float": 4, "double": 8}
+_FIXED_SIZE: Final = {"boolean": struct.Struct("?"), "float": struct.Struct("<f"), "double": struct.Struct("<d")}
 _CODECS: Final = {b"deflate": "raw-deflate", b"zstandard": "zstd"}
 _SYNC_SIZE: Final = 16
 _MAX_EMBEDDED_SCHEMA: Final = 128 << 10
@@ -37,7 +37,7 @@ _MAX_DECIMAL_BYTES: Final = 64
 # Each record repeats its field names, so long names would multiply a body's size.
 _NAME_CHARACTERS_PER_VALUE: Final = 64
 # fastavro reports malformed schemas and values with all of these.
-_ERRORS: Final = (ValueError, TypeError, LookupError, AttributeError, ArithmeticError, EOFError, RecursionError)
+_ERRORS: Final = (ValueError, TypeError, LookupError, AttributeError, ArithmeticError, struct.error, RecursionError)
 
 
 class AvroSchema:
@@ -53,6 +53,8 @@ class AvroSchema:
             self._parse_schemas(json.loads(content))
         except UnknownType as error:
             raise SchemaError(f"The type {error.name!r:.200} is not defined. Upload its file too.") from error
+        except KeyError as error:
+            raise SchemaError(f"The Avro schema is invalid: the attribute {error!s:.200} is missing.") from error
         except (SchemaParseException, *_ERRORS) as error:
             raise SchemaError(f"The Avro schema is invalid: {error!s:.200}") from error
 
@@ -78,70 +80,70 @@ class AvroSchema:
         return sorted(name for name, schema in self._named.items() if schema["type"] == "record")
 
     def decode(self, data: bytes, type_name: str) -> Any:
-        """Decode one datum, which may be prefixed with a schema ID. Raises DecodeError."""
-        schema = self._named[type_name]
-        try:
-            return self._read_values(data, schema, 1, DecodeBudget())[0]
-        except DecodeError:
-            for prefix, size in _PREFIXES.items():
-                if data.startswith(prefix) and len(data) >= size:
-                    return self._read_values(data[size:], schema, 1, DecodeBudget())[0]
-            raise
+        """Decode one datum. Raises DecodeError."""
+        return self._read_values(data, self._named[type_name], 1, DecodeBudget())[0]
 
     def decode_block(self, data: bytes, count: int, budget: DecodeBudget) -> list[Any]:
         """Decode one block of a container file. Raises DecodeError."""
         return self._read_values(data, self._roots[0], count, budget)
 
     def _read_values(self, data: bytes, schema: Any, count: int, budget: DecodeBudget) -> list[Any]:
-        cursor, stream = Cursor(data), io.BytesIO(data)
+        cursor = Cursor(data)
         try:
-            for _ in range(count):
-                self._check_value_against_limits(cursor, schema, budget, 0)
-            cursor.expect_end()
-            if isinstance(schema, dict):
-                schema = {**schema, "__fastavro_parsed": True, "__named_schemas": self._named}
-            return [to_json_value(fastavro.schemaless_reader(stream, schema)) for _ in range(count)]
-        except (SchemaParseException, *_ERRORS) as error:
+            values = [self._read_value(cursor, schema, budget, 0) for _ in range(count)]
+        except _ERRORS as error:
             raise DecodeError("A value does not match its type in the schema.") from error
+        cursor.expect_end()
+        return values
 
-    def _check_value_against_limits(self, cursor: Cursor, schema: Any, budget: DecodeBudget, depth: int) -> None:
+    def _read_value(self, cursor: Cursor, schema: Any, budget: DecodeBudget, depth: int) -> Any:
         if isinstance(schema, list):
             budget.spend(0, depth)
-            branch = schema[_read_index(cursor, len(schema))]
-            return self._check_value_against_limits(cursor, branch, budget, depth + isinstance(branch, list))
+            branch = schema[_read_union_index(cursor, len(schema))]
+            return self._read_value(cursor, branch, budget, depth + isinstance(branch, list))
         if isinstance(schema, str):
-            schema = self._named.get(schema, schema)
-        kind = schema if isinstance(schema, str) else schema["type"]
+            schema = self._named.get(schema) or {"type": schema}
+        kind = schema["type"]
         budget.spend(1, depth)
         if kind in {"record", "error"}:
-            for field in schema["fields"]:
-                budget.left -= len(field["name"]) // _NAME_CHARACTERS_PER_VALUE
-                self._check_value_against_limits(cursor, field["type"], budget, depth + 1)
-        elif kind in {"array", "map"}:
-            for _ in _iter_item_indexes(cursor):
-                if kind == "map":
-                    cursor.skip(_read_long(cursor))
-                self._check_value_against_limits(
-                    cursor, schema["values" if kind == "map" else "items"], budget, depth + 1
-                )
-        else:
-            _check_scalar_against_limits(cursor, kind, schema if isinstance(schema, dict) else {}, budget)
-        return None
+            budget.spend(sum(len(field["name"]) // _NAME_CHARACTERS_PER_VALUE for field in schema["fields"]))
+            return {
+                field["name"]: self._read_value(cursor, field["type"], budget, depth + 1) for field in schema["fields"]
+            }
+        if kind == "array":
+            return [self._read_value(cursor, schema["items"], budget, depth + 1) for _ in _iter_item_indexes(cursor)]
+        if kind == "map":
+            keys = (cursor.read_bytes(_read_long(cursor)).decode(errors="replace") for _ in _iter_item_indexes(cursor))
+            return {key: self._read_value(cursor, schema["values"], budget, depth + 1) for key in keys}
+        return to_json_value(_apply_logical_type(_read_scalar(cursor, schema, budget), schema))
 
 
-def _check_scalar_against_limits(cursor: Cursor, kind: str, schema: Mapping[str, Any], budget: DecodeBudget) -> None:
+def _read_scalar(cursor: Cursor, schema: Mapping[str, Any], budget: DecodeBudget) -> Any:
+    kind = schema["type"]
     if kind in {"int", "long"}:
-        cursor.read_varint()
-    elif kind == "enum":
-        symbol = schema["symbols"][_read_index(cursor, len(schema["symbols"]))]
-        budget.spend(len(symbol) // _NAME_CHARACTERS_PER_VALUE)
-    elif kind in {"string", "bytes", "fixed"}:
-        size = schema["size"] if kind == "fixed" else _read_long(cursor)
-        if size > _MAX_DECIMAL_BYTES and schema.get("logicalType") == "decimal":
-            raise DecodeError(f"The decimal at byte {cursor.at:,} is too long.")
-        cursor.skip(size)
-    else:
-        cursor.skip(_SIZES[kind])
+        return _read_long(cursor)
+    if kind == "enum":
+        index = _read_long(cursor)
+        if not 0 <= index < len(schema["symbols"]):
+            return index
+        budget.spend(len(schema["symbols"][index]) // _NAME_CHARACTERS_PER_VALUE)
+        return schema["symbols"][index]
+    if kind in {"string", "bytes", "fixed"}:
+        data = cursor.read_bytes(schema["size"] if kind == "fixed" else _read_long(cursor))
+        return decode_string(data) if kind == "string" else data
+    return None if kind == "null" else _FIXED_SIZE[kind].unpack(cursor.read_bytes(_FIXED_SIZE[kind].size))[0]
+
+
+def _apply_logical_type(value: Any, schema: Mapping[str, Any]) -> Any:
+    """Convert a value to its logical type, such as a date. An invalid value keeps its underlying type."""
+    name = schema.get("logicalType")
+    convert: Any = LOGICAL_READERS.get(f"{schema['type']}-{name:.40}") if isinstance(name, str) else None
+    if convert is None or (isinstance(value, bytes) and len(value) > _MAX_DECIMAL_BYTES):
+        return value
+    try:
+        return convert(value, schema, None)
+    except _ERRORS:
+        return value
 
 
 def _read_long(cursor: Cursor) -> int:
@@ -149,10 +151,10 @@ def _read_long(cursor: Cursor) -> int:
     return (number >> 1) ^ -(number & 1)
 
 
-def _read_index(cursor: Cursor, count: int) -> int:
+def _read_union_index(cursor: Cursor, count: int) -> int:
     index = _read_long(cursor)
     if not 0 <= index < count:
-        raise DecodeError(f"The union or enum at byte {cursor.at - 1:,} does not match the schema.")
+        raise DecodeError(f"The union at byte {cursor.at - 1:,} does not match the schema.")
     return index
 
 

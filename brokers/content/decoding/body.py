@@ -13,6 +13,7 @@ from typing import Any, Final
 import msgspec
 
 from brokers.content.decoding.compression import decompress_body
+from brokers.content.decoding.framing import strip_framing
 from brokers.content.decoding.selection import BodyHints, Decoder, Decoders, guess_decoders
 from brokers.content.decoding.values import (
     MAX_BYTES,
@@ -37,6 +38,8 @@ _CHARSET: Final = re.compile(r"charset=[\"']?([\w-]+)")
 _SEPARATORS: Final = re.compile(r"[\s,;:]+")
 _CONTROLS: Final = re.compile(r"[\x00-\x08\x0b\x0e-\x1a\x1c-\x1f]")
 _JSON_STRINGS: Final = re.compile(rb'"(?:[^"\\]++|\\.)*+"?', re.DOTALL)
+_DOCUMENT_START: Final = re.compile(rb'(?:\xef\xbb\xbf)?\s*+(?:[\[{][\[\]{,\s]*+"|<[?A-Za-z][\w:.-]*+[\s>])')
+_LATIN_1: Final = {0xDC00 + byte: byte for byte in range(0x80, 0x100)}
 _TEXT_SAMPLE: Final = 4096
 _EXECUTABLE: Final = {
     "python-serialize": "Python pickle",
@@ -126,6 +129,10 @@ def _decode_decompressed_body(data: bytes, charset: str, hints: BodyHints, decod
     # A queue can mix JSON with a binary format, and binary formats are almost never valid JSON objects.
     if plain.form is BodyForm.JSON:
         return plain
+    if payload := strip_framing(data):
+        framed = _read_json_or_text(payload, charset, declares_json=False)
+        if framed.form is BodyForm.JSON:
+            return replace(framed, form=BodyForm.DECODED, format="JSON (Confluent)")
     if decoder is not None:
         try:
             return _apply_decoder(decoder, data)
@@ -142,7 +149,21 @@ def _decode_decompressed_body(data: bytes, charset: str, hints: BodyHints, decod
         for guess in guess_decoders(data):
             with suppress(DecodeError):
                 return replace(_apply_decoder(guess, data), remark="The format was guessed from the body.")
-    return plain
+    return (_read_damaged_document(payload or data) if plain.form is BodyForm.BINARY else None) or plain
+
+
+def is_json_or_xml(data: bytes) -> bool:
+    """Return whether data starts and ends like a JSON or XML document. It may be invalid in between."""
+    return _DOCUMENT_START.match(data) is not None and data.rstrip(b" \t\r\n\0").endswith((b"}", b"]", b">"))
+
+
+def _read_damaged_document(data: bytes) -> Body | None:
+    """Read JSON or XML in which a value has control characters or the wrong encoding."""
+    if len(data) > MAX_BYTES or not is_json_or_xml(data):
+        return None
+    text = data.decode(errors="surrogateescape").translate(_LATIN_1).encode()
+    remark = "" if text == data else "The body is not valid UTF-8. The invalid bytes are shown as Latin-1."
+    return Body(BodyForm.TEXT, text, remark=remark)
 
 
 def _apply_decoder(decoder: Decoder, data: bytes) -> Body:

@@ -8,18 +8,21 @@ from functools import lru_cache
 from importlib import import_module
 from typing import Any, Final
 
+import numpy as np
 from google.protobuf import descriptor_pb2, descriptor_pool, empty_pb2, message_factory, unknown_fields
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import DecodeError as ProtobufError
 from google.protobuf.message import Message
 
 from brokers.content.decoding.values import (
+    Binary,
     Cursor,
     DecodeBudget,
     DecodeError,
     RedactedField,
     SchemaError,
     UnknownField,
+    decode_string,
     is_plain_text,
     to_json_value,
 )
@@ -35,6 +38,7 @@ _WRAPPER_FILES: Final = frozenset({"google/protobuf/wrappers.proto", "google/pro
 _FIELDS_PER_VALUE: Final = 64
 # An Any, or a nested field without a schema, is copied to be parsed. A deep body would multiply its size.
 _MAX_COPIED_BYTES: Final = 8 << 20
+_TO_ASCII: Final = bytes(range(128)) * 2
 _INVALID: Final = "The body is not a valid Protobuf message."
 
 
@@ -116,10 +120,24 @@ class _ProtobufConverter:
         self._wire = DecodeBudget()
         self._values = DecodeBudget()
         self._copies = 0
+        # The library rejects a whole message for one invalid string, so it is given an ASCII placeholder instead.
+        self._invalid_strings: dict[tuple[Any, str], Binary] = {}
+        self._placeholders: dict[int, bytes] = {}
 
     def parse(self, data: bytes, descriptor: Any, depth: int) -> Any:
+        self._placeholders = {}
         self._check_fields_against_limits(Cursor(data), len(data), descriptor, depth)
+        if self._placeholders:
+            patched = bytearray(data)
+            for at, placeholder in self._placeholders.items():
+                patched[at : at + len(placeholder)] = placeholder
+            data = bytes(patched)
         return self._convert_message(message_factory.GetMessageClass(descriptor).FromString(data), depth)
+
+    def _check_string(self, field: Any, data: bytes, at: int) -> None:
+        if isinstance(value := decode_string(data), Binary):
+            self._placeholders[at] = data.translate(_TO_ASCII)
+            self._invalid_strings[field, self._placeholders[at].decode()] = value
 
     def _check_fields_against_limits(
         self, cursor: Cursor, end: int, descriptor: Any, depth: int, *, in_group: bool = False
@@ -145,6 +163,8 @@ class _ProtobufConverter:
                     self._check_fields_against_limits(
                         Cursor(cursor.data, cursor.at - size), cursor.at, nested, depth + 1
                     )
+                elif number in fields and fields[number].type == FieldDescriptor.TYPE_STRING:
+                    self._check_string(fields[number], cursor.data[cursor.at - size : cursor.at], cursor.at - size)
             else:
                 cursor.skip(8 if wire_type == _FIXED64 else 4)
 
@@ -152,8 +172,8 @@ class _ProtobufConverter:
         descriptor = message.DESCRIPTOR
         unknown = self._convert_unknown_fields(unknown_fields.UnknownFieldSet(message), depth)
         if descriptor.full_name.startswith("google.protobuf.") and not unknown:
-            # An invalid timestamp, or an Any of an unknown type, is shown with its plain fields.
-            with suppress(ValueError, KeyError):
+            # An invalid timestamp, or an Any that is damaged or of an unknown type, is shown with its plain fields.
+            with suppress(ValueError, KeyError, OverflowError):
                 return self._convert_well_known_type(message, depth)
         self._values.spend(len(descriptor.fields) // _FIELDS_PER_VALUE, depth)
         return {
@@ -166,7 +186,10 @@ class _ProtobufConverter:
             return message.ToJsonString()
         if descriptor.full_name == "google.protobuf.Any" and self._count_bytes_against_copy_limit(message.value):
             packed = descriptor.file.pool.FindMessageTypeByName(message.type_url.rpartition("/")[2])
-            value = self.parse(message.value, packed, depth + 1)
+            try:
+                value = self.parse(message.value, packed, depth + 1)
+            except (DecodeError, ProtobufError) as error:
+                raise ValueError(_INVALID) from error
             return {"@type": packed.full_name, **(value if isinstance(value, dict) else {"value": value})}
         if descriptor.file.name not in _WRAPPER_FILES:
             raise KeyError(descriptor.full_name)
@@ -180,7 +203,11 @@ class _ProtobufConverter:
             return self._convert_value(field, value, depth)
         if field.message_type is not None and field.message_type.GetOptions().map_entry:
             member = field.message_type.fields_by_name["value"]
-            return {str(key): self._convert_value(member, value[key], depth) for key in sorted(value)}
+            key_field = field.message_type.fields_by_name["key"]
+            return {
+                str(self._invalid_strings.get((key_field, key), key)): self._convert_value(member, value[key], depth)
+                for key in sorted(value)
+            }
         return [self._convert_value(field, member, depth) for member in value]
 
     def _convert_value(self, field: Any, value: Any, depth: int) -> Any:
@@ -189,7 +216,10 @@ class _ProtobufConverter:
             return self._convert_message(value, depth)
         if field.enum_type is not None and value in field.enum_type.values_by_number:
             return field.enum_type.values_by_number[value].name
-        return to_json_value(float(f"{value:.7g}") if field.type == FieldDescriptor.TYPE_FLOAT else value)
+        if field.type == FieldDescriptor.TYPE_FLOAT:
+            # NumPy prints the fewest digits that identify a 32-bit float.
+            return to_json_value(float(str(np.float32(value))))
+        return to_json_value(self._invalid_strings.get((field, value), value))
 
     def _convert_unknown_fields(self, fields: Any, depth: int) -> dict[str, Any]:
         found: dict[int, list[Any]] = {}
@@ -213,7 +243,7 @@ class _ProtobufConverter:
         if not is_text and self._count_bytes_against_copy_limit(data):
             with suppress(DecodeError, ProtobufError):
                 return self.parse(data, empty_pb2.Empty.DESCRIPTOR, depth)
-        return to_json_value(data)
+        return data.decode() if is_plain_text(data) else to_json_value(data)
 
     def _count_bytes_against_copy_limit(self, data: bytes) -> bool:
         self._copies += len(data)

@@ -9,6 +9,7 @@ from fnmatch import fnmatchcase
 from typing import Any, Final
 
 from brokers.content.decoding import avro, protobuf, self_describing
+from brokers.content.decoding.framing import strip_framing
 from brokers.content.decoding.values import DecodeError
 from brokers.content.models import BodyFormat, DecodingRule
 
@@ -64,7 +65,16 @@ class Decoder:
         return f"{self.format.label} ({detail})" if detail else self.format.label
 
     def decode(self, data: bytes) -> Any:
-        """Decode a body to JSON values. Raises DecodeError."""
+        """Decode a body to JSON values. The body may start with a schema ID. Raises DecodeError."""
+        try:
+            return self._decode_payload(data)
+        except DecodeError:
+            payload = strip_framing(data, self.format)
+            if payload is None:
+                raise
+            return self._decode_payload(payload)
+
+    def _decode_payload(self, data: bytes) -> Any:
         if self.format is BodyFormat.AVRO and data.startswith(avro.CONTAINER_MAGIC):
             return avro.decode_container_file(data)
         if self.schema is not None:
@@ -126,6 +136,9 @@ def guess_decoders(data: bytes) -> list[Decoder]:
     """
     if data.startswith(avro.CONTAINER_MAGIC):
         return [Decoder(BodyFormat.AVRO)]
+    data = strip_framing(data) or data
+    if not data.strip(b"\0"):
+        return []
     if data.startswith(_CBOR_MAGIC):
         return [Decoder(BodyFormat.CBOR)]
     if data[0] in _MESSAGEPACK_CONTAINERS:

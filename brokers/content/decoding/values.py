@@ -38,6 +38,12 @@ class Binary(str):
     __slots__ = ()
 
 
+class BinaryText(str):
+    """Binary data that is shown as text because it is printable. It may still be a serialized message."""
+
+    __slots__ = ()
+
+
 class UnknownField(str):
     """A dict key, such as `#3`, for a Protobuf field that is not in the schema."""
 
@@ -129,6 +135,14 @@ def is_plain_text(data: bytes) -> bool:
 _CONTROLS: Final = bytes(set(range(32)) - set(b"\t\n\r\f\x1b"))
 
 
+def decode_string(data: bytes) -> str:
+    """Decode a string field. A string that is not valid UTF-8 becomes binary data."""
+    try:
+        return data.decode()
+    except UnicodeDecodeError:
+        return Binary(base64.b64encode(data).decode())
+
+
 def to_json_value(value: Any) -> Any:
     """Convert a decoded value, such as bytes or a date, to a value that JSON can represent."""
     if value is None or isinstance(value, str | int):
@@ -138,7 +152,7 @@ def to_json_value(value: Any) -> Any:
     if isinstance(value, list | tuple):
         return [to_json_value(member) for member in value]
     if isinstance(value, bytes):
-        return value.decode() if is_plain_text(value) else Binary(base64.b64encode(value).decode())
+        return BinaryText(value.decode()) if is_plain_text(value) else Binary(base64.b64encode(value).decode())
     if isinstance(value, float):
         return value if math.isfinite(value) else str(value)
     if isinstance(value, Decimal):
@@ -153,4 +167,6 @@ def to_json_value(value: Any) -> Any:
 
 def _to_json_object_key(key: Any) -> str:
     converted = to_json_value(key)
+    if isinstance(converted, BinaryText):
+        return str(converted)
     return converted if isinstance(converted, str) else encode_json(converted).decode()
