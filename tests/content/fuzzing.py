@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import datetime as dt
 import gzip
 import json
@@ -133,6 +134,16 @@ def generate_hostile_messages() -> Iterator[tuple[str, RawMessage]]:
         "JSON long number": (b"[" + b"9" * big + b"]", {}),
         "JSON many secrets": (json.dumps([{"email": f"u{n}@a.io", "n": f"u{n}@"} for n in range(many // 4)]), {}),
         "JSON open string": (b'["' + b'\\"' * (big // 2), {}),
+        "JSON of Base64 bombs": (json.dumps([base64.b64encode(gzip.compress(b"a" * big)).decode()] * 500), {}),
+        "JSON of Base64 objects": (json.dumps([base64.b64encode(b'{"pwd":%d}' % n).decode() for n in range(many)]), {}),
+        "JSON of sensitive names": (json.dumps({f"my_token_{n}_type": 1 for n in range(many)}), {}),
+        "JSON of masked names": (json.dumps({f"my_token_{n}_a": 1 for n in range(many)}), {}),
+        "JSON of escapes": (json.dumps({"pwd": "a b c", "text": "%20" * (big // 3)}), {}),
+        "JSON of ellipses": (json.dumps({"pwd": "." * 999 + "a", "text": "." * (big - 1000)}), {}),
+        "MessagePack invalid strings": (b"\xdd" + many.to_bytes(4) + b"\xa1\xff" * many, MSGPACK),
+        "CBOR invalid dates": (cbor2.dumps([cbor2.CBORTag(0, "x")] * (many // 2)), CBOR),
+        "text of pairs": (b"name=a value=" * (big // 13), {}),
+        "text of secrets": (b"".join(b"pwd=%d%%20a," % n for n in range(big // 16)), {}),
         "text of names": (b"token=" * (big // 6), {}),
         "text of addresses": (b"a@b.io " * (big // 7), {}),
         "text of digits": (b"4111 " * (big // 5), {}),

@@ -85,6 +85,9 @@ _FIELDS: Final = (
     *("*email", "*email_address", "*phone", "*phone_number"),
     *("first_name", "last_name", "full_name", "date_of_birth", "birth_date", "street*", "*ssn"),
     *("*card_number", "card_holder*", "cvv", "cvc", "*iban"),
+    *("pwd", "passwd", "passphrase", "credential", "private_key", "secret_key", "secret_id", "access_key"),
+    *("signing_key", "encryption_key", "surname", "given_name", "middle_name", "family_name", "dob", "birthday"),
+    *("address_line", '"*address[12]"', '"line[12]"'),
 )
 RECOMMENDED: Final = (
     *((MaskingRule.Kind.DETECTOR, name) for name in DETECTORS),

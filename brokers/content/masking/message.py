@@ -8,6 +8,8 @@ from typing import Any, Final
 
 from brokers.content.decoding.body import Body, BodyForm
 from brokers.content.decoding.values import UnknownField, encode_json, is_plain_text, to_json_value
+from brokers.content.masking.coverage import has_duplicate_keys, is_impossible_to_inspect
+from brokers.content.masking.pairs import SplitObject
 from brokers.content.masking.rules import MASK, Path, Rules
 from brokers.content.masking.text import TooComplexError
 from brokers.content.masking.values import ValueMasker
@@ -25,8 +27,6 @@ _HISTORY_HEADERS: Final = frozenset({b"x-death", b"x-opt-deaths"})
 _HISTORY_FIELDS: Final = frozenset({b"queue", b"reason", b"exchange", b"count", b"time", b"original-expiration"})
 # A value at the end of a truncated body may be too short for its pattern to match.
 _TRUNCATION_MARGIN: Final = 1024
-_BASE64: Final = re.compile(rb"(?![0-9a-f]*+\Z)[A-Za-z0-9+/\r\n]{40,}+={0,2}\s*+")
-_JSON_START: Final = re.compile(rb"(?:\xef\xbb\xbf)?\s*+[\[{]")
 # Before Python 3.11.5, a possessive group keeps what its last alternative consumed before failing, so order matters.
 _PHP_STRING: Final = re.compile(rb's:[0-9]{1,9}+:\\"((?:\\(?!";).|[^\\]++)*+)', re.DOTALL)
 _BINARY: Final = "The body is hidden because masking rules can't be applied to data that Warren can't decode."
@@ -103,21 +103,9 @@ def _get_masking_paths_for_message_part(rules: Rules, part: str) -> tuple[Path, 
     return tuple(path[1:] for path in rules.paths if path[0] == part and len(path) > 1)
 
 
-def _is_body_impossible_to_inspect(body: Body, rules: Rules) -> bool:
-    if body.form is BodyForm.TEXT:
-        # A path such as `[0][1]` has no name to find in JSON that could not be parsed.
-        if rules.has_unnamed_paths and _JSON_START.match(body.data):
-            return True
-        # Control characters suggest a binary format, in which values don't follow their names.
-        return (rules.needs_names and not is_plain_text(body.data)) or bool(_BASE64.fullmatch(body.data))
-    return body.form in {BodyForm.BINARY, BodyForm.AMQP_1_0}
-
-
 def _get_body_value(body: Body, rules: Rules) -> Any:
     return (
-        body.data.decode()
-        if body.form is BodyForm.TEXT and not _is_body_impossible_to_inspect(body, rules)
-        else body.value
+        body.data.decode() if body.form is BodyForm.TEXT and not is_impossible_to_inspect(body, rules) else body.value
     )
 
 
@@ -126,7 +114,7 @@ def _build_masked_body(body: Body, value: Any, rules: Rules) -> Body:
 
     If nothing was masked, return the original body.
     """
-    if _is_body_impossible_to_inspect(body, rules):
+    if is_impossible_to_inspect(body, rules):
         return Body(BodyForm.HIDDEN, compression=body.compression, remark=f"{body.remark} {_BINARY}".strip())
     if body.form is BodyForm.TEXT:
         data = (value[:-_TRUNCATION_MARGIN] if body.truncated else value).encode()
@@ -137,15 +125,14 @@ def _build_masked_body(body: Body, value: Any, rules: Rules) -> Body:
         )
     if not body.is_structured:
         return body
-    data = encode_json(value)
-    # The parser keeps only the last of several equal keys, so the rules have not seen the others.
-    has_duplicates = data.count(b":") < body.data.count(b":")
-    if value == body.value and not has_duplicates:
+    if value == body.value and not has_duplicate_keys(body):
         return body
     has_unnamed = (
         rules.needs_names and isinstance(value, dict) and any(isinstance(key, UnknownField) for key in body.value)
     )
-    return replace(body, data=data, value=value, remark=f"{body.remark} {_UNNAMED if has_unnamed else ''}".strip())
+    return replace(
+        body, data=encode_json(value), value=value, remark=f"{body.remark} {_UNNAMED if has_unnamed else ''}".strip()
+    )
 
 
 def _update_php_string_length_prefix(string: re.Match[bytes]) -> bytes:
@@ -169,14 +156,14 @@ def _get_content_type_and_encoding(body: Body, properties: codec.Properties) -> 
     return {"content_encoding": None, "content_type": media_type}
 
 
-def _amqp_table_to_dicts(table: Table, exempt: frozenset[bytes]) -> list[dict[str, Any]]:
+def _amqp_table_to_dicts(table: Table, exempt: frozenset[bytes]) -> SplitObject:
     """Convert an AMQP table to a list of single-key dicts, because a table can have duplicate keys."""
-    return [
+    return SplitObject(
         {}
         if name in exempt
         else {_decode_text(name): _amqp_field_to_value(field, _get_fields_exempt_from_masking(name))}
         for name, field in table
-    ]
+    )
 
 
 def _get_fields_exempt_from_masking(name: bytes) -> frozenset[bytes]:
@@ -188,7 +175,8 @@ def _amqp_field_to_value(field: Field, exempt: frozenset[bytes]) -> Any:
         return _amqp_table_to_dicts(field.value, exempt)
     if field.tag == "A":
         return [_amqp_field_to_value(member, exempt) for member in field.value]
-    if field.tag == "S":
+    # Some clients send text headers, including exceptions, as byte arrays. A line feed starts a Protobuf message.
+    if field.tag == "S" or (field.tag == "x" and is_plain_text(field.value) and not field.value.startswith(b"\n")):
         return _decode_text(field.value)
     return str(field.value) if field.tag == "D" else to_json_value(field.value)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fnmatch
 import re
 from collections.abc import Iterable
 from functools import lru_cache
@@ -11,6 +10,7 @@ from typing import Any, Final, TypeAlias
 import re2
 
 from brokers.content.masking.detectors import DETECTORS
+from brokers.content.masking.names import NameHint, NamePatterns, normalize_field_name
 from brokers.content.models import MaskingRule
 
 MASK: Final = "••••••"
@@ -18,7 +18,6 @@ MASK: Final = "••••••"
 # The steps of a path: a normalized field name, `*` for any field, an array index, or None for any index.
 Path: TypeAlias = tuple[str | int | None, ...]
 
-_PUNCTUATION: Final = re.compile(r"[\s_.-]+")
 _STEP: Final = re.compile(r"([^.\[\]]*)((?:\[(?:[0-9]{1,9}|\*|)\])*)")
 _INDEX: Final = re.compile(r"\[([^\]]*)\]")
 _KEY_PART: Final = re.compile(r"[^.\[\]]+")
@@ -27,11 +26,6 @@ _MAX_NAME: Final = 256
 
 class RuleError(ValueError):
     """A masking rule is invalid."""
-
-
-def normalize_field_name(name: str) -> str:
-    """Lowercase a field name and remove its separators, so that `card_number` equals `cardNumber`."""
-    return _PUNCTUATION.sub("", name).lower()
 
 
 def parse_path(pattern: str) -> Path:
@@ -73,7 +67,7 @@ def validate_masking_rule(kind: str, pattern: str) -> None:
         raise RuleError("The regular expression matches empty text. Require at least one character.")
     elif kind == MaskingRule.Kind.DETECTOR and pattern not in DETECTORS:
         raise RuleError(f"Choose one of these patterns: {', '.join(DETECTORS)}.")
-    elif kind == MaskingRule.Kind.FIELD and not normalize_field_name(pattern):
+    elif kind == MaskingRule.Kind.FIELD and not normalize_field_name(pattern).strip('"'):
         raise RuleError("Enter a field name, such as email or *_token.")
 
 
@@ -88,12 +82,13 @@ class Rules:
         self.paths = tuple(parse_path(pattern) for pattern in by_kind[MaskingRule.Kind.PATH])
         self.detectors = tuple(DETECTORS[name] for name in by_kind[MaskingRule.Kind.DETECTOR])
         self.regexes = tuple(compile_regex(pattern) for pattern in by_kind[MaskingRule.Kind.REGEX])
-        names = [normalize_field_name(pattern) for pattern in by_kind[MaskingRule.Kind.FIELD]]
+        names = by_kind[MaskingRule.Kind.FIELD]
         self.needs_names = bool(names or self.paths)
         # Text has no paths, so a path rule applies there to every field with the path's last name.
         self._last_names = frozenset(name for path in self.paths for name in _list_path_field_names(path)[-1:])
         self.has_unnamed_paths = not all(map(_list_path_field_names, self.paths))
-        self._names = re.compile("|".join(fnmatch.translate(name) for name in names)) if names else None
+        self._names = NamePatterns(names) if names else None
+        self._name_hint = NameHint([*names, *self._last_names])
         self._cached_match = lru_cache(maxsize=8192)(self._matches_field_name)
 
     def should_mask_field(self, name: str) -> bool:
@@ -106,9 +101,17 @@ class Rules:
             bool(self._last_names) and normalize_field_name(name) in self._last_names
         )
 
+    def may_mask_field_in(self, text: str) -> bool:
+        """Quickly check whether a text might contain a name that a rule matches."""
+        return self.needs_names and (not text.isascii() or self._name_hint.is_in(text))
+
+    def matches_whole_name(self, name: str) -> bool:
+        """Return whether a rule matches all of a name in plain text, and not only words inside it."""
+        return normalize_field_name(name) in self._last_names or bool(self._names and self._names.matches_whole(name))
+
     def _matches_field_name(self, name: str) -> bool:
-        forms = (name, *_split_flattened_key(name))
-        return self._names is not None and any(self._names.match(normalize_field_name(form)) for form in forms)
+        names, forms = self._names, (name, *_split_flattened_key(name))
+        return names is not None and any(names.matches_whole(form) or names.matches_words(form) for form in forms)
 
 
 def _split_flattened_key(key: str) -> list[str]:

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Final, TypeAlias
 
 from brokers.content.masking.detectors import Detector
+from brokers.content.masking.pairs import is_name_key, is_value_key
 from brokers.content.masking.rules import MASK, Rules
 
 Span: TypeAlias = tuple[int, int]
@@ -31,6 +32,9 @@ _BRACKETS: Final = re.compile(
 _HEADER_LINE: Final = re.compile(r"""^[ \t]*+([\w-]{1,80}+): ++(?!["'{\[])([^\r\n]++)""", re.MULTILINE)
 _UNQUOTED: Final = re.compile(r"""[^,;&)\]}"\r\n]*+""")
 _UNTIL_TAG: Final = re.compile(r"[^<\r\n]*+")
+_PAIR_NAME: Final = re.compile(r"""\\{0,8}+["']?+([\w./\[\]-][\w ./\[\]-]{0,79}+)""")
+_PAIR_BOUNDARY: Final = re.compile(r"[{}<>()]")
+_ATTRIBUTE: Final = re.compile(r"""\s([\w:-]{1,80}+)=\\{0,8}+["']([^"'\\]{1,80}+)""")
 _MAX_STEPS: Final = 150_000
 _CHARACTERS_PER_STEP: Final = 1000
 
@@ -58,24 +62,15 @@ class WorkBudget:
             raise TooComplexError
 
 
-def find_sensitive_text_ranges(
-    text: str, detectors: Iterable[Detector], regexes: Iterable[Any], effort: WorkBudget
-) -> Iterator[Span]:
-    """Yield the start and end of each match of the built-in detectors and the custom regexes.
-
-    Raises TooComplexError.
-    """
-    for detector in detectors:
-        if detector.hint.search(text):
-            yield from _find_valid_matches(text, detector, effort)
-    for regex in regexes:
-        effort.spend(2)
-        for match in regex.finditer(text):
-            effort.spend(4)
-            yield match.span()
+def find_regex_matches(text: str, regex: Any, effort: WorkBudget) -> Iterator[Span]:
+    """Yield the start and end of each match of a custom regex. Raises TooComplexError."""
+    effort.spend(2)
+    for match in regex.finditer(text):
+        effort.spend(4)
+        yield match.span()
 
 
-def _find_valid_matches(text: str, detector: Detector, effort: WorkBudget) -> Iterator[Span]:
+def find_detector_matches(text: str, detector: Detector, effort: WorkBudget) -> Iterator[Span]:
     """Yield a detector's matches that have a valid checksum.
 
     An invalid match may include a neighboring word or number, so it is retried without its last or first groups.
@@ -97,7 +92,7 @@ def find_sensitive_field_values(text: str, rules: Rules, effort: WorkBudget) -> 
 
     Raises TooComplexError.
     """
-    if not rules.needs_names:
+    if not rules.may_mask_field_in(text):
         return
     names = set(_NAME.findall(text)) if ":" in text or "=" in text else set()
     effort.spend(2 * len(names))
@@ -105,10 +100,12 @@ def find_sensitive_field_values(text: str, rules: Rules, effort: WorkBudget) -> 
         end = 0
         for match in _NAME.finditer(text):
             effort.spend()
-            if match.start() >= end and match[1] in masked:
+            if match.start() >= end and match[1] in masked and not _is_code_reference(match, rules):
                 start, end = _find_value_bounds(text, match.end(), effort)
                 yield start, end
         yield from (line.span(2) for line in _HEADER_LINE.finditer(text) if line[1] in masked)
+    if any(map(is_value_key, names)) and any(map(is_name_key, names)):
+        yield from _find_sensitive_pair_values(text, rules, effort)
     if ")=(" in text:
         yield from _find_sensitive_sql_keys(text, rules, effort)
     if "<" in text:
@@ -119,6 +116,38 @@ def _is_sensitive_field_name(name: str, rules: Rules) -> bool:
     # PHP writes `\0` before the name of a private property, and forms write `%5B` before a nested name.
     last_word = name.replace(".", " ").rpartition(" ")[2].lstrip("0").removeprefix("5B").removeprefix("5b")
     return rules.should_mask_field_in_text(name) or (last_word != name and rules.should_mask_field_in_text(last_word))
+
+
+def _is_code_reference(name: re.Match[str], rules: Rules) -> bool:
+    """Return whether a matching name is only a class or host, as in `shop.EmailRejected:` or `//email-api:80`."""
+    text, (start, end) = name.string, name.span(1)
+    is_class = name[1][0].isupper() and text.endswith((".", "\\", "::", "$"), 0, start)
+    is_code = is_class or text.startswith("::", end) or text.endswith("//", 0, start)
+    return is_code and text.startswith(":", end) and not rules.matches_whole_name(name[1])
+
+
+def _find_sensitive_pair_values(text: str, rules: Rules, effort: WorkBudget) -> Iterator[Span]:
+    """Find the value in `{"name": "password", "value": "…"}` or `<a value="…" key="password">`, in either order."""
+    values: list[Span] = []
+    is_sensitive, end, masked_end = False, 0, 0
+    for match in _NAME.finditer(text):
+        effort.spend(2)
+        if match.start() < masked_end:
+            continue
+        if _PAIR_BOUNDARY.search(text, end, match.start()):
+            values, is_sensitive = [], False
+        end = max(end, match.end())
+        if is_value_key(match[1]) or _QUOTE.match(text, match.end()):
+            span = _find_value_bounds(text, match.end(), effort)
+            effort.spend(characters=10 * (span[1] - span[0]))
+            values += [span] if is_value_key(match[1]) else []
+            # An object that isn't masked may contain pairs of its own.
+            end = max(end, span[1]) if is_sensitive or not _OPENING.match(text, match.end()) else end
+        if is_name_key(match[1]) and (name := _PAIR_NAME.match(text, match.end())):
+            is_sensitive = is_sensitive or rules.should_mask_field(name[1])
+        if is_sensitive and values:
+            yield from values
+            values, masked_end = [], values[-1][1]
 
 
 def _find_value_bounds(text: str, start: int, effort: WorkBudget) -> Span:
@@ -157,20 +186,37 @@ def _find_sensitive_sql_keys(text: str, rules: Rules, effort: WorkBudget) -> Ite
 
 
 def _find_sensitive_xml_elements(text: str, rules: Rules, effort: WorkBudget) -> Iterator[Span]:
-    end = 0
+    end, follows_sensitive_name = 0, False
     for match in _ELEMENT.finditer(text):
         effort.spend(2)
-        if match.start() >= end and rules.should_mask_field_in_text(match[2]):
-            if match[3]:
-                yield match.start(3) + 1, match.end(3)
-            if match[0].endswith("/>"):
-                continue
-            end = text.find(f"</{match[1]}>", match.end())
-            if end < 0:
-                # This is a generic type in a stack trace, or truncated XML.
-                effort.spend(characters=len(text))
-                end = len(text) if text.startswith("<") else _find_match_end(_UNTIL_TAG, text, match.end())
+        if match.start() < end:
+            continue
+        is_named = rules.should_mask_field_in_text(match[2])
+        is_pair = (follows_sensitive_name and is_value_key(match[2])) or any(
+            is_name_key(key) and rules.should_mask_field(name) for key, name in _ATTRIBUTE.findall(match[3] or "")
+        )
+        if is_value_key(match[2]):
+            follows_sensitive_name = False
+        elif is_name_key(match[2]) and (name := _PAIR_NAME.match(text, match.end())):
+            follows_sensitive_name = follows_sensitive_name or rules.should_mask_field(name[1])
+        if is_named and match[3]:
+            yield match.start(3) + 1, match.end(3)
+        if (is_named or is_pair) and not match[0].endswith("/>"):
+            end = _find_element_end(match, rules, effort)
             yield match.end(), end
+
+
+def _find_element_end(element: re.Match[str], rules: Rules, effort: WorkBudget) -> int:
+    text, start = element.string, element.end()
+    if (end := text.find(f"</{element[1]}>", start)) >= 0:
+        return end
+    # This is truncated XML, or code in a stack trace, such as `List<EmailMessage>` or `.<SendEmailAsync>d__4`.
+    effort.spend(characters=len(text))
+    if text.startswith("<"):
+        return len(text)
+    before = text[element.start() - 1]
+    is_code = (before.isalnum() or before in ".+") and not rules.matches_whole_name(element[2])
+    return start if is_code else _find_match_end(_UNTIL_TAG, text, start)
 
 
 def _find_match_end(pattern: re.Pattern[str], text: str, start: int) -> int:
