@@ -18,7 +18,6 @@ LEASE_MS: Final = 10_000
 # This covers the time between an action's count and its change, which includes two statistics intervals.
 QUIET_MS: Final = 15_000
 _STATISTICS_LAG_MS: Final = 12_000
-CONSUMER_TAG: Final = "warren-automatic-scan"
 
 
 def suspend_auto_scans(broker_id: int, vhost: str, queue: str) -> bool:

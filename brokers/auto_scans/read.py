@@ -24,6 +24,7 @@ from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, NoVhostPermissionsError
+from brokers.rabbitmq.structs import AUTO_SCAN_TAG
 from brokers.registry.models import Broker
 
 logger = logging.getLogger(__name__)
@@ -106,6 +107,7 @@ class _Read:
         if not ready:
             return
         max_size = self._compute_size_limit(info, ready)
+        hold.is_reading = True
         self._check_in(hold)
         if info.facts.queue_type == "quorum":
             # Later peeks must read this far to keep the order, even if this process is killed.
@@ -113,9 +115,9 @@ class _Read:
             hold.renew(returned=ready)
         self.requested = ready
         channel.set_prefetch(ready)
-        tag = channel.consume(name, tag=give_way.CONSUMER_TAG.encode())
+        tag = channel.consume(name, tag=AUTO_SCAN_TAG.encode())
         try:
-            self._receive(channel, hold, max_size)
+            self._receive(connection, channel, hold, max_size)
             if len(self.messages) == ready and build_peek_plan(info.facts).give_back is RequeueMethod.NACK:
                 channel.cancel_consumer(tag)
                 channel.requeue(self.messages[-1].tag, multiple=True)
@@ -139,11 +141,11 @@ class _Read:
             raise queue_lock.QueueBusyError("Other reads are using the broker’s memory.")
         raise _UnsafeError(safety.UNKNOWN_MEMORY if limit is MemoryLimit.UNKNOWN else safety.TOO_LARGE)
 
-    def _receive(self, channel: Channel, hold: queue_lock.QueueLock, max_size: int) -> None:
-        counting = channel.connection.channel()
+    def _receive(self, connection: Connection, channel: Channel, hold: queue_lock.QueueLock, max_size: int) -> None:
+        counting = connection.channel()
         began = checked = heard = clock.monotonic()
         while len(self.messages) < self.requested:
-            channel.connection.process_events(0 if channel.deliveries else 0.02)
+            connection.process_events(0 if channel.deliveries else 0.02)
             if channel.error is not None:
                 raise channel.error
             now = clock.monotonic()

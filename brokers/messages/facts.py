@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from brokers.auto_scans.give_way import CONSUMER_TAG, suspend_auto_scans
+from brokers.auto_scans.give_way import suspend_auto_scans
 from brokers.messages.peek_planning import (
     STOPPED_STATES,
     DeadLetterSourceQueue,
@@ -21,7 +21,7 @@ from brokers.rabbitmq.errors import ForbiddenError, NotFoundError, NoVhostPermis
 from brokers.rabbitmq.management import UNNAMEABLE, Management
 from brokers.rabbitmq.policy import get_effective_value
 from brokers.rabbitmq.response_errors import build_missing_object_error
-from brokers.rabbitmq.structs import Overview, Policy, Queue
+from brokers.rabbitmq.structs import AUTO_SCAN_TAG, Overview, Policy, Queue
 from brokers.registry.connections import get_http_clients, get_management_user_client
 from brokers.registry.details import NodeDetail, QueueDetail
 from brokers.registry.models import Broker, BrokerObject
@@ -68,7 +68,7 @@ def fetch_queue_info(broker: Broker, vhost: str, queue: str, max_count: int) -> 
     was_scanned = suspend_auto_scans(broker.pk, vhost, queue)
     info = fetch_reported_queue_info(broker, vhost, queue, max_count)
     record = info.record
-    if not was_scanned or any(one.consumer_tag != CONSUMER_TAG for one in record.consumer_details or ()):
+    if not was_scanned or any(one.consumer_tag != AUTO_SCAN_TAG for one in record.consumer_details or ()):
         return info
     # The statistics may be from the moment when the scan held the messages.
     ready = None if record.messages_ready is None else record.messages_ready + (record.messages_unacknowledged or 0)

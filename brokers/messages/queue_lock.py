@@ -65,6 +65,8 @@ class QueueLock:
         self.in_doubt: Sequence[InboxLetter] = ()
         # The number of messages that were saved from the safety queue to the archive.
         self.rescued = 0
+        # While this is true, health checks attribute the queue's requeues to Warren.
+        self.is_reading = True
         self._row = row
         self._lease = lease
         self._budget: SharedMemoryBudget | None = None
@@ -105,7 +107,7 @@ class QueueLock:
     def _record_read(self) -> None:
         """Record that Warren is reading the queue, so that its requeues aren't mistaken for failing consumers."""
         now_ms, row = clock.now_ms(), self._row
-        if now_ms - self._recorded_ms >= _RECORD_EVERY_MS:
+        if self.is_reading and now_ms - self._recorded_ms >= _RECORD_EVERY_MS:
             self._recorded_ms = now_ms
             queue = BrokerObject.objects.filter(broker=self.broker, kind="queue", vhost=row.vhost, name=row.queue)
             queue.update(last_read_ms=now_ms)
@@ -240,6 +242,8 @@ def lock_queue(broker: Broker, vhost: str, queue: str, *, job_id: int | None = N
 def lock_idle_queue(broker: Broker, vhost: str, queue: str, lease_ms: int) -> Iterator[QueueLock]:
     """Lock a queue for a read that neither sets a policy nor archives. The lock expires after `lease_ms`.
 
+    Set the lock's `is_reading` before the first delivery.
+
     Raises QueueBusyError at once if the queue is locked, or an earlier read has left a temporary policy.
     """
     row, _ = QueueHold.objects.get_or_create(broker=broker, vhost=vhost, queue=queue)
@@ -249,6 +253,7 @@ def lock_idle_queue(broker: Broker, vhost: str, queue: str, lease_ms: int) -> It
         raise QueueBusyError(f"Another peek is reading {queue}.")
     row.refresh_from_db()
     hold = QueueLock(broker, row, lease)
+    hold.is_reading = False
     try:
         # This read also marks messages as redelivered, which the next archiving must know.
         hold.in_doubt = archive_storage.load_possible_redeliveries(broker, vhost, queue)

@@ -18,6 +18,7 @@ from brokers.rabbitmq.http import BrokerResponse, Client, Limits, RequestStats
 from brokers.rabbitmq.links import FederationLinkInfo, ShovelInfo, ShovelParameter
 from brokers.rabbitmq.streams import StreamConsumer, StreamPublisher
 from brokers.rabbitmq.structs import (
+    AUTO_SCAN_TAG,
     ApiStruct,
     Binding,
     Consumer,
@@ -217,8 +218,9 @@ class Management:
         return self._fetch_list(["queues", vhost, name, "bindings"], Binding, vhost=vhost)
 
     def list_consumers_with_prefetch(self) -> list[Consumer]:
-        """Return the consumers of all vhosts, with their prefetch counts and minimal channel details."""
-        return self._fetch_list(["consumers"], Consumer, {"columns": _CONSUMER_COLUMNS})
+        """Return the consumers of all vhosts except automatic scans, with prefetch counts and channel details."""
+        consumers = self._fetch_list(["consumers"], Consumer, {"columns": _CONSUMER_COLUMNS})
+        return [consumer for consumer in consumers if consumer.consumer_tag != AUTO_SCAN_TAG]
 
     def list_consumers_with_connections(self) -> list[Consumer]:
         """Return the consumers in all vhosts, fetching only the queue, connection name and user of each."""

@@ -230,6 +230,10 @@ class QueueRef(ApiStruct, frozen=True, kw_only=True):
     vhost: str = ""
 
 
+# An automatic scan's connection is too short-lived for RabbitMQ to list it, so only this tag identifies its consumer.
+AUTO_SCAN_TAG = "warren-automatic-scan"
+
+
 class Consumer(ApiStruct, frozen=True, kw_only=True):
     """A queue consumer. A `prefetch_count` of 0 means unlimited."""
 

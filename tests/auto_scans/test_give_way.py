@@ -11,6 +11,7 @@ import pytest
 from brokers.auto_scans import give_way, read
 from brokers.jobs import worker
 from brokers.jobs.models import Job
+from brokers.messages.facts import get_api_as_management_user
 from brokers.messages.peeking import peek_queue, plan_peek
 from brokers.messages.replay.spec import Target
 from brokers.messages.scans.job import start_scan
@@ -33,8 +34,8 @@ def hold_messages(site: Site) -> Iterator[Job]:
     """Run a scan that lingers with all messages unacked, and wait until RabbitMQ's statistics show that."""
     receive, done, runner = read._Read._receive, threading.Event(), worker.Worker(jobs_at_once=0)
 
-    def linger(self, channel, hold, max_size):
-        receive(self, channel, hold, max_size)
+    def linger(self, connection, channel, hold, max_size):
+        receive(self, connection, channel, hold, max_size)
         while not done.wait(0.1):
             self._check_in(hold)
 
@@ -63,6 +64,9 @@ def test_actions_during_a_scan_see_every_message(broker, site: Site, kind):
         facts, plan = plan_peek(*place, 100)
         assert (facts.ready, facts.consumers, plan.letters) == (30, 0, 30)
     with hold_messages(site):
+        # This list feeds the timeline and the check for stuck consumers.
+        consumers = get_api_as_management_user(site.broker).list_consumers_with_prefetch()
+        assert site.vhost not in {consumer.queue.vhost for consumer in consumers}
         assert peek_queue(*place, 100).count == 30
     for operation in "queue.purge", "queue.delete":
         with hold_messages(site):

@@ -44,6 +44,8 @@ def test_unsafe_queues_get_a_reason_and_no_delivery(broker, site: Site, monkeypa
         expected["negative.dlq"] = "without x-delivery-limit"
     site.poll()
     assert set(site.run_due_scans()) == set(expected)
+    # A recorded read would hide the failures of real consumers.
+    assert not site.broker.objects_seen.exclude(last_read_ms=None).exists()
     for queue, text in expected.items():
         assert text in explain(site, queue)
         assert site.count_scanned(queue) is None
