@@ -51,6 +51,7 @@ nav:
       - automatic-scans.md
       - new-failures.md
       - replays.md
+      - publishing.md
       - libraries.md
       - decoding.md
       - changes.md

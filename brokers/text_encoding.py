@@ -12,6 +12,7 @@ import json
 import math
 import re
 from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any, Final
 
 # Far beyond any real document, and low enough for recursive code to process the result.
@@ -63,7 +64,7 @@ class FileError(ValueError):
 def decode_text(data: bytes) -> str:
     """Decode a file and remove its BOM, leaving line endings unchanged. Raises FileError."""
     text = data.decode(_detect_encoding(data[:_SIGNATURE_BYTES]), _MARK_INVALID).lstrip(_BOM)
-    _reject_invalid_characters(text, 1)
+    _reject_invalid_characters(text, (1, 1))
     return text
 
 
@@ -72,13 +73,13 @@ def read_json(data: bytes) -> Any:
     return parse_json(decode_text(data))
 
 
-def parse_json(text: str, *, first_line: int = 1) -> Any:
+def parse_json(text: str, *, first_line: int = 1, first_column: int = 1) -> Any:
     """Parse JSON text, such as a pasted file or one line from `split_lines`. Raises FileError.
 
     Duplicate keys, NaN, Infinity, unpaired surrogates and nesting deeper than MAX_DEPTH are errors.
     """
-    text = text.lstrip(_BOM)
-    _reject_invalid_characters(text, first_line)
+    text, start = text.lstrip(_BOM), (first_line, first_column)
+    _reject_invalid_characters(text, start)
     if not text or text.isspace():
         raise FileError("The file is empty.")
     try:
@@ -88,12 +89,12 @@ def parse_json(text: str, *, first_line: int = 1) -> Any:
             position, cause = len(text) - len(text.lstrip()), "this looks like YAML. Convert it to JSON"
         else:
             position, cause = _explain_syntax_error(text, error)
-        raise _build_invalid_json_error(text, position, first_line, cause) from None
+        raise _build_invalid_json_error(text, position, start, cause) from None
     except (ValueError, RecursionError):
-        _validate_json_tokens(text, first_line)
+        _validate_json_tokens(text, start)
         raise
     if _SURROGATE_ESCAPE.search(text) or _exceeds_max_depth(value):
-        _validate_json_tokens(text, first_line)
+        _validate_json_tokens(text, start)
     return value
 
 
@@ -103,15 +104,22 @@ def split_lines(stream: io.BufferedReader, max_length: int) -> Iterator[tuple[in
     A line with invalid bytes is still yielded, and fails later in `parse_json`. This lets the caller skip that line and
     continue.
     """
-    encoding = _detect_encoding(stream.peek(_SIGNATURE_BYTES)[:_SIGNATURE_BYTES])
-    text = io.TextIOWrapper(stream, encoding=encoding, errors=_MARK_INVALID)
-    try:
+    with open_text(stream) as text:
         for number, line in enumerate(iter(lambda: text.readline(max_length), ""), 1):
             if len(line) == max_length:
                 raise FileError(f"Line {number} is longer than {max_length:,} characters.")
             # Concatenated files have a BOM at the start of each part.
             if (content := line.lstrip(_BOM).removesuffix("\n")).strip():
                 yield number, content
+
+
+@contextmanager
+def open_text(stream: io.BufferedReader) -> Iterator[io.TextIOWrapper]:
+    """Decode a stream and convert its line endings to LF. Invalid bytes fail later, in `parse_json`."""
+    encoding = _detect_encoding(stream.peek(_SIGNATURE_BYTES)[:_SIGNATURE_BYTES])
+    text = io.TextIOWrapper(stream, encoding=encoding, errors=_MARK_INVALID)
+    try:
+        yield text
     finally:
         if not stream.closed:
             text.detach()  # otherwise the wrapper closes the stream
@@ -155,7 +163,7 @@ def _replace_invalid_byte_with_marker(error: UnicodeError) -> tuple[str, int]:
 codecs.register_error(_MARK_INVALID, _replace_invalid_byte_with_marker)
 
 
-def _reject_invalid_characters(text: str, first_line: int) -> None:
+def _reject_invalid_characters(text: str, start: tuple[int, int]) -> None:
     if (text.isascii() and "\0" not in text) or (found := _NOT_TEXT.search(text)) is None:
         return
     code = ord(found[0])
@@ -165,19 +173,19 @@ def _reject_invalid_characters(text: str, first_line: int) -> None:
         cause = f"byte 0x{code - 0xDC00:02X} is not UTF-8"
     else:
         cause = "an incomplete character"
-    place = format_line_and_column(text, found.start(), first_line)
+    place = format_line_and_column(text, found.start(), *start)
     raise FileError(f"Invalid text at {place}: {cause}. Save the file as UTF-8 and try again.")
 
 
-def format_line_and_column(text: str, position: int, first_line: int = 1) -> str:
+def format_line_and_column(text: str, position: int, first_line: int = 1, first_column: int = 1) -> str:
     """Return an offset in a text as "line 12, column 5"."""
     breaks = text.count("\n", 0, position) + text.count("\r", 0, position) - text.count("\r\n", 0, position)
     line_start = max(text.rfind("\n", 0, position), text.rfind("\r", 0, position)) + 1
-    return f"line {first_line + breaks}, column {position - line_start + 1}"
+    return f"line {first_line + breaks}, column {position - line_start + (1 if breaks else first_column)}"
 
 
-def _build_invalid_json_error(text: str, position: int, first_line: int, cause: str) -> FileError:
-    return FileError(f"Invalid JSON at {format_line_and_column(text, position, first_line)}: {cause}.")
+def _build_invalid_json_error(text: str, position: int, start: tuple[int, int], cause: str) -> FileError:
+    return FileError(f"Invalid JSON at {format_line_and_column(text, position, *start)}: {cause}.")
 
 
 def _explain_syntax_error(text: str, error: json.JSONDecodeError) -> tuple[int, str]:
@@ -233,7 +241,7 @@ def _exceeds_max_depth(value: Any) -> bool:
     return True
 
 
-def _validate_json_tokens(text: str, first_line: int) -> None:
+def _validate_json_tokens(text: str, start: tuple[int, int]) -> None:
     """Raise FileError, with a line and column, for problems such as duplicate keys or NaN.
 
     Python's JSON parser either accepts these or doesn't report where they are.
@@ -241,7 +249,7 @@ def _validate_json_tokens(text: str, first_line: int) -> None:
     open_keys: list[set[str]] = []
     for token in _TOKEN.finditer(text):
         if cause := _describe_token_problem(token, open_keys):
-            raise _build_invalid_json_error(text, token.start(), first_line, cause) from None
+            raise _build_invalid_json_error(text, token.start(), start, cause) from None
 
 
 def _describe_token_problem(token: re.Match[str], open_keys: list[set[str]]) -> str:

@@ -11,7 +11,7 @@ from enum import StrEnum
 
 from brokers import clock
 from brokers.messages.facts import fetch_broker_version, fetch_management_user_tags
-from brokers.messages.publish_checks import PublishRules, check_properties, strip_death_history
+from brokers.messages.publish_checks import PublishRules, check_message
 from brokers.messages.replay.exchanges import ExchangeChecker
 from brokers.rabbitmq.amqp.channel import Channel, ReturnedMessage
 from brokers.rabbitmq.amqp.connection import Connection, connect
@@ -74,13 +74,26 @@ def publish_messages(
     address = get_amqp_address(broker, vhost)
     rules = fetch_publish_rules(broker, address.username)
     with connect(address, "Warren: publish") as connection:
-        if not ExchangeChecker(connection).exists(exchange.encode()):
-            raise NotFoundError(
-                ErrorKind.NOT_FOUND,
-                f"There is no exchange {quote_name(exchange)} in vhost {quote_name(vhost)} on {broker.name}.",
-                "Check the name. Leave it empty to use the default exchange, which routes by queue name.",
-            )
+        _require_exchange(connection, broker, vhost, exchange)
         yield from _Publisher(connection, exchange.encode(), None if key is None else key.encode(), rules).run(messages)
+
+
+def check_publish_target(broker: Broker, vhost: str, exchange: str) -> tuple[PublishRules, int]:
+    """Check that an exchange exists, and return the broker's rules and frame size. Raises BrokerError."""
+    address = get_amqp_address(broker, vhost)
+    rules = fetch_publish_rules(broker, address.username)
+    with connect(address, "Warren: publish check") as connection:
+        _require_exchange(connection, broker, vhost, exchange)
+        return rules, connection.frame_max
+
+
+def _require_exchange(connection: Connection, broker: Broker, vhost: str, exchange: str) -> None:
+    if not ExchangeChecker(connection).exists(exchange.encode()):
+        raise NotFoundError(
+            ErrorKind.NOT_FOUND,
+            f"There is no exchange {quote_name(exchange)} in vhost {quote_name(vhost)} on {broker.name}.",
+            "Check the name. Leave it empty to use the default exchange, which routes by queue name.",
+        )
 
 
 def fetch_publish_rules(broker: Broker, username: str) -> PublishRules:
@@ -118,16 +131,10 @@ class _Publisher:
         return within or not self._in_flight
 
     def _send(self, number: int, message: RawMessage) -> None:
-        prepared = check_properties(message, self._rules)
+        prepared = check_message(message, self._rules, self._connection.frame_max)
         key = message.routing_key if self._key is None else self._key
         refusal = prepared.refusal or ("" if len(key) <= _LONGEST_KEY else "The routing key is longer than 255 bytes.")
         properties = prepared.properties
-        if not refusal and not self._channel.can_publish(properties):
-            # Drop Warren's own headers rather than fail the publish.
-            properties = strip_death_history(properties)
-            if not self._channel.can_publish(properties):
-                most = self._connection.frame_max >> 10
-                refusal = f"The headers and properties exceed RabbitMQ's limit of {most} KiB."
         if refusal:
             self._unreported[number] = PublishOutcome(number, PublishStatus.REFUSED, refusal)
             return

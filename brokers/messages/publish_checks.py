@@ -12,6 +12,7 @@ from typing import Final
 from brokers.messages.death_history import DEATH, DEATHS, restore_death_header
 from brokers.messages.replay.outgoing import DROPPED_HEADERS
 from brokers.rabbitmq.amqp.fields import CodecError
+from brokers.rabbitmq.amqp.frames import HEADER_OVERHEAD
 from brokers.rabbitmq.amqp.properties import decode_headers, decode_properties, edit_properties, get_raw_headers
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.capabilities import parse_major_minor_version
@@ -50,6 +51,18 @@ class CheckedProperties:
 
     properties: bytes
     refusal: str = ""
+
+
+def check_message(message: RawMessage, rules: PublishRules, frame_max: int) -> CheckedProperties:
+    """Run `check_properties`, and check that the result fits in one AMQP frame."""
+    checked = check_properties(message, rules)
+    max_size = frame_max - HEADER_OVERHEAD
+    if checked.refusal or len(checked.properties) <= max_size:
+        return checked
+    # Drop Warren's own headers rather than fail the publish.
+    properties = strip_death_history(checked.properties)
+    refusal = f"The headers and properties exceed RabbitMQ's limit of {frame_max >> 10} KiB."
+    return CheckedProperties(properties, refusal if len(properties) > max_size else "")
 
 
 def check_properties(message: RawMessage, rules: PublishRules) -> CheckedProperties:

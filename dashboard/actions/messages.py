@@ -147,12 +147,14 @@ def publish_messages(
     broker: Broker,
     vhost: str,
     exchange: str,
-    messages: Iterable[RawMessage],
+    messages: Iterable[RawMessage] | Callable[[], Iterable[RawMessage]],
     *,
     key: str | None = None,
     on_outcome: Callable[[PublishOutcome], None] | None = None,
 ) -> Counter[PublishStatus]:
     """Publish messages, and return how many ended with each status. Requires the replay permission.
+
+    If loading the messages is slow, pass a function, so that the audit log shows the action while they load.
 
     `on_outcome` is called with the result of each message that was sent, even if a later one raises an error. If the
     user has access to only some vhosts, RabbitMQ's error text is removed from these results.
@@ -167,8 +169,9 @@ def publish_messages(
         with _audit_message_action(
             actor, "publish", Power.REPLAY, broker, vhost, subject, exchange=exchange or None, key=key
         ) as done:
+            loaded = messages() if callable(messages) else messages
             try:
-                for outcome in publishing.publish_messages(broker, vhost, exchange, messages, key=key):
+                for outcome in publishing.publish_messages(broker, vhost, exchange, loaded, key=key):
                     counts[outcome.fate] += 1
                     if on_outcome is not None:
                         on_outcome(outcome if sees_all_vhosts or not outcome.by_broker else replace(outcome, reason=""))

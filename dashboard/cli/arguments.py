@@ -96,7 +96,7 @@ def _add_messages_arguments(parser: ArgumentParser) -> None:
             metavar="REASON",
             help="print masked values, and record the reason in the audit log",
         )
-    publish = verbs.add_parser("publish", help="publish messages from stdin, one JSON object per line")
+    publish = verbs.add_parser("publish", help="publish messages from stdin: an export, or a dump from another tool")
     _add_object_name_arguments(publish, "exchange")
     publish.add_argument("--key", help="the routing key for all messages (default: each message's own key)")
 

@@ -58,36 +58,19 @@ def _build_short_text_field(label: str, hint: str = "", **attrs: str) -> Name:
     return Name(label, hint, attrs={"maxlength": _LONGEST, **attrs})
 
 
-class PublishForm(Form):
-    """The form for publishing a message. After validation, `message` holds the message to publish."""
+class PublishTargetForm(Form):
+    """The fields that choose a queue, or an exchange and a routing key."""
 
     queue = _build_short_text_field("Queue", list="queues")
     exchange = _build_short_text_field("Exchange", "Leave blank for the default exchange, which routes by queue name.")
     key = _build_short_text_field("Routing key")
-    body = _TextArea("Body", rows=6)
-    content_type = _build_short_text_field("Content type", placeholder="application/json")
-    persistent = Checkbox("Persistent", "A persistent message survives a broker restart if its queue is durable.")
-    headers = _TextArea("Headers", "A JSON object.", rows=4, example='{"x-attempt": 3}')
-    message_id = _build_short_text_field("Message ID")
-    correlation_id = _build_short_text_field("Correlation ID")
-    reply_to = _build_short_text_field("Reply to")
-    type = _build_short_text_field("Type")
-    app_id = _build_short_text_field("App ID")
-    content_encoding = _build_short_text_field("Content encoding")
-    timestamp = _build_short_text_field("Timestamp", "Unix time in seconds.")
-    priority = _build_short_text_field("Priority", "0 to 255.")
-    expiration = _build_short_text_field("Expiration", "In milliseconds.")
 
-    def __init__(self, data: Mapping[str, Any] | None = None, *, initial: dict[str, Any] | None = None) -> None:
-        super().__init__(data, initial=initial)
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
         given = self.data if self.is_bound else self.initial
         self.to_exchange = (
             given["to"] == "exchange" if given.get("to") else "exchange" in given and not given.get("queue")
         )
-        self.message = _NEW
-        # The message that the form starts from, and its properties as the fields show them.
-        self.original = _NEW
-        self.shown = decode_properties(_NEW.properties)
 
     def get_raw_field_value(self, name: str) -> str:
         """Return a field's raw text. This also works if the form is unbound or invalid."""
@@ -107,6 +90,42 @@ class PublishForm(Form):
         """The queue that receives the message, or "" if the message is published to an exchange."""
         exchange, key = self.route
         return "" if exchange else key
+
+    def find_target_errors(self) -> dict[str, str]:
+        """Validate the destination, and return the errors by field name."""
+        exchange, key = self.route
+        if self.to_exchange:
+            return _find_length_errors({"exchange": exchange, "key": key})
+        return _find_length_errors({"queue": key}) if key else {"queue": "Enter a queue name."}
+
+
+def _find_length_errors(values: Mapping[str, str]) -> dict[str, str]:
+    return {name: f"Enter at most {_LONGEST} bytes." for name, text in values.items() if len(text.encode()) > _LONGEST}
+
+
+class PublishForm(PublishTargetForm):
+    """The form for publishing a message. After validation, `message` holds the message to publish."""
+
+    body = _TextArea("Body", rows=6)
+    content_type = _build_short_text_field("Content type", placeholder="application/json")
+    persistent = Checkbox("Persistent", "A persistent message survives a broker restart if its queue is durable.")
+    headers = _TextArea("Headers", "A JSON object.", rows=4, example='{"x-attempt": 3}')
+    message_id = _build_short_text_field("Message ID")
+    correlation_id = _build_short_text_field("Correlation ID")
+    reply_to = _build_short_text_field("Reply to")
+    type = _build_short_text_field("Type")
+    app_id = _build_short_text_field("App ID")
+    content_encoding = _build_short_text_field("Content encoding")
+    timestamp = _build_short_text_field("Timestamp", "Unix time in seconds.")
+    priority = _build_short_text_field("Priority", "0 to 255.")
+    expiration = _build_short_text_field("Expiration", "In milliseconds.")
+
+    def __init__(self, data: Mapping[str, Any] | None = None, *, initial: dict[str, Any] | None = None) -> None:
+        super().__init__(data, initial=initial)
+        self.message = _NEW
+        # The message that the form starts from, and its properties as the fields show them.
+        self.original = _NEW
+        self.shown = decode_properties(_NEW.properties)
 
     @property
     def property_fields(self) -> list[forms.BoundField]:
@@ -155,16 +174,7 @@ class PublishForm(Form):
 
     def find_field_errors(self, changed: Mapping[str, str]) -> dict[str, str]:
         """Validate the destination and the changed message properties. Return the errors by field name."""
-        names = {
-            name: self.get_raw_field_value(name) for name in (("exchange", "key") if self.to_exchange else ("queue",))
-        }
-        errors = {
-            name: f"Enter at most {_LONGEST} bytes."
-            for name, value in {**names, **changed}.items()
-            if len(value.encode()) > _LONGEST
-        }
-        if names.get("queue") == "":
-            errors["queue"] = "Enter a queue name."
+        errors = self.find_target_errors() | _find_length_errors(changed)
         if (priority := changed.get("priority")) and not (_is_whole_number(priority) and int(priority) < 256):
             errors["priority"] = "Enter a whole number from 0 to 255."
         for name, unit in (("expiration", "milliseconds"), ("timestamp", "seconds since 1970")):

@@ -46,7 +46,7 @@ def publish_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     The query string gives the vhost, and can prefill the queue, exchange and routing key. Responds with 404 if the user
     can't see the vhost.
     """
-    broker, vhost = _get_broker_and_vhost(request, broker_id)
+    broker, vhost = get_broker_and_vhost(request, broker_id)
     initial = {**request.GET.dict(), "persistent": True}
     if request.method == "GET":
         return _render_publish_form(request, broker, vhost, PublishForm(initial=initial))
@@ -54,7 +54,7 @@ def publish_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         return _handle_post(request, broker, vhost)
     except RequestDataTooBig:
         most = f"{(settings.DATA_UPLOAD_MAX_MEMORY_SIZE or 0) / (1 << 20):g} MiB"
-        sentence = f"This form accepts at most {most}. To publish a larger message, run: warren messages publish"
+        sentence = f"This form accepts at most {most}. Publish a larger message from a file."
         if get_dialog_parent_url(request):
             status = HTTPStatus.REQUEST_ENTITY_TOO_LARGE
             return render(request, "letters/publish_too_large.html", {"error": sentence}, status=status)
@@ -109,7 +109,7 @@ def _render_publish_form(
         "broker": broker,
         "vhost": vhost,
         "page_url": page_url,
-        "back_url": _get_back_url(request, broker, vhost),
+        "back_url": get_back_url(request, broker, vhost),
         "action": request.get_full_path(),
         "missing": "" if may else describe_missing_permission(rights, Power.REPLAY, broker, vhost),
         "form": form,
@@ -124,7 +124,7 @@ def _render_publish_form(
     return render(request, "letters/publish.html", context, status=status)
 
 
-def _get_back_url(request: HttpRequest, broker: Broker, vhost: str) -> str:
+def get_back_url(request: HttpRequest, broker: Broker, vhost: str) -> str:
     """Return the URL of the page from which the form was opened."""
     if queue := request.GET.get("queue"):
         return build_queue_url(broker.pk, vhost, queue)
@@ -145,7 +145,7 @@ def _find_destination_queues(broker: Broker, vhost: str, form: PublishForm) -> t
     return find_destination_queues(broker, vhost, exchange, key, headers)
 
 
-def _get_broker_and_vhost(request: HttpRequest, broker_id: int) -> tuple[Broker, str]:
+def get_broker_and_vhost(request: HttpRequest, broker_id: int) -> tuple[Broker, str]:
     rights = get_request_rights(request)
     broker, vhost = get_broker_or_404(rights, broker_id), request.GET.get("vhost")
     if vhost is None:

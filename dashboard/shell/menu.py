@@ -188,7 +188,7 @@ SECTIONS = (
         "Queues",
         "queue",
         "q",
-        (_build_list_page("Queues", "queues", "queue", "queue_*", "messages", "publish", "new_queue"),),
+        (_build_list_page("Queues", "queues", "queue", "queue_*", "messages", "publish*", "new_queue"),),
         on_phone=True,
         gap_above=True,
         manual="guides/queues.html",

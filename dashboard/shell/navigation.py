@@ -43,7 +43,9 @@ from dashboard.shell.scope import (
 
 _SEPARATORS = str.maketrans("@.-_+", "     ")
 # These forms show no polled data, so they get no warning about stale data.
-_FORMS = frozenset({"operation", "new_queue", "publish", "new_replay", "access_edit", "new_load_test", "retry"})
+_FORMS = frozenset(
+    {"operation", "new_queue", "publish", "publish_file", "new_replay", "access_edit", "new_load_test", "retry"}
+)
 
 
 @dataclass(frozen=True, slots=True)

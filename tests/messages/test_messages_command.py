@@ -11,13 +11,10 @@ from typing import Any
 import pytest
 from django.core.management import CommandError, call_command
 
-from brokers.messages.json_lines import LineError, read_lines
 from brokers.messages.models import InboxLetter
-from brokers.rabbitmq.amqp.raw_message import RawMessage
 from dashboard.accounts.models import AuditEntry
 from tests.messages.test_peek_planning_real import dead_letter_by_delivery_limit
 from tests.support.brokers import TestBroker
-from tests.support.cases import all_cases
 from tests.support.letters import Shop, register_test_broker
 from tests.support.looking import build_amqp_address
 
@@ -77,16 +74,24 @@ def test_peek_prints_first_messages_with_positions(vhost: str, shop: Shop, run: 
 
 
 def test_publish_reports_undelivered_messages(vhost: str, shop: Shop, run: Run) -> None:
-    lines = b'\n{"routing_key": "work"}\n\n{"routing_key": "nobody"}\n{"properties": {"expiration": "x"}}'
+    lines = b'\n{"routing_key": "work"}\n\n{"routing_key": "nobody"}'
     status, counts, said = run("publish", "shop", vhost, "", stdin=lines)
-    assert (status, json.loads(counts)) == (1, NONE | {"routed": 1, "unroutable": 1, "refused": 1})
+    assert (status, json.loads(counts)) == (1, NONE | {"routed": 1, "unroutable": 1})
     assert "Line 4: The message was not routed to any queue." in said
-    assert "Line 5: The expiration must be a number of milliseconds, not 'x'" in said
 
 
 def test_invalid_line_prevents_all_publishing(vhost: str, shop: Shop, run: Run) -> None:
-    with pytest.raises(CommandError, match=r"^Line 2: .*routing-key.* Nothing was published\.$"):
-        run("publish", "shop", vhost, "", stdin=b'{"routing_key": "work"}\n{"routing-key": "work"}')
+    for invalid, cause in (
+        ({"routing-key": "work"}, "routing-key"),
+        ({"properties": {"expiration": "x"}}, "The expiration must be a number"),
+        ({"headers": {"CC": "work"}}, "must be an array"),
+        ({"headers": {"a": "x" * 140_000}}, "limit of 128 KiB"),
+    ):
+        with pytest.raises(CommandError, match=rf"^Line 2: .*{cause}.* Nothing was published\.$"):
+            run("publish", "shop", vhost, "", stdin=b'{"routing_key": "work"}\n' + json.dumps(invalid).encode())
+    with pytest.raises(CommandError, match=r"no exchange.* Nothing was published\.$"):
+        run("publish", "shop", vhost, "missing", stdin=b"{}")
+    assert list(AuditEntry.objects.order_by("id").values_list("outcome", flat=True)) == ["failed"] * 4 + ["refused"]
     assert shop.count("work") == 0
 
 
@@ -114,32 +119,3 @@ def test_a_stream_is_read_from_an_offset(broker: TestBroker, vhost: str, shop: S
         assert (status, [one["body"] for one in found]) == (0, ["12", "13", "14", "15", "16"])
         assert [one["offset"] for one in found] == [12, 13, 14, 15, 16]
     assert len(run("export", "shop", vhost, "log")[1].splitlines()) == 30
-
-
-LINES = '{"body": "größe"}\n\n{"body": "b"}\n'
-
-
-@all_cases("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-be"])
-@all_cases("end", ["\n", "\r\n", "\r"])
-def test_lines_are_read_in_any_unicode_encoding(encoding: str, end: str) -> None:
-    file = io.BufferedReader(io.BytesIO(LINES.replace("\n", end).encode(encoding)))
-    assert list(read_lines(file)) == [
-        (1, RawMessage(b"", b"", body="größe".encode())),
-        (3, RawMessage(b"", b"", body=b"b")),
-    ]
-    assert not file.closed
-
-
-@all_cases(
-    ("data", "told"),
-    [
-        ('{}\n{"body": "ö"}'.encode("latin-1"), "Invalid text at line 2, column 11: byte 0xF6 is not UTF-8."),
-        (b'{}\n{\n  "body": 1\n}', "Line 2: Found a list, or a message that spans several lines."),
-        (b"{}\n\nbody", "Invalid JSON at line 3, column 1"),
-        (b"[" * 100_000, "Invalid JSON at line 1, column 201: nested too deeply"),
-    ],
-)
-def test_an_error_names_the_line(data: bytes, told: str) -> None:
-    with pytest.raises(LineError) as error:
-        list(read_lines(io.BufferedReader(io.BytesIO(data))))
-    assert str(error.value).startswith(told)

@@ -2,29 +2,29 @@
 
 from __future__ import annotations
 
-import io
 import json
 import os
 import sys
-from typing import Any, cast
+from typing import Any
 
 from django.core.management.base import CommandError
 
 from brokers.content.decoding.body import BodyForm
 from brokers.messages.content import Content
-from brokers.messages.json_lines import LineError, read_lines
 from brokers.messages.memory_budget import REORDERED
 from brokers.messages.peek_planning import PeekMethod
 from brokers.messages.peeking import PeekedMessage, PeekRefusedError
-from brokers.messages.publish import PublishOutcome, PublishStatus
+from brokers.messages.publish import PublishStatus
 from brokers.messages.spool import Spool
 from brokers.messages.streams import InvalidOffsetError, parse_stream_offset
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.raw_message import message_to_json
 from brokers.registry.models import Broker
+from brokers.text_encoding import FileError
 from dashboard import formats
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.actions import messages as acting
+from dashboard.actions.publish_file import PublishTarget, publish_file
 from dashboard.actions.reveal import get_masked_or_unmasked_content_reader
 from dashboard.cli.arguments import ALL_MESSAGES
 from dashboard.cli.output import escape_json_for_terminal
@@ -32,8 +32,6 @@ from dashboard.cli.reports import describe_masked_messages
 from dashboard.management.base import SharedCommand
 from dashboard.management.table_commands import convert_db_errors_to_command_errors, get_broker_by_name
 
-# The maximum number of failed messages to report individually.
-_NAMED = 20
 _FATES = {
     PublishStatus.UNROUTABLE: "they were unroutable",
     PublishStatus.REFUSED: "they were rejected",
@@ -137,42 +135,22 @@ class Command(SharedCommand):
         self.stdout.write(escape_json_for_terminal(json.dumps(letter, ensure_ascii=not utf8)))
 
     def _publish_messages_from_stdin(self, broker: Broker, vhost: str, exchange: str, key: str | None) -> None:
-        failed = 0
-
-        def report_failure(outcome: PublishOutcome) -> None:
-            nonlocal failed
-            if outcome.fate is not PublishStatus.ROUTED:
-                failed += 1
-                if failed <= _NAMED:
-                    self.write_note_to_stderr(f"Line {lines[outcome.number - 1]}: {outcome.reason}")
-
-        with Spool() as spool:
-            lines = self._read_stdin_into_spool(spool)
-            messages = (message.letter for message in spool)
-            counts = acting.publish_messages(
-                get_command_line_actor(), broker, vhost, exchange, messages, key=key, on_outcome=report_failure
-            )
-        self.stdout.write(json.dumps({fate.value: counts[fate] for fate in PublishStatus}))
-        for fate, why in _FATES.items():
-            if counts[fate]:
-                self.write_note_to_stderr(
-                    f"{formats.format_count(counts[fate])} of {formats.format_count(len(lines))} messages failed: "
-                    f"{why}."
-                )
-        if failed:
-            raise SystemExit(1)
-
-    def _read_stdin_into_spool(self, spool: Spool) -> list[int]:
-        """Read all messages from stdin into `spool`, and return their line numbers. Raises CommandError."""
         if sys.stdin.isatty():
             self.write_note_to_stderr("Enter one JSON message per line. Press Ctrl-D to finish.")
-        lines = []
+        target = PublishTarget(broker, vhost, exchange, key)
         try:
-            for number, message in read_lines(cast("io.BufferedReader", sys.stdin.buffer)):
-                lines.append(number)
-                spool.add(PeekedMessage(number, message))
-        except LineError as error:
+            outcome = publish_file(get_command_line_actor(), target, sys.stdin.buffer)
+        except (FileError, ActionRefusedError) as error:
             raise CommandError(f"{error} Nothing was published.") from error
-        if not lines:
+        if not outcome.total:
             self.write_note_to_stderr("No messages on stdin. Nothing was published.")
-        return lines
+        for failure in outcome.failures:
+            self.write_note_to_stderr(failure)
+        if outcome.error:
+            raise CommandError(outcome.error)
+        self.stdout.write(json.dumps({fate.value: outcome.counts[fate] for fate in PublishStatus}))
+        for fate, why in _FATES.items():
+            if outcome.counts[fate]:
+                self.write_note_to_stderr(f"{outcome.counts[fate]:,} of {outcome.total:,} messages failed: {why}.")
+        if not outcome.is_success:
+            raise SystemExit(1)

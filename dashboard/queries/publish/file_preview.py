@@ -1,0 +1,75 @@
+"""Summarizes a file of messages and predicts which queues will receive them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import Final
+
+from brokers.messages.files.formats import FileFormat
+from brokers.messages.files.read import FileMessage
+from brokers.rabbitmq.amqp.properties import decode_properties
+from brokers.rabbitmq.errors import BrokerError
+from brokers.registry.models import Broker
+from brokers.topology.reading import fetch_topology
+from dashboard.formats import format_size
+
+_MAX_LISTED_QUEUES: Final = 10
+
+
+@dataclass(slots=True)
+class FilePreview:
+    """Message counts for a file. `queues` and `unroutable` are valid only if `has_routes` is true."""
+
+    has_routes: bool
+    count: int = 0
+    body_bytes: int = 0
+    expiring: int = 0
+    formats: set[FileFormat] = field(default_factory=set)
+    queues: Counter[str] = field(default_factory=Counter)
+    unroutable: int = 0
+    first_unroutable: str = ""
+
+    @property
+    def body_size(self) -> str:
+        return format_size(self.body_bytes)
+
+    @property
+    def format_names(self) -> str:
+        return ", ".join(sorted(self.formats))
+
+    @property
+    def has_header_types(self) -> bool:
+        return self.formats == {FileFormat.WARREN}
+
+    @property
+    def listed_queues(self) -> list[tuple[str, int]]:
+        return self.queues.most_common(_MAX_LISTED_QUEUES)
+
+    @property
+    def unlisted_queue_count(self) -> int:
+        return max(0, len(self.queues) - _MAX_LISTED_QUEUES)
+
+
+def build_file_preview(broker: Broker, vhost: str, exchange: str, entries: Iterable[FileMessage]) -> FilePreview:
+    try:
+        router = fetch_topology(broker, vhost).router
+    except BrokerError:
+        router = None
+    preview = FilePreview(has_routes=router is not None)
+    for entry in entries:
+        properties = decode_properties(entry.message.properties)
+        preview.count += 1
+        preview.body_bytes += len(entry.message.body)
+        preview.expiring += properties.expiration is not None
+        preview.formats.add(entry.format)
+        if router is None:
+            continue
+        key = entry.message.routing_key.decode(errors="replace")
+        queues = router.find_destination_queues(exchange, key, properties.headers or ())
+        preview.queues.update(sorted(queues))
+        if not queues:
+            preview.unroutable += 1
+            preview.first_unroutable = preview.first_unroutable or f"{entry.location}, routing key {key!r}"
+    return preview
