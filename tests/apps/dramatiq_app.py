@@ -1,8 +1,12 @@
-"""A Dramatiq worker. It retries twice at once, because the default retries take days."""
+"""A Dramatiq worker. It retries twice at once, because the default retries take days.
+
+It sends the orders whose numbers are its arguments, or else all orders.
+"""
 
 from __future__ import annotations
 
 import os
+import sys
 import threading
 
 import dramatiq
@@ -16,7 +20,7 @@ if __name__ == "__main__":
     # Dramatiq has no exchanges, so the publisher sends each order to both actors.
     for name in ("shipping", "billing"):
         actor = dramatiq.actor(handle, actor_name=name, queue_name=name, max_retries=2, min_backoff=10, max_backoff=20)
-        for order, customer in enumerate(NAMES):
-            actor.send(name, order, customer)
+        for order in map(int, sys.argv[1:]) if sys.argv[1:] else range(len(NAMES)):
+            actor.send(name, order, NAMES[order])
     dramatiq.Worker(broker).start()
     threading.Event().wait()

@@ -35,9 +35,10 @@ from tests.problems.cluster import Cluster
 from tests.problems.support import store_poll
 from tests.support.builders import make_user, snapshot_queue
 from tests.support.letters import Shop, register_test_broker, replay
-from tests.support.outcomes import Application, wait_for_headline
+from tests.support.outcomes import Application, check_result, wait_for_headline
 from tests.support.pages import Page, signed_in
 from tests.support.scans import run_scan_jobs, scan_queue
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 OLD, NEW = "TimeoutError: no answer", "CardError: declined by northpay"
@@ -253,6 +254,18 @@ def test_replay_that_fails_again_does_not_resolve(scene):
         wait_for_headline(scene.replay(), "1 of 2 failed again")
     scene.scan()
     assert FailureGroup.objects.earliest("pk").state == "new"
+
+
+def test_late_failure_reopens_without_a_scan(scene):
+    scene.scan(OLD)
+    job = scene.replay()
+    method, properties, body = scene.shop.channel.basic_get("work")
+    scene.shop.channel.basic_ack(method.delivery_tag)
+    wait_for_headline(job, "1 sent, none failed")
+    assert scene.group.state == "resolved"
+    scene.shop.channel.basic_publish("", "dead", body, properties)
+    wait_until(lambda: check_result(job).has_failures, 60, "the watch sees the failure")
+    assert scene.group.state == "reopened"
 
 
 def test_masking_and_channel_setting_apply_at_each_attempt(scene):
