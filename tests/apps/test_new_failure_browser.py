@@ -50,12 +50,16 @@ def test_new_exception_notifies_the_owner_and_a_replay_resolves_it(
         fixed.unlink()
         start_app(*WORKER, "1", "3")
         wait_until(list_notifications, 120, "the owner is notified")
-        print(f"Notified {time.monotonic() - deployed:.0f} s after the deploy.")
+        print(f"Notified {time.monotonic() - deployed:.0f} s after the deploy.")  # noqa: T201 - a measurement
         [sent] = list_notifications()
         for part in ("CustomerError: Customer", "2 messages failed in shipping", "shipping 2.15.0", "Owner: Shipping"):
             assert part in sent["text"]
 
         sign_in_page(page, server)
+        page.goto(f"{server.url}/brokers/1/problems/{sent['objects'][0]['problem']}")
+        changes = page.locator("#problem-details > section")
+        expect(changes).to_contain_text("shipping 2.15.0")
+        assert changes.bounding_box()["width"] > 500
         link = server.url + sent["link"].removeprefix(ORIGIN)
         page.goto(link)
         expect(page.get_by_role("heading", level=1)).to_contain_text("CustomerError")
@@ -64,7 +68,7 @@ def test_new_exception_notifies_the_owner_and_a_replay_resolves_it(
         page.locator("#dialog").get_by_role("button", name="Replay 2 messages").click()
         replayed = time.monotonic()
         wait_until(lambda: not get("problems?source=failures")["items"], 90, "the problem is resolved")
-        print(f"Resolved {time.monotonic() - replayed:.0f} s after the replay.")
+        print(f"Resolved {time.monotonic() - replayed:.0f} s after the replay.")  # noqa: T201 - a measurement
         calls = (tmp_path / "calls").read_text()
         assert [calls.count(f"shipping handled {order}") for order in (1, 3)] == [1, 1]
         page.goto(link)

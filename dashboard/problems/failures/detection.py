@@ -84,9 +84,6 @@ def update_group_states(scan: Scan) -> None:
         last = group.events.filter(kind__in=_STATE_EVENTS).latest("at_ms", "pk")
         if last.kind == GroupEvent.Kind.RESOLVED:
             group.change_state(GroupState.RESOLVED, last.at_ms)
-    if scan.is_archive:
-        unclassified.filter(scanned__scan=scan).update(stored_state=GroupState.OPEN)
-        return
     groups = list(scan.groups.filter(count__gt=0).select_related("group").defer("sealed", "trend"))
     if before := ScanBaseline.objects.filter(**place).first():
         put_back = InboxLetter.objects.filter(**place, place=Place.PUT_BACK, left_ms__gte=before.scanned_ms)
