@@ -48,6 +48,7 @@ nav:
       - probe.md
   - Operate:
       - dead-letters.md
+      - search.md
       - automatic-scans.md
       - new-failures.md
       - replays.md

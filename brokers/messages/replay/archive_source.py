@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from brokers import clock
 from brokers.jobs.running_job import RunningJob
@@ -14,6 +14,7 @@ from brokers.messages.replay.rescued_messages import MAY_BE_SENT
 from brokers.rabbitmq.amqp.channel import Delivery
 
 _BATCH = 400
+_MAX_DIGESTS = 10_000
 _PLACES = {
     MessageOutcome.SENT: Place.REPLAYED,
     MessageOutcome.DELETED: Place.DISCARDED,
@@ -35,12 +36,12 @@ def return_unconfirmed_messages_to_archive(job_id: int) -> None:
 class ArchiveSource:
     """Supplies a replay with the messages that were archived from a queue, oldest first.
 
-    Rows with an ID greater than `newest` are left out.
+    Rows with an ID greater than `newest` are left out. If a few `digests` are given, only those rows are loaded.
     """
 
     one_at_a_time = has_deferred_acks = False
 
-    def __init__(self, running: RunningJob, vhost: str, queue: str, newest: int | None, *, settles: bool) -> None:
+    def __init__(self, running: RunningJob, vhost: str, queue: str, newest: int | None, *, settles: bool, digests: Collection[bytes] = ()) -> None:
         self.exhausted = False
         self._job = running.job
         here = InboxLetter.objects.filter(broker=running.job.broker, vhost=vhost, queue=queue, place=Place.HERE)
@@ -48,6 +49,8 @@ class ArchiveSource:
         here = here.exclude(job_id=running.job.pk).order_by("pk")
         # A replay started by Warren 0.1.0 may have no upper bound.
         self._here = here if newest is None else here.filter(pk__lte=newest)
+        if 0 < len(digests) <= _MAX_DIGESTS:
+            self._here = self._here.filter(digest__in=digests)
         self._last = 0
         # A user has already decided what to do with these messages.
         self._settles = settles
