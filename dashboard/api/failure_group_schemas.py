@@ -7,7 +7,7 @@ from typing import Any, Literal
 from ninja import Schema
 from pydantic import Field
 
-from brokers.messages.models import MAX_NOTE, Scan
+from brokers.messages.models import MAX_NOTE, GroupState, Scan
 from brokers.messages.scans.selection import Selection
 from brokers.messages.scans.store import MAX_MESSAGES, get_scan_id
 from dashboard.api.broker_names import BrokerId
@@ -86,6 +86,7 @@ class FailureGroupItem(Schema):
     first_failure_at: Moment | None
     last_failure_at: Moment | None
     silenced: bool
+    state: GroupState
 
 
 class FailureBucket(Schema):
@@ -127,6 +128,9 @@ class GroupHistoryEntry(Schema):
         "came_back",
         "came_back_elsewhere",
         "first_seen",
+        "resolved",
+        "unresolved",
+        "reopened",
     ]
     at: Moment
     by: str
@@ -169,7 +173,7 @@ class GroupNote(StrictSchema):
 class GroupSettings(StrictSchema):
     """The settings of a group of failed messages."""
 
-    silenced: bool = Field(strict=True, description="Silenced groups are listed last. Alerts are not affected.")
+    silenced: bool = Field(strict=True, description="Silenced groups are listed last, and never notify as new.")
 
 
 class ScanFilters(ArchiveQuery):
@@ -241,6 +245,7 @@ def serialize_failure_group(row: DeadLetterGroupRow) -> dict[str, Any]:
         "growth": scanned.growth,
         "first_failure_at": format_timestamp(scanned.first_failure_s and scanned.first_failure_s * 1000),
         "last_failure_at": format_timestamp(scanned.last_failure_s and scanned.last_failure_s * 1000),
+        "state": scanned.group.state,
         "silenced": scanned.group.silenced,
     }
 

@@ -102,7 +102,10 @@ def silence_or_unsilence_group(request: HttpRequest, broker_id: int) -> HttpResp
     group = _get_group_or_404(request, broker_id)
     acting.set_group_silenced(get_request_actor(request), group, silenced=request.POST.get("silenced") == "1")
     messages.success(
-        request, "Silenced the group. It is now listed last." if group.silenced else "Unsilenced the group."
+        request,
+        "Silenced the group. It is now listed last and sends no notifications."
+        if group.silenced
+        else "Unsilenced the group.",
     )
     return redirect(_build_group_url(group))
 

@@ -11,6 +11,7 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
+from brokers.messages.models import GroupState
 from brokers.teams.ownership import get_user_team_ids
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import get_request_rights
@@ -34,6 +35,7 @@ def build_group_overview(request: HttpRequest, broker_id: int | None) -> dict[st
     matching = [row for row in rows if row.matches_search(text)]
     subsets = {
         "": ("All", matching),
+        "new": ("New", [row for row in matching if row.scanned.group.state in {GroupState.NEW, GroupState.REOPENED}]),
         "came_back": ("Came back", [row for row in matching if row.scanned.came_back]),
         "growing": ("Growing", [row for row in matching if row.scanned.growth]),
         "archived": ("Archived", [row for row in matching if row.scan.is_archive]),

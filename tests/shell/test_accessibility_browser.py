@@ -92,7 +92,7 @@ def test_pages_are_accessible_and_have_a_stable_layout(
         f"/brokers/1/replay?{there}&queue=dead",
         messages,
         f"/brokers/1/dead-letters/messages?{queue}",
-        "/failure-groups",
+        "/dead-letters/search?q=a",
     ):
         answer = page.goto(shop_dashboard.url + address)
         assert answer is not None

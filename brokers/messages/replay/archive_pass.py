@@ -34,7 +34,12 @@ class ArchiveReplayAttempt(ReplayAttempt):
         canary = spec.canary and not running.job.confirmed
         to_send = (min(total, spec.canary) if canary else total) - written
         source = ArchiveSource(
-            running, spec.vhost, spec.queue, running.progress.get("last"), settles=spec.settles is not None, digests=self._attachment.digests
+            running,
+            spec.vhost,
+            spec.queue,
+            running.progress.get("last"),
+            settles=spec.settles is not None,
+            digests=self._attachment.digests,
         )
         departed, limits = RedeliveryTracker(), ReplayLimits(max(0, to_send), spec.stop_after)
         if spec.settles is None:

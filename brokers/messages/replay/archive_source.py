@@ -41,7 +41,16 @@ class ArchiveSource:
 
     one_at_a_time = has_deferred_acks = False
 
-    def __init__(self, running: RunningJob, vhost: str, queue: str, newest: int | None, *, settles: bool, digests: Collection[bytes] = ()) -> None:
+    def __init__(
+        self,
+        running: RunningJob,
+        vhost: str,
+        queue: str,
+        newest: int | None,
+        *,
+        settles: bool,
+        digests: Collection[bytes] = (),
+    ) -> None:
         self.exhausted = False
         self._job = running.job
         here = InboxLetter.objects.filter(broker=running.job.broker, vhost=vhost, queue=queue, place=Place.HERE)

@@ -83,7 +83,7 @@ class QueueCoverage:
     @property
     def progress(self) -> ScanProgress | None:
         job = get_scan_jobs(self.broker.id, self.vhost, self.name, is_archive=self.is_archive).first()
-        return get_scan_progress(job) if job and job.is_live else None
+        return get_scan_progress(job) if job and job.is_live and not job.is_automatic else None
 
 
 @dataclass(frozen=True, slots=True)

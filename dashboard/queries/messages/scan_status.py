@@ -97,6 +97,9 @@ def get_scan_status(rights: Rights, broker: Broker, vhost: str, queue: str, *, i
         return ScanStatus(progress=get_scan_progress(jobs[0]), is_archive=is_archive)
     except ScanUnavailableError as unavailable:
         scan, error = None, unavailable.sentence
+    if job is not None and job.is_automatic and (scan or not job.is_live):
+        # Its end would reload the page under the user, and the page reports its errors elsewhere.
+        job = None
     if job is not None and job.is_live:
         return ScanStatus(scan, get_scan_progress(job), is_archive=is_archive)
     if job is not None and job.state == JobState.FAILED and clock.now_ms() - (job.ended_ms or 0) < _SHOW_FAILURE_MS:

@@ -20,6 +20,7 @@ from brokers.messages.replay.watch.state import load_watch
 from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells, View, hash_static_content
+from dashboard.queries.messages.archive import get_archive_url
 from dashboard.queries.messages.replay_outcome import Outcome, ReplayResult
 from dashboard.queries.messages.selected import get_failure_group_url
 from dashboard.queries.queues.urls import build_dead_letters_url, build_queue_url
@@ -140,8 +141,11 @@ class ReplayPage:
         elif self.replay.job.is_live or self.doubts:
             return None
         elif ARCHIVE_ADVICE in self.cause and self.may_steer and self.replay.job.broker_id:
-            query = urlencode({"vhost": self.replay.spec.vhost, "queue": self.replay.spec.queue, "to": "inbox"})
-            step = "Move to archive…", f"{reverse('pages:new_replay', args=[self.replay.job.broker_id])}?{query}"
+            query = urlencode({"vhost": self.replay.spec.vhost, "name": self.replay.spec.queue})
+            step = "Move to archive…", f"{reverse('pages:scan_move', args=[self.replay.job.broker_id])}?{query}"
+        elif self.replay.spec.target.kind == "inbox" and self.result.outcome is Outcome.SUCCEEDED:
+            place = self.replay.job.broker_id or 0, self.replay.spec.vhost, self.replay.spec.queue
+            step = "View the archived messages", get_archive_url(*place)
         elif self.target_queue_url and (self.result.is_pending or self.result.outcome is Outcome.UNKNOWN):
             step = "View the target queue", self.target_queue_url
         elif self.remaining_count or self.result.outcome is Outcome.INTERRUPTED:
