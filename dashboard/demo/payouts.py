@@ -93,7 +93,8 @@ def pay_merchant(payout: dict[str, Any], away: Callable[[], bool]) -> None:
     if payout["currency"] not in _RATES:
         raise UnsupportedCurrencyError(f"No exchange rate for {payout['currency']}")
     if away():
-        raise ProviderUnavailableError(f"The payment provider returned 503 for payout {payout['payout']}")
+        status = 503 if int(payout["payout"]) % 4 else 504
+        raise ProviderUnavailableError(f"The payment provider returned {status} for payout {payout['payout']}")
 
 
 def is_provider_down(elapsed_s: float) -> bool:

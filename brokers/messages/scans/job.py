@@ -161,8 +161,10 @@ def _open_scan(running: RunningJob, broker: Broker) -> Scan:
     if scan is None or not store.can_decrypt(scan):
         discard_scans(broker.scans.filter(vhost=vhost, queue=queue, is_archive=is_archive))
         scan = store.create_scan(broker, vhost, queue, running.job.by_whom, is_archive=is_archive)
-    soon_ms = clock.now_ms() + clock.HOUR_MS
-    Scan.objects.filter(pk=scan.pk, expires_ms__range=(1, soon_ms)).update(expires_ms=soon_ms)
+    if not running.job.is_automatic:
+        # The scan must not expire during a long read. Automatic reads are short, and are retried indefinitely.
+        soon_ms = clock.now_ms() + clock.HOUR_MS
+        Scan.objects.filter(pk=scan.pk, expires_ms__range=(1, soon_ms)).update(expires_ms=soon_ms)
     scan.chunks.filter(kind=ScanChunk.Kind.DRAFT).delete()
     running.persist_progress({"scan": scan.pk})
     return scan

@@ -86,17 +86,7 @@ def build_group_rows(scan: Scan, owners: Owners | None = None) -> list[DeadLette
 
 
 def find_group_owner(owners: Owners, scan: Scan, summary: GroupSummary) -> Ownership:
-    """Return the owner of a group of dead letters.
-
-    This is the owner of the queue in which the messages failed. If that queue has none, the owner of the dead-letter
-    queue is used.
-    """
-    source = owners.get_queue_ownership(scan.broker, scan.vhost, summary.source_queue) if summary.source_queue else None
-    return (
-        source
-        if source and (source.team or source.runbook)
-        else owners.get_queue_ownership(scan.broker, scan.vhost, scan.queue)
-    )
+    return owners.get_failure_ownership(scan.broker, scan.vhost, scan.queue, summary.source_queue)
 
 
 def sort_rows(rows: Sequence[DeadLetterGroupRow], sort: str) -> list[DeadLetterGroupRow]:

@@ -181,11 +181,8 @@ class ReplayPage:
     def source_messages_url(self) -> str:
         """The URL of the source queue's messages, or "" if its broker was removed."""
         replay = self.replay
-        return (
-            build_dead_letters_url(replay.job.broker.pk, replay.spec.vhost, replay.spec.queue)
-            if replay.job.broker
-            else ""
-        )
+        build_url = get_archive_url if replay.spec.inbox else build_dead_letters_url
+        return build_url(replay.job.broker.pk, replay.spec.vhost, replay.spec.queue) if replay.job.broker else ""
 
     @property
     def failure_group_url(self) -> str:

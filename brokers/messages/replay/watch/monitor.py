@@ -10,6 +10,7 @@ from contextlib import closing
 from dataclasses import dataclass
 
 from brokers import clock
+from brokers.auto_scans.give_way import suspend_auto_scans
 from brokers.jobs.running_job import RunningJob
 from brokers.messages.replay.page import ReplayMessage
 from brokers.messages.replay.routes import Route
@@ -193,6 +194,7 @@ class ReplayMonitor:
                 ttl_ms = self._topology.dead_letter_settings_by_queue[queue].ttl_ms or QUIET_MS
                 watch.retry_delay_ms = max(watch.retry_delay_ms, min(ttl_ms, clock.HOUR_MS))
         for queue in failure - watch.failure_queues.keys():
+            suspend_auto_scans(meter.broker.pk, meter.vhost, queue)
             if counts := meter.fetch_live_counts(queue):
                 watch.failure_queues[queue] = FailureQueue(clock.now_ms(), counts[0], counts[0])
         if sample := meter.fetch_sample(name):
