@@ -20,7 +20,7 @@ from brokers.content.models import BodyFormat, BodySchema, DecodingRule, Failure
 from brokers.libraries.mapping import FieldPaths
 
 # Increase this when decoding or masking gives a different result, so that stored scans are analyzed again.
-_CODE_VERSION: Final = 2
+_CODE_VERSION: Final = 3
 NO_RULES: Final = Rules(())
 NO_DECODERS: Final = Decoders((), {})
 _NAME_KINDS: Final = frozenset({MaskingRule.Kind.FIELD, MaskingRule.Kind.PATH})

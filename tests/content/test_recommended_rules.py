@@ -56,6 +56,9 @@ def test_quoted_rule_matches_only_the_whole_name() -> None:
     "text",
     [
         "TokenExpiredError: jwt expired",
+        "InvalidCredentials: account locked",
+        "PasswordMismatch: too short",
+        "EmailRejected: mailbox full",
         "com.shop.EmailRejected: mailbox full",
         "at Shop.Mailer.<SendEmailAsync>d__4.MoveNext()",
         "App\\EmailSender::send() failed on http://email-api:8080/send",
@@ -83,6 +86,46 @@ def test_name_value_pairs_are_masked(template: str) -> None:
     text, expected = template.replace("#", "hunter2"), template.replace("#", MASK)
     assert read(text).json.decode() == expected
     assert read({"text": text}).body.value == {"text": expected}
+
+
+@all_cases(
+    "text",
+    [
+        'token_url=http://x password="hunter2"',
+        'email_to=bob last_name="hunter2"',
+        "emails=2 password=hunter2",
+        "password=hunter2 emails=2",
+        'email_text="use password=hunter2"',
+        "email_info=Info(password=hunter2, id=7)",
+        'InvalidCredentials: login failed for {"password": "hunter2"}',
+        "<emails><cookie><emails>2</emails><a>hunter2</a></cookie></emails>",
+        "PasswordHash: hunter2",
+        "PasswordMismatch: hunter2",
+        "emails=2 " * 5000 + "password=hunter2",
+    ],
+)
+def test_field_is_masked_whatever_surrounds_it(text: str) -> None:
+    content = read({"text": text, "error": "bad hunter2"})
+    assert content.body.value["error"] == f"bad {MASK}"
+    assert not content.contains_text("hunter2")
+
+
+@all_cases("name", ["PasswordHash", "InvalidPassword", "EmailSubject"])
+def test_sentence_after_a_field_name_is_masked(name: str) -> None:
+    assert read(f"{name}: correct horse").json.decode() == f"{name}: {MASK}"
+
+
+def test_thousands_of_base64_ids_stay_readable() -> None:
+    items = [{"id": base64.b64encode(b"Product:%d" % n).decode()} for n in range(6000)]
+    assert read({"items": items, "pwd": "a"}).body.value == {"items": items, "pwd": MASK}
+
+
+def test_thousands_of_masked_values_do_not_hide_the_body() -> None:
+    rows = [{"email": f"u{n}@x.com", "surname": f"Zoë {n} Lee", "cvv": n, "note": f"row{n}..."} for n in range(2000)]
+    assert read({"rows": rows, "error": "No ZOË 7 LEE, Zoë 1999 L... or 737"}).body.value == {
+        "rows": [row | dict.fromkeys(("email", "surname", "cvv"), MASK) for row in rows],
+        "error": f"No {MASK}, {MASK}... or {MASK}",
+    }
 
 
 def test_pairs_in_lists_and_headers_are_masked() -> None:
@@ -113,6 +156,7 @@ def test_one_bad_string_does_not_hide_a_text_body(bad: bytes) -> None:
         (NAME, repr(NAME.encode())[2:-1]),
         ("O'Neil", "O''Neil"),
         ("O'Neil", "O\\u0027Neil"),
+        *((value, json.dumps(value)[1:-1]) for value in ("SEK%41éRET", "SEK&amp;éRET", "SEK\\éRET")),
         ("Li", "Li"),
         (737, "737"),
         ("Wolfeschlegelsteinhausen", "Wolfeschle...hausen"),

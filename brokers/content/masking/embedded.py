@@ -6,7 +6,7 @@ import base64
 import re
 from typing import Final
 
-from brokers.content.decoding.body import Body, decode_body
+from brokers.content.decoding.body import Body, BodyForm, decode_body
 from brokers.content.decoding.compression import decompress_body
 from brokers.content.decoding.selection import BodyHints, Decoders
 from brokers.content.decoding.values import MAX_BYTES, is_plain_text
@@ -14,6 +14,8 @@ from brokers.content.decoding.values import MAX_BYTES, is_plain_text
 _BASE64: Final = re.compile(r"[A-Za-z0-9+/][A-Za-z0-9+/\r\n]{5,}+={0,2}\s?\s?")
 # A quoted string that is JSON in Base64, in text that was not parsed.
 QUOTED_BASE64: Final = re.compile(r'"((?:eyJ|W3s|ewo|ew0K)[A-Za-z0-9+/=\\]{8,}+)(?="|\Z)')
+# An ID such as GraphQL's `Product:7` has no format to detect.
+_IDENTIFIER: Final = re.compile(rb"\w[\w:/.-]{0,99}")
 _COMPRESSED: Final = (b"\x1f\x8b\x08", b"\x28\xb5\x2f\xfd")
 # The field that holds the failed message's body in the reports of EasyNetQ and Sneakers, and a field that marks them.
 WRAPPED_BODIES: Final = {"Message": "BasicProperties", "payload": "num_attempts"}
@@ -49,6 +51,9 @@ class EmbeddedReader:
         """Decode data, or return None if that would cost too much."""
         if self._left <= 0:
             return None
+        if _IDENTIFIER.fullmatch(data):
+            self._left -= _VALUE_COST + len(data)
+            return Body(BodyForm.TEXT, data=data)
         data = decompress_body(data, ())[0]
         self._left -= _BODY_COST + len(data)
         is_text = is_plain_text(data) and not data.startswith(b"\n")

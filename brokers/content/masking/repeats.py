@@ -7,9 +7,10 @@ import json
 import re
 from bisect import bisect_right
 from collections.abc import Collection, Iterator
-from itertools import chain
+from itertools import accumulate, chain
 from typing import Final
 
+from brokers.content.masking.substrings import find_substrings
 from brokers.content.masking.text import Span, WorkBudget
 
 # Shorter values occur by chance in unrelated text, so they are masked only as whole words in sentences.
@@ -52,6 +53,8 @@ class Secrets:
             return
         forms = {text, text.replace(" ", "+")}
         if _NEEDS_QUOTING.search(text):
+            # Unescaping the text can't find a value that contains an escape of its own, such as `%41`.
+            forms.add(json.dumps(text)[1:-1])
             forms |= {json.dumps(text, ensure_ascii=False)[1:-1], repr(text)[1:-1], text.replace("'", "''")}
             forms |= {text.replace("'", "\\'"), " ".join(text.split()), _NON_ASCII.sub("\ufffd", text)}
         self._folded.update(map(_fold_case, forms))
@@ -87,29 +90,32 @@ class Secrets:
         """Yield the start and end of each occurrence, and whether it is masked even outside a sentence."""
         folded = _fold_case(text)
         secrets: Collection[str] = self._folded
-        # Most texts can't contain the spellings for forms and for the wrong encoding.
-        for mark in "+\ufffd":
+        # Most texts can't contain the spellings for forms, for JSON and for the wrong encoding.
+        for mark in "+\\\ufffd":
             secrets = secrets if mark in text else [secret for secret in secrets if mark not in secret]
-        self._effort.spend(characters=len(text) * len(secrets) // 2)
-        for secret in secrets:
-            start = folded.find(secret)
-            while start >= 0:
-                self._effort.spend()
-                end = start + len(secret)
-                is_certain = text[start:end] in self._masked_anywhere
-                if is_certain or (_WORD_START.match(text, start) and _WORD_END.match(text, end)):
-                    yield start, len(text) if len(secret) >= _MAX_LENGTH else end, is_certain
-                start = folded.find(secret, end)
+        for start, secret in find_substrings(folded, secrets, self._effort):
+            end = start + len(secret)
+            is_certain = text[start:end] in self._masked_anywhere
+            if is_certain or (_WORD_START.match(text, start) and _WORD_END.match(text, end)):
+                yield start, len(text) if len(secret) >= _MAX_LENGTH else end, is_certain
         if "..." in text or "…" in text:
             yield from self._find_truncated_candidates(folded)
 
     def _find_truncated_candidates(self, folded: str) -> Iterator[tuple[int, int, bool]]:
         """Find the beginning of a value before an ellipsis, and its end after the ellipsis."""
+        ellipses = []
         for ellipsis in chain(re.finditer(r"\.\.\.", folded), re.finditer("…", folded)):
-            self._effort.spend(1 + len(self._folded) // 10)
+            self._effort.spend()
             cut, resume = ellipsis.span()
-            tail = folded[max(0, cut - _MIN_TRUNCATED) : cut]
-            for secret in (secret for secret in self._folded if tail in secret):
+            if cut >= _MIN_TRUNCATED:
+                ellipses.append((folded[cut - _MIN_TRUNCATED : cut], cut, resume))
+        secrets = sorted(self._folded)
+        ends = list(accumulate(len(secret) + 1 for secret in secrets))
+        by_tail: dict[str, set[str]] = {tail: set() for tail, _, _ in ellipses}
+        for position, tail in find_substrings("\0".join(secrets), by_tail, self._effort):
+            by_tail[tail].add(secrets[bisect_right(ends, position)])
+        for tail, cut, resume in ellipses:
+            for secret in by_tail[tail]:
                 self._effort.spend(4)
                 start = folded.rfind(secret[:_MIN_TRUNCATED], max(0, cut - len(secret)), cut)
                 if 0 <= start <= cut - _MIN_TRUNCATED and secret.startswith(folded[start:cut]):

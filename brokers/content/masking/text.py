@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
+from itertools import pairwise
 from typing import Any, Final, TypeAlias
 
 from brokers.content.masking.detectors import Detector
@@ -30,6 +31,12 @@ _BRACKETS: Final = re.compile(
 )
 # A line such as `Cookie: a=1; b=2`, whose value can contain any separator.
 _HEADER_LINE: Final = re.compile(r"""^[ \t]*+([\w-]{1,80}+): ++(?!["'{\[])([^\r\n]++)""", re.MULTILINE)
+# A class that is named for a failure, and the start of a sentence. A single word could be the rejected value.
+_ERROR_LINE: Final = re.compile(
+    r"(?:(?:Invalid|Bad|Missing|Expired|Unknown|Duplicate|Malformed)[A-Z][A-Za-z]++|[A-Z][A-Za-z]+"
+    r"(?:Mismatch|Rejected|Refused|Denied|Revoked|Locked|Blocked|Exists|Taken|Unavailable|Fault|Too[A-Z][a-z]++))"
+    r": [A-Za-z][a-z]*+ (?:[a-z]++|[0-9]{3})\b"
+)
 _UNQUOTED: Final = re.compile(r"""[^,;&)\]}"\r\n]*+""")
 _UNTIL_TAG: Final = re.compile(r"[^<\r\n]*+")
 _PAIR_NAME: Final = re.compile(r"""\\{0,8}+["']?+([\w./\[\]-][\w ./\[\]-]{0,79}+)""")
@@ -97,19 +104,38 @@ def find_sensitive_field_values(text: str, rules: Rules, effort: WorkBudget) -> 
     names = set(_NAME.findall(text)) if ":" in text or "=" in text else set()
     effort.spend(2 * len(names))
     if masked := {name for name in names if _is_sensitive_field_name(name, rules)}:
-        end = 0
-        for match in _NAME.finditer(text):
-            effort.spend()
-            if match.start() >= end and match[1] in masked and not _is_code_reference(match, rules):
-                start, end = _find_value_bounds(text, match.end(), effort)
-                yield start, end
-        yield from (line.span(2) for line in _HEADER_LINE.finditer(text) if line[1] in masked)
+        yield from _find_named_values(text, masked, rules, effort)
+        for line in _HEADER_LINE.finditer(text):
+            if line[1] in masked and not _is_code_reference(line, rules):
+                yield line.span(2)
     if any(map(is_value_key, names)) and any(map(is_name_key, names)):
         yield from _find_sensitive_pair_values(text, rules, effort)
     if ")=(" in text:
         yield from _find_sensitive_sql_keys(text, rules, effort)
     if "<" in text:
         yield from _find_sensitive_xml_elements(text, rules, effort)
+
+
+def _find_named_values(text: str, masked: set[str], rules: Rules, effort: WorkBudget) -> Iterator[Span]:
+    """Find the value after each of the `masked` names, even if the name is inside another value."""
+    names = []
+    for match in _NAME.finditer(text):
+        effort.spend()
+        if match[1] in masked and not _is_code_reference(match, rules):
+            names.append(match.span())
+    unquoted_end = 0
+    for (_, start), (next_name, _) in pairwise([*names, (len(text), len(text))]):
+        if _QUOTE.match(text, start) or _OPENING.match(text, start):
+            span = _find_value_bounds(text, start, effort)
+            effort.spend(0, characters=20 * (span[1] - start))
+            yield span
+            continue
+        # In `a=1 b=2`, the first value includes the second. Scanning the rest again for each name would be quadratic.
+        if start >= unquoted_end:
+            unquoted_end = _find_match_end(_UNQUOTED, text, start)
+            if next_name < unquoted_end:
+                yield start, unquoted_end
+        yield start, min(next_name, unquoted_end)
 
 
 def _is_sensitive_field_name(name: str, rules: Rules) -> bool:
@@ -122,6 +148,7 @@ def _is_code_reference(name: re.Match[str], rules: Rules) -> bool:
     """Return whether a matching name is only a class or host, as in `shop.EmailRejected:` or `//email-api:80`."""
     text, (start, end) = name.string, name.span(1)
     is_class = name[1][0].isupper() and text.endswith((".", "\\", "::", "$"), 0, start)
+    is_class = is_class or bool(_ERROR_LINE.match(text, start))
     is_code = is_class or text.startswith("::", end) or text.endswith("//", 0, start)
     return is_code and text.startswith(":", end) and not rules.matches_whole_name(name[1])
 
@@ -208,11 +235,18 @@ def _find_sensitive_xml_elements(text: str, rules: Rules, effort: WorkBudget) ->
 
 def _find_element_end(element: re.Match[str], rules: Rules, effort: WorkBudget) -> int:
     text, start = element.string, element.end()
-    if (end := text.find(f"</{element[1]}>", start)) >= 0:
-        return end
+    position, depth, closing = start, 1, f"</{element[1]}>"
+    while (end := text.find(closing, position)) >= 0:
+        # An element can contain others with the same name.
+        for inner in _ELEMENT.finditer(text, position, end):
+            depth += inner[1] == element[1] and not inner[0].endswith("/>")
+        position, depth = end + len(closing), depth - 1
+        if depth == 0:
+            return end
+        effort.spend()
     # This is truncated XML, or code in a stack trace, such as `List<EmailMessage>` or `.<SendEmailAsync>d__4`.
     effort.spend(characters=len(text))
-    if text.startswith("<"):
+    if text.startswith("<") or position > start:
         return len(text)
     before = text[element.start() - 1]
     is_code = (before.isalnum() or before in ".+") and not rules.matches_whole_name(element[2])

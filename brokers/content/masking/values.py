@@ -171,7 +171,7 @@ class ValueMasker:
                 self.count += count
                 self._has_base64_fields = True
                 return _Base64Field(text, value, bool(count))
-            self._effort.spend(10)
+            self._effort.spend(2)
             return self._mask_whole_value(text, is_guess=True)
         return text
 
