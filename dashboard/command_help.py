@@ -27,6 +27,7 @@ COMMANDS: Final = {
         "brokers": "list brokers",
         "queues": "list a broker's queues",
         "problems": "list open problems",
+        "search": "find a failed message",
         "readiness": "check what a RabbitMQ upgrade would break",
     },
     "Messages, rules and access": {

@@ -24,6 +24,7 @@ from brokers.messages.content import load_content_reader
 from brokers.messages.durable_commits import durable_commits
 from brokers.messages.errors import DiskFullError
 from brokers.messages.facts import QueueInfo
+from brokers.messages.groups import compute_group
 from brokers.messages.identity import hash_message
 from brokers.messages.memory_budget import REPLAY_SHARE
 from brokers.messages.models import InboxLetter, Place
@@ -37,9 +38,10 @@ from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.rescued_messages import MAY_BE_SENT
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection, connect
+from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.properties import edit_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from brokers.rabbitmq.deaths import build_origin_headers
+from brokers.rabbitmq.deaths import FAILED_IN, build_origin_headers
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 
@@ -214,9 +216,13 @@ def _build_properties_for_republishing(row: InboxLetter) -> bytes:
     """
     properties, exchange, key = bytes(row.properties), bytes(row.exchange), bytes(row.routing_key)
     moved = (exchange, key) != (b"", row.queue.encode()) and not records_origin(properties)
-    return edit_properties(
-        properties, drop_headers=_COPIES, set_headers=build_origin_headers(exchange, key) if moved else {}
+    added, group = (
+        dict(build_origin_headers(exchange, key) if moved else {}),
+        compute_group(properties, bytes(row.body)),
     )
+    if group.reason:
+        added[FAILED_IN] = Field("S", f"{group.reason}:{group.source_queue}".encode())
+    return edit_properties(properties, drop_headers=_COPIES, set_headers=added)
 
 
 def _describe_departure(by_whom: str) -> dict[str, object]:

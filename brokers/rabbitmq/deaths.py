@@ -31,6 +31,8 @@ DEATH_HEADERS: Final = frozenset(
 DEATH: Final = b"x-death"
 # The x-death entries from before each republish, newest first.
 DEATHS: Final = b"x-warren-deaths"
+# `reason:queue`. It keeps a message in its failure group after it is put back, which removes x-death.
+FAILED_IN: Final = b"x-warren-failed-in"
 # The original exchange and routing key of a message that Warren moved before it was ever dead-lettered.
 FIRST_EXCHANGE: Final = b"x-warren-exchange"
 FIRST_KEY: Final = b"x-warren-routing-key"

@@ -61,13 +61,13 @@ def record_scan_view_in_audit_log(actor: Actor, scan: Scan) -> None:
             pass
 
 
-def discard_scan(actor: Actor, broker: Broker, vhost: str, queue: str) -> None:
+def discard_scan(actor: Actor, broker: Broker, vhost: str, queue: str, *, is_archive: bool = False) -> None:
     """Delete the copies of a queue's messages that Warren stored when it scanned the queue or its archive.
 
     The queue itself and the history of its failures are not affected.
     """
     with _begin_audited_scan_action(actor, "discard_scan", broker, vhost, queue):
-        scanning.discard_scans(Scan.objects.filter(broker=broker, vhost=vhost, queue=queue, is_ready=True))
+        scanning.discard_scans(broker.scans.filter(vhost=vhost, queue=queue, is_archive=is_archive, is_ready=True))
 
 
 def add_note(actor: Actor, group: FailureGroup, text: str) -> GroupEvent:

@@ -60,7 +60,7 @@ class GroupsQuery(PageQuery, ArchiveQuery):
     vhost: Text = Field("", description="Exact vhost name.")
     queue: Text = Field("", description="Exact name of the dead-letter queue.")
     text: Text = Field("", max_length=MAX_SEARCH, description="Part of the exception, queue or owner. Ignores case.")
-    sort: Sort = Field("count", description="Descending. Silenced groups come last.")
+    sort: Sort = Field("count", description="Descending. Resolved and silenced groups come last.")
 
 
 class FailureGroupItem(Schema):
@@ -131,6 +131,7 @@ class GroupHistoryEntry(Schema):
         "resolved",
         "unresolved",
         "reopened",
+        "put_back",
     ]
     at: Moment
     by: str
@@ -184,12 +185,12 @@ class ScanFilters(ArchiveQuery):
     q: Text = Field("", max_length=MAX_SEARCH, description="A search with text, IDs and `field:value` terms.")
     variant: Text = Field("", description="The key of one of a group's `variants`.")
     field: Text = Field("", description="The full name of a field, such as `body.customer.country`.")
-    value: Text = Field("", description="The value that `field` must have.")
+    value: Text = Field("", description="The value that `field` must have. Empty selects the messages without it.")
     came_back: bool = Field(default=False, description="Only messages that failed again after a replay.")
 
     def to_selection(self) -> Selection:
-        groups, values, variants = ((one,) if one else () for one in (self.group, self.value, self.variant))
-        return Selection(groups, (), self.text, self.field, values, self.came_back, variants, self.q.strip())
+        groups, variants = ((one,) if one else () for one in (self.group, self.variant))
+        return Selection(groups, (), self.text, self.field, (self.value,), self.came_back, variants, self.q.strip())
 
 
 class ScanMessagesQuery(PageQuery, ScanFilters):

@@ -113,13 +113,16 @@ def cancel_scan(
 
 
 @router.delete(f"{_QUEUE}/scan", operation_id="discard_scan", response={204: None}, summary="Discard a queue's scan")
-def discard_scan(request: HttpRequest, broker_id: int, vhost: str, name: str) -> Status[None]:
+def discard_scan(
+    request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.ArchiveQuery]
+) -> Status[None]:
     """Delete the copy of a queue's messages that a scan stored. The queue itself is not affected.
 
     Requires the permission to peek.
     """
-    reject_unknown_params(request)
-    acting.discard_scan(get_api_actor(request), *_get_broker_vhost_and_queue(request, broker_id, vhost, name))
+    reject_unknown_params(request, shapes.ArchiveQuery)
+    place = _get_broker_vhost_and_queue(request, broker_id, vhost, name)
+    acting.discard_scan(get_api_actor(request), *place, is_archive=query.archived)
     return Status(204, None)
 
 

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+import re
 from argparse import Namespace
 from collections.abc import Iterator
 
 from dashboard.cli.client import Client, Json
-from dashboard.cli.output import print_json, print_table, print_to_stderr
+from dashboard.cli.output import CliError, print_json, print_table, print_to_stderr
 from dashboard.cli.reports import format_message_count
+
+_STATES = {"queued": "in the dead-letter queue", "archived": "in the archive"}
 
 
 def run(client: Client, options: Namespace) -> int:
     found = client.get(
         "/messages/search",
-        q=" ".join(options.terms),
+        q=" ".join(map(_restore_quotes, options.terms)),
         broker=None if options.broker is None else client.find_broker_id(options.broker),
         vhost=options.vhost,
         queue=options.queue,
@@ -25,6 +28,8 @@ def run(client: Client, options: Namespace) -> int:
         print_table(
             ("QUEUE", "EVENT", "TIME", "DETAILS"), [row for one in found["items"] for row in _iter_rows(client, one)]
         )
+    if not any(found[name] for name in ("total", "searched", "oldest_scan_at", "not_searched")):
+        raise CliError("Nothing was searched: no dead-letter queue with messages matches. Check --vhost and --queue.")
     shown = f", showing {len(found['items']):,}" if len(found["items"]) < found["total"] else ""
     oldest = f" The oldest scan is from {found['oldest_scan_at']}." if found["oldest_scan_at"] else ""
     print_to_stderr(f"Searched {format_message_count(found['searched'])} and found {found['total']:,}{shown}.{oldest}")
@@ -37,8 +42,13 @@ def run(client: Client, options: Namespace) -> int:
     return int(not found["total"])
 
 
+def _restore_quotes(term: str) -> str:
+    """Quote the value in `city:New York` again, after the shell has removed the quotes."""
+    return re.sub(r'^([^\s:"]+):([^\s:"]+ [^:"]+)$', r'\1:"\2"', term)
+
+
 def _iter_rows(client: Client, message: Json) -> Iterator[tuple[str, ...]]:
-    yield _format_queue(client, message), f"now {message['state'].replace('_', ' ')}", "", message["preview"]
+    yield _format_queue(client, message), _STATES.get(message["state"], "removed"), "", message["preview"]
     for event in message["story"]:
         by_whom = f" by {event['by']}" if event["by"] else ""
         yield "", event["kind"].replace("_", " ") + by_whom, event["at"] or "", event["text"]

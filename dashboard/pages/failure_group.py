@@ -107,7 +107,7 @@ def silence_or_unsilence_group(request: HttpRequest, broker_id: int) -> HttpResp
         if group.silenced
         else "Unsilenced the group.",
     )
-    return redirect(_build_group_url(group))
+    return redirect(_build_group_url(group, is_archive=is_archive_requested(request.GET)))
 
 
 def _build_details_context(request: HttpRequest, rights: Rights, details: DeadLetterGroupDetails) -> dict[str, Any]:

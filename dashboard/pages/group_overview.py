@@ -46,6 +46,7 @@ def build_group_overview(request: HttpRequest, broker_id: int | None) -> dict[st
     groups = {
         "count": len(rows),
         "messages": sum(row.scanned.count for row in rows),
+        "has_archived": any(row.scan.is_archive for row in rows),
         "page": Paginator(sort_rows(subsets[show][1], sort), _PAGE_SIZE).get_page(page),
         "chips": [(name, label, len(found)) for name, (label, found) in subsets.items()],
         "show": show,

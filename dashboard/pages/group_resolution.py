@@ -14,7 +14,7 @@ from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import get_request_rights
 from dashboard.actions.group_resolution import set_group_resolved
 from dashboard.queries.messages.group_page import get_failure_group_or_404
-from dashboard.queries.messages.selected import get_failure_group_url, read_param
+from dashboard.queries.messages.selected import get_failure_group_url, is_archive_requested, read_param
 
 
 @require_POST
@@ -26,7 +26,7 @@ def resolve_group(request: HttpRequest, broker_id: int) -> HttpResponse:
     messages.success(
         request, "Resolved the group. It reopens if it fails again." if resolved else "Marked the group as unresolved."
     )
-    return redirect(get_failure_group_url(broker_id, vhost, queue, key))
+    return redirect(get_failure_group_url(broker_id, vhost, queue, key, is_archive=is_archive_requested(request.GET)))
 
 
 urlpatterns: list[URLPattern] = [

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import Any, Final
+from urllib.parse import urlencode
 
 from django.core.paginator import Paginator
 from django.http import HttpRequest, HttpResponseBase
@@ -34,7 +35,8 @@ def message_search_page(request: HttpRequest, broker_id: int | None = None) -> H
     search, visible = search_messages(actor, ScanScope(broker_id, read_param(request.GET, "vhost")), query)
     if "export" in request.GET:
         exports = [ScanExport(one.scan, one.index, one.mask & one.index.remaining_mask) for one in search.matches]
-        return render_export(request, exports, [("Search", query)], request.path)
+        back_url = f"{request.path}?{urlencode({'q': query, 'vhost': visible.scope.vhost})}"
+        return render_export(request, exports, [("Search", query)], back_url)
     results: Any = search
     selections = search.list_selections()
     context = {

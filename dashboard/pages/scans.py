@@ -197,9 +197,10 @@ def scan_progress(request: HttpRequest, broker_id: int) -> HttpResponse:
 def discard_scan(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Delete a queue's stored scan before it expires."""
     broker, vhost, name = _get_place(request, broker_id)
+    status = ScanStatus(is_archive=is_archive_requested(request.GET))
     if request.method == "GET":
-        return render(request, "letters/discard_scan.html", build_scan_context(broker, vhost, name, ScanStatus()))
-    acting.discard_scan(get_request_actor(request), broker, vhost, name)
+        return render(request, "letters/discard_scan.html", build_scan_context(broker, vhost, name, status))
+    acting.discard_scan(get_request_actor(request), broker, vhost, name, is_archive=status.is_archive)
     messages.success(request, "Discarded the scan.")
     return redirect(get_dialog_parent_url(request) or build_dead_letters_url(broker.pk, vhost, name))
 

@@ -111,7 +111,8 @@ async function search() {
     // Rank commands first for a query like "purge". For a name, rank the object first, even if a command mentions it.
     const label = commands.querySelector("bdi").textContent.toLowerCase();
     if (label.startsWith(words[0] ?? "")) groups.unshift(commands);
-    else groups.push(commands);
+    // The message search matches any text, so it stays last.
+    else groups.splice(groups.length - Number(groups.at(-1)?.ariaLabel === "Messages"), 0, commands);
   }
   show(groups, error || (groups.length ? "" : "No results"));
   if (words.length) for (const label of list.querySelectorAll("[role=option] > bdi")) highlight(label, words);

@@ -115,7 +115,7 @@ def mcp_tool(scene: Scene, tool: Callable[..., str], words: str) -> Previewed:
 
 def archive_page(scene: Scene) -> Previewed:
     listed = Page.open(scene.client, f"/brokers/{scene.broker.pk}/archive", vhost=scene.vhost, name=QUEUE)
-    page = listed.press(f"Delete {count_archived(scene)}…")
+    page = listed.follow(f"Delete {count_archived(scene)}…")
     return number_after("Up to", page.text), press(page, "Delete archived messages", QUEUE)
 
 

@@ -296,7 +296,7 @@ def test_revealing_requires_the_permission_and_a_reason(here: Broker, vhost: str
     run_scan_jobs()
     pages = (
         Page.open(client, f"{base}/dead-letters/messages?{planted}"),
-        Page.open(client, f"{base}/archive?{planted}"),
+        Page.open(client, f"{base}/archive?{planted}").follow("Browse messages"),
         Page(client.post(f"{base}/queue/messages?{planted}", {"do": "look"})),
     )
     for page in pages:
@@ -305,7 +305,7 @@ def test_revealing_requires_the_permission_and_a_reason(here: Broker, vhost: str
         assert "Enter a reason" in dialog.press("Reveal", reason=" ").text
         assert SECRET in dialog.press("Reveal", reason="Case 1").text
         assert signed_in(limited).post(dialog.address, {"reason": "Curious"}).status_code == 403
-    assert "Reveal…" not in Page.open(signed_in(limited), f"{base}/archive?{planted}").links
+    assert "Reveal…" not in Page.open(signed_in(limited), pages[1].address).links
     assert call("GET", f"{peek}&reveal=Curious").status_code == 403
     assert call("POST", gateway, consume, **reason).status_code == 403
     assert "Nothing was read" in call("POST", gateway, consume).text

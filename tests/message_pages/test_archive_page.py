@@ -14,6 +14,7 @@ from tests.message_pages.test_queue_page import client_of
 from tests.support.builders import make_user
 from tests.support.letters import Shop
 from tests.support.pages import Page
+from tests.support.scans import scan_queue
 
 DELETE = "Delete archived messages"
 
@@ -53,6 +54,7 @@ def test_archived_messages_can_be_returned_to_their_queue(here: Broker, vhost: s
     page = Page.open(archive_and_sign_in(here, vhost), build_url(here, vhost))
     assert "No archived messages are left" in page.follow("Put back 9…").press("Put back").text
     shop.wait("dead", 9)
+    assert scan_queue(here, vhost).groups.count() == here.failure_groups.count() == 2
 
 
 def test_actions_ignore_messages_archived_after_the_page_loaded(here: Broker, vhost: str, shop: Shop) -> None:

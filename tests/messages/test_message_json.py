@@ -105,7 +105,7 @@ def test_an_expiration_can_be_a_number() -> None:
 
 WRONG: list[tuple[Any, str]] = [
     ([], "must be a JSON object"),
-    ({"routingkey": "a"}, "no field 'routingkey'"),
+    ({"routingkey": "a"}, "Unknown field 'routingkey'"),
     ({"exchange": 3}, "exchange must be text"),
     ({"routing_key": "é" * 128}, "routing_key has 256 bytes"),
     ({"properties": {"content-type": "a"}}, "no property 'content-type'"),

@@ -69,7 +69,7 @@ def test_messages_restored_from_a_backup_are_not_replayed_automatically(watched_
     assert post(inbox=True, dry_run=True)[1]["stay"] == [{"reason": RESTORED, "count": 1}]
 
     post(inbox=True)
-    job = run_job_inline(Job.objects.get())
+    job = run_job_inline(Job.objects.get(kind="replay"))
     assert (job.counts["in_doubt"], shop.bodies("work")) == (1, [b"new"])
 
     api, settle = make_api_client(admin), f"/replays/{job.pk}/settle"

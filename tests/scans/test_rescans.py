@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import struct
 
 import pytest
 
@@ -102,3 +103,39 @@ def test_large_archive_is_scanned_by_a_job_that_stays_canceled(here, vhost, shop
     canceled.press("Scan archive")
     run_scan_jobs()
     assert "Replay 9…" in Page.open(admin, canceled.address).links
+
+
+def test_variant_is_refused_if_a_rescan_changed_its_messages(here, vhost, shop, admin):
+    publish_failures(shop, [(f"BankError: account {min(number, 12)} refused", number) for number in range(20)])
+    scan_queue(here, vhost)
+    page = Page.open(admin, build_queue_url(here, vhost)).follow("BankError").follow("account … refused")
+    publish_failures(shop, [(f"BankError: account {number} refused", number) for number in range(100, 260)])
+    scan_queue(here, vhost)
+    assert "has regrouped these messages" in page.follow("Delete 12…").text
+
+
+def test_new_exception_gets_a_group_beyond_the_limit(here, vhost, shop, monkeypatch):
+    monkeypatch.setattr(analysis, "MAX_GROUPS", 4)
+    for errors in (["a", "b", "c"], ["d", "e"]):
+        publish_failures(shop, [(f"NoisyError: {error}", 1) for error in errors])
+        scan_queue(here, vhost)
+    publish_failures(shop, [("CardError: declined", 1)])
+    counts = dict(scan_queue(here, vhost).groups.values_list("group__title", "count"))
+    assert counts["CardError"] == 1
+
+
+def test_scan_stored_by_1_0_is_analyzed_again_without_reading_the_queue(here, vhost, shop, admin):
+    scan = scan_queue(here, vhost)
+    index = load_index(scan)
+    columns = index.records[["group", "failed_s", "size", "route", "token", "replays"]].tolist()
+    stored = {name: getattr(index, name) for name in ("group_keys", "routes", "tokens")}
+    stored["digests"] = index.records["digest"].tobytes()
+    stored["records"] = b"".join(struct.pack("<HqIIIH", *row) for row in columns)
+    scan.chunks.exclude(kind__in=["messages", "text"]).delete()
+    store.write_chunk(scan, "index", stored)
+    replay(here, vhost, target=Target("nowhere"), first=1)
+    Scan.objects.update(version="1.2.", revision=0, removed=b"\x80\0", removals_state="0" * 32)
+    shop.take("dead")
+    assert "Applying new" in Page.open(admin, build_queue_url(here, vhost)).text
+    run_scan_jobs()
+    assert select_messages(Scan.objects.get(), Selection(query="order:*"), scan.pk).count == 8

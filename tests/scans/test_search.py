@@ -6,7 +6,7 @@ import pytest
 
 from brokers.content.models import MaskingRule
 from brokers.messages import archiving
-from brokers.messages.replay.spec import Target
+from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.messages.scans.selection import Selection, select_messages
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
@@ -40,9 +40,11 @@ def test_search_takes_text_ids_and_fields(here, vhost, shop):
     scan = scan_queue(here, vhost)
     expected = {
         "306": [0, 1, 2],
-        "order 306": [0],
+        "order 306": [0, 2],
+        "city timeout": [0],
+        "total 306": [1],
         "order:306": [0],
-        "order: 306": [0],
+        "order: 7": [1],
         "body.total:306": [1],
         "order:306*": [0, 2],
         "order 306 · total 12 · city Zürich Nord": [0],
@@ -55,6 +57,9 @@ def test_search_takes_text_ids_and_fields(here, vhost, shop):
         "customer.id:ord-991234": [1],
         "id 991234": [1],
         "9912": [1],
+        "#991234": [1],
+        "order=7": [1],
+        '"order":7': [1],
         '"order": 7': [1],
         "at 12:30": [1],
         "https://x.example/a?b": [1],
@@ -90,7 +95,7 @@ def test_story_follows_a_message_to_the_end(here, vhost, shop, admin):
     story = ["failed", "replayed maya", "failed_again"]
     assert tell_story(admin, '"no answer for order 4"') == tell_story(admin, "diskfull") == ("queued", story)
 
-    Page.open(admin, build_queue_url(here, vhost)).follow("Move all to archive…").press("Move to archive")
+    Page.open(admin, build_queue_url(here, vhost)).follow("Move whole queue to archive…").press("Move to archive")
     run_replay_job()
     assert tell_story(admin, "order:4") == ("archived", story := [*story, "archived maya"])
     open_match("dead (archive)").follow("Put back 1…").press("Put back")
@@ -109,6 +114,31 @@ def test_identical_messages_have_their_own_stories(here, vhost, shop, admin):
     shop.take("dead")
     scan_queue(here, vhost)
     assert sorted(item["state"] for item in search(admin, "ping")["items"]) == ["archived", "archived", "gone"]
+
+
+@pytest.mark.slow
+def test_one_event_that_failed_in_two_consumers_has_two_stories(here, vhost, shop, admin):
+    publish_failures(shop, [("MailError: full", "event-7"), ("BillingError: no rate", "event-7")])
+    scan_queue(here, vhost)
+    replay(here, vhost, select=MessageSelection(text="BillingError"))
+    [(_, properties, body)] = shop.take("work")
+    properties.headers["x-exception-message"] = "BillingError: no rate"
+    shop.channel.basic_publish("", "dead", body, properties)
+    scan_queue(here, vhost)
+    archiving.archive_messages(here, vhost, "dead", 11, "sam")
+    assert search(admin, "event-7")["total"] == 2
+    assert tell_story(admin, "mailerror") == ("archived", ["failed", "archived sam"])
+    assert tell_story(admin, "billingerror") == ("archived", ["failed", "replayed", "failed_again", "archived sam"])
+
+
+def test_message_that_a_consumer_held_is_found_once(here, vhost, shop, admin):
+    scan_queue(here, vhost)
+    held, _, _ = shop.channel.basic_get("dead")
+    scan_queue(here, vhost)
+    shop.channel.basic_nack(held.delivery_tag)
+    shop.wait("dead", 9)
+    scan_queue(here, vhost)
+    assert tell_story(admin, "order:0") == ("queued", ["failed"])
 
 
 def test_search_says_what_it_left_out_and_offers_a_scan(here, vhost, shop, admin):

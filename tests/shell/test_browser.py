@@ -163,7 +163,7 @@ def test_app_can_be_navigated_by_keyboard(signed_in: Callable[..., Page], server
     page.keyboard.press("/")
     page.keyboard.type("gq?t")
     expect(field).to_have_value("gq?t")
-    expect(page.locator("#palette [role=status]")).to_have_text("No results")
+    expect(options).to_have_text(["Search failed messages for “gq?t”"])
     field.fill("settings")
     expect(options.first).to_contain_text("Settings")
     page.keyboard.press("ArrowDown")

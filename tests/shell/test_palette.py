@@ -114,7 +114,7 @@ def test_every_link_opens() -> None:
     polled("shop", "orders.dlq")
     admin, client = make_user("admin", Role.ADMINISTRATOR), Client()
     client.force_login(admin)
-    assert not options(admin, "delete amq")
+    assert list(options(admin, "delete amq")) == ["Search failed messages for “delete amq”"]
     tags = [tag for search in (">", "publish", "bind", "peek") for tag in options(admin, search, vhost="mine").values()]
     for tag in tags:
         url = re.findall(r'href="([^"]+)"', tag)[0]

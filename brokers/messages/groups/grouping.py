@@ -20,6 +20,7 @@ from brokers.libraries.catalog import is_delay_queue
 from brokers.libraries.mapping import NOT_MAPPED, MappedValues
 from brokers.libraries.traces import LONGEST
 from brokers.rabbitmq.amqp.properties import get_text_property
+from brokers.rabbitmq.deaths import DEATH, FAILED_IN
 
 VERSION: Final = 3
 _QUEUE, _REASON = b"x-first-death-queue", b"x-first-death-reason"
@@ -72,7 +73,9 @@ def compute_group(properties: bytes, body: bytes, decoded: object = None, mapped
     failure = mapped.apply_to_failure(read_failure(message))
     cause = failure if failure.evidence else find_invalid_json(message) or failure
     queue, reason = message.get_text(_QUEUE), message.get_text(_REASON)
-    if reason != "rejected":
+    if FAILED_IN in message.headers and DEATH not in message.headers:
+        reason, _, queue = message.get_text(FAILED_IN).partition(":")
+    elif reason != "rejected":
         origin = find_origin(message, with_history=False)
         if origin is not None or is_delay_queue(queue):
             queue, reason = (origin.queue, origin.reason) if origin else ("", "")

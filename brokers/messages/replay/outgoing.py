@@ -39,6 +39,7 @@ from brokers.rabbitmq.amqp.properties import (
 )
 from brokers.rabbitmq.deaths import (
     DEATH_HEADERS,
+    FAILED_IN,
     FIRST_EXCHANGE,
     FIRST_KEY,
     ORIGIN_HEADERS,
@@ -58,7 +59,7 @@ _READ: Final = ORIGIN_HEADERS | {b"x-delivery-count", REPLAY_KEY, REPLAYS, DEATH
 _PLANNED_FROM: Final = _READ | REPLAY_HEADERS
 _KEY: Final = frozenset({REPLAY_KEY})
 DROPPED_HEADERS: Final = DEATH_HEADERS | {b"CC", b"BCC"}
-_REPLACED: Final = DROPPED_HEADERS | {REPLAY_KEY, REPLAYS, SENT_BY, DEATHS}
+_REPLACED: Final = DROPPED_HEADERS | {REPLAY_KEY, REPLAYS, SENT_BY, DEATHS, FAILED_IN}
 _KEY_NAME: Final = encode_header_name(REPLAY_KEY)
 _DROP: Final = frozenset({"expiration"})
 _DROP_WITH_USER: Final = _DROP | {"user_id"}

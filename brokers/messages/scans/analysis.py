@@ -9,13 +9,14 @@ import msgspec
 import numpy as np
 from django.db.models import Sum
 from django.db.models.functions import Length
+from numpy.typing import NDArray
 
 from brokers.jobs.running_job import RunningJob
 from brokers.messages.content import ContentReader, load_content_reader
 from brokers.messages.models import Scan, ScanChunk
 from brokers.messages.scans import store
 from brokers.messages.scans.draft import Draft, renumber
-from brokers.messages.scans.extract import ERROR, extract_index_entry, get_analysis_version
+from brokers.messages.scans.extract import ERROR, IndexEntry, extract_index_entry, get_analysis_version
 from brokers.messages.scans.fields import Column, FieldCollector
 from brokers.messages.scans.group_rows import (
     MAX_GROUPS,
@@ -24,11 +25,11 @@ from brokers.messages.scans.group_rows import (
     record_repeated_failures,
     save_scan_groups,
 )
-from brokers.messages.scans.index import ScanIndex, Segment
+from brokers.messages.scans.index import ScanIndex, Segment, load_summary
 from brokers.messages.scans.regrouping import Regrouping
 from brokers.messages.scans.removals import close_removal_events
 from brokers.messages.scans.values import Fields, decode_column, iter_fields, write_entries
-from brokers.messages.scans.variants import VariantFinder
+from brokers.messages.scans.variants import VariantFinder, list_variant_keys
 
 _ANALYZED_COLUMNS: Final = ["group", "failed_s", "route", "token", "replays", "is_cut", "content"]
 
@@ -45,10 +46,12 @@ def analyze_scan(scan: Scan, draft: Draft, running: RunningJob) -> None:
     if scan.version != version:
         with running.transaction():
             Scan.objects.filter(pk=scan.pk).update(version="")
+    keys_before = _list_keys_of_old_rows(index)
     _Analyzer(scan, index, reader, regrouping).analyze_segments(running, is_outdated=scan.version != version)
     chunks = {
         ScanChunk.Kind.FIELDS: store.encrypt_value(scan, (index.revision, _compare_messages(scan, index, running)))
     }
+    _record_regrouping(index, keys_before)
     chunks[ScanChunk.Kind.INDEX] = store.encrypt_value(scan, index)
     groups, growth = build_scan_groups(scan, index, reader), _count_growth(scan, draft)
     changes: dict[str, Any] = {"version": version, "revision": index.revision, "removed": b"", "removals_state": ""}
@@ -81,6 +84,7 @@ class _Analyzer:
         # Encoded routes need much less memory.
         self._routes = _number(map(bytes, msgspec.msgpack.decode(index.packed_routes, type=list[msgspec.Raw])))
         self._listed_keys: set[str] = set()
+        self._listed_kinds: set[str] = set()
 
     def analyze_segments(self, running: RunningJob, *, is_outdated: bool) -> None:
         index, records = self._index, self._index.records
@@ -88,6 +92,8 @@ class _Analyzer:
         if not is_outdated:
             is_old = index.remaining_mask & (records["added"] < index.revision)
             self._listed_keys = {index.group_keys[number] for number in np.unique(records["group"][is_old])} - {OTHER}
+            summaries = (load_summary(self._scan, group) for group in self._scan.groups.filter(count__gt=0))
+            self._listed_kinds = {_get_kind(summary.exception, summary.message) for summary in summaries}
             is_due = is_old & index.build_mask_for_groups([OTHER] if len(self._listed_keys) < MAX_GROUPS else [])
         due = [(one, rows) for one, rows in index.list_segments() if not one.is_analyzed or is_due[rows].any()]
         counts = {"analyzed": 0, "total": sum(segment.count for segment, _ in due)}
@@ -113,8 +119,7 @@ class _Analyzer:
             if not removal:
                 last_key = index.group_keys[last_group] if added < index.revision else ""
                 self._regrouping.add_message(message, entry.group_key, entry.failed_s, last_key)
-                if len(self._listed_keys) < MAX_GROUPS:
-                    self._listed_keys.add(entry.group_key)
+                self._list_group_if_there_is_room(entry)
             is_listed = entry.group_key in (self._groups if removal else self._listed_keys)
             group = self._groups.setdefault(entry.group_key if is_listed else OTHER, len(self._groups))
             route = self._routes.setdefault(msgspec.msgpack.encode(entry.route), len(self._routes))
@@ -123,6 +128,17 @@ class _Analyzer:
             entries.append(entry)
         records[_ANALYZED_COLUMNS] = analyzed
         write_entries(self._scan, segment, entries)
+
+    def _list_group_if_there_is_room(self, entry: IndexEntry) -> None:
+        """One error with varying text can use up all groups, so other kinds of errors have room of their own."""
+        kind = _get_kind(entry.fields.get("exception", ""), entry.fields.get(ERROR, ""))
+        if len(self._listed_keys) < MAX_GROUPS + (0 if kind in self._listed_kinds else MAX_GROUPS // 2):
+            self._listed_keys.add(entry.group_key)
+            self._listed_kinds.add(kind)
+
+
+def _get_kind(exception: str, message: str) -> str:
+    return exception or message.partition(" ")[0]
 
 
 def _compare_messages(scan: Scan, index: ScanIndex, running: RunningJob) -> list[Column]:
@@ -144,6 +160,20 @@ def _compare_messages(scan: Scan, index: ScanIndex, running: RunningJob) -> list
         index.records["variant"][rows][remaining[rows]] = finder.assign(errors)
     index.variants, index.field_names = finder.variants, collector.names
     return collector.columns
+
+
+def _list_keys_of_old_rows(index: ScanIndex) -> NDArray[np.object_]:
+    """Return the group keys and the variant keys of the messages that earlier scans found."""
+    is_old = index.remaining_mask & (index.records["added"] < index.revision)
+    groups = np.array(index.group_keys, np.object_)[index.records["group"][is_old]]
+    return np.concatenate((groups, list_variant_keys(index, is_old)))
+
+
+def _record_regrouping(index: ScanIndex, before: NDArray[np.object_]) -> None:
+    after, oldest = _list_keys_of_old_rows(index), min(index.reads)
+    has_moved = before != after
+    index.regrouped = {key: revision for key, revision in index.regrouped.items() if revision > oldest}
+    index.regrouped |= dict.fromkeys({*before[has_moved], *after[has_moved]}, index.revision)
 
 
 def _count_growth(scan: Scan, draft: Draft) -> dict[str, int]:

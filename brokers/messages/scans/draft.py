@@ -9,10 +9,12 @@ from typing import Any, Final
 
 import msgspec
 import numpy as np
+from django.db.models import Sum
+from django.db.models.functions import Length
 from numpy.typing import NDArray
 
 from brokers.jobs.running_job import RunningJob
-from brokers.messages.models import Scan
+from brokers.messages.models import Scan, ScanChunk
 from brokers.messages.scans import store
 from brokers.messages.scans.index import RECORD, Mask, Removal, RemovalKind, Rows, ScanIndex, load_index
 from brokers.messages.scans.removals import exclude_removed_messages_from_scan
@@ -62,7 +64,9 @@ class DraftBuilder:
         self._writer = SegmentWriter(scan)
         # Not when the draft is saved, because an export may still be reading them.
         delete_unused_segments(scan, self.index.segments)
-        self._reused_bytes = scan.stored_bytes * int(self.index.remaining_mask.sum()) // max(1, len(self.index))
+        chunks = scan.chunks.filter(kind=ScanChunk.Kind.MESSAGES)
+        size: int = chunks.aggregate(size=Sum(Length("sealed"), default=0))["size"]
+        self._reused_bytes = size * int(self.index.remaining_mask.sum()) // max(1, len(self.index))
         self._positions = np.zeros(len(self.index), np.uint32)
         self._origins = self.index.records["origin"].copy()
         self._added = bytearray()
@@ -90,6 +94,7 @@ class DraftBuilder:
         index = self.index = self._load_index()
         records, is_found = index.records, self._positions > 0
         records["position"][is_found], records["origin"] = self._positions[is_found], self._origins
+        records["added"][is_found & ~index.remaining_mask] = self._revision
         records["removal"][is_found] = 0
         # A partial read says nothing about the messages that it didn't reach, so they are forgotten.
         index.removals.append(Removal(RemovalKind.GONE, 0 if read.limit_reason else read.scanned_ms))

@@ -125,6 +125,8 @@ class ScanIndex(msgspec.Struct, dict=True):
     # When the messages were read, by scan ID.
     reads: dict[int, int] = {}
     revision: int = 0
+    # The last scan ID at which a group or variant gained or lost messages that were already scanned, by key.
+    regrouped: dict[str, int] = {}
     # Only in an index that Warren 1.0 stored.
     digests: bytes | None = None
 

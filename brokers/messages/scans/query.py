@@ -4,7 +4,8 @@ A search matches if a message contains it as typed, or if each of its terms matc
 
 - `word` or `"some words"` is text anywhere in the message.
 - `name:value` is a field with exactly that value. `*` stands for any text.
-- `name value`, as lists display fields, is a field that contains the value, in the messages that have the field.
+- `name value` is also a field as lists display it. If the value has a digit and the message's body has that field, the
+  value must be in the field, so that `order 306` doesn't find `total 306`.
 """
 
 from __future__ import annotations
@@ -23,12 +24,12 @@ from brokers.messages.scans.index import Mask, ScanIndex
 from brokers.messages.scans.values import Fields, decode_column, iter_fields, iter_texts, narrow_by_words
 from brokers.messages.text_search import build_casefolded_variants
 
-_TERM: Final = re.compile(r'(?:(?P<name>[^\s:"]+):(?=\S))?(?:"(?P<quoted>[^"]+)"(?!\S)|(?P<word>\S+))')
+_TERM: Final = re.compile(
+    r'(?:(?P<mark>"?)(?P<name>[^\s:="]+)(?P=mark)[:=](?=\S))?(?:"(?P<quoted>[^"]+)"(?!\S)|(?P<word>\S+))'
+)
 # Lists put a dot between fields, and an ellipsis where they leave out text.
 _LIST_MARKS: Final = re.compile(r"\s·\s|…")
 _STRAIGHT_QUOTES: Final = str.maketrans("“”", '""')
-# Lists cut off values at about this length.
-_CUT_VALUE: Final = 40
 # `error:timeout` is meant as part of the value.
 _PROSE_FIELDS: Final = frozenset({ERROR, "exception"})
 
@@ -61,13 +62,12 @@ class _Segment:
         found = np.ones(len(self.texts), np.bool_)
         while terms and found.any():
             term = terms.pop(0)
-            value = term["quoted"] or term["word"]
+            value = _get_value(term)
             if term["name"]:
-                found &= self._find_value(term["name"], value) | self.find_text(term[0])
+                found &= self._find_value(term["name"], value) | self._find_typed_term(term[0])
             elif terms and not terms[0]["name"] and not term["quoted"] and self._list_fields(value.strip('":')):
                 after = terms.pop(0)
-                is_cut = not terms and len(after[0]) >= _CUT_VALUE
-                found &= self._find_pair(value.strip('":'), after["quoted"] or after["word"], is_cut=is_cut)
+                found &= self._find_pair(value.strip('":'), _get_value(after))
             else:
                 found &= self.find_text(value)
         if " " not in query:
@@ -86,10 +86,16 @@ class _Segment:
         pattern = re.sub(r"[?[]", r"[\g<0>]", f"*{value}*" if name in _PROSE_FIELDS else value)
         return self._find_in_fields(name, re.compile(translate(pattern)).match)
 
-    def _find_pair(self, name: str, value: str, *, is_cut: bool) -> Mask:
-        as_words = ~self._find_in_fields(name, bool) & self.find_text(name) & self.find_text(value)
-        in_field = self._find_in_fields(name, (lambda text: value in text) if is_cut else _build_word_test(value))
-        return in_field | as_words | self.find_text(f"{name} {value}")
+    def _find_typed_term(self, term: str) -> Mask:
+        """Find text that only looks like `name:value`, such as a URL. `order:306` must not find `order:3061`."""
+        search = re.compile(re.escape(term) + (r"(?!\d)" if term[-1].isdigit() else "")).search
+        return np.array([term in text and bool(search(text)) for text in self.texts], np.bool_)
+
+    def _find_pair(self, name: str, value: str) -> Mask:
+        as_words = self.find_text(name) & self.find_text(value)
+        if any(map(str.isdigit, value)):
+            as_words &= ~self._find_in_fields(f"body.{name}", bool)
+        return as_words | self._find_in_fields(name, _build_word_test(value)) | self.find_text(f"{name} {value}")
 
     def _find_in_fields(self, name: str, test: Callable[[str], object]) -> Mask:
         found = np.zeros(len(self.texts), np.bool_)
@@ -109,5 +115,10 @@ class _Segment:
         return [field for field in self.fields if f".{field}".casefold().replace("[]", "").endswith(ending)]
 
 
+def _get_value(term: re.Match[str]) -> str:
+    """Return a term's text. Users write `#991234` for an ID that a message has without the sign."""
+    return term["quoted"] or (term["word"] if term["name"] else re.sub(r"^#(?=\d)", "", term["word"]))
+
+
 def _build_word_test(word: str) -> Callable[[str], object]:
-    return re.compile(rf"(?<![^\W_]){re.escape(word)}(?![^\W_])").search
+    return re.compile(rf"(?<![^\W_]){re.escape(word)}").search

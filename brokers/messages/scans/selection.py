@@ -123,8 +123,7 @@ def select_messages(scan: Scan, selection: Selection, scan_id: int | None = None
     the scan is up to date. Raises ScanUnavailableError.
     """
     index, scan_id = load_index(scan), get_scan_id(scan) if scan_id is None else scan_id
-    if scan_id not in index.reads:
-        raise ScanUnavailableError
+    _require_same_meaning(index, selection, scan_id)
     mask = index.remaining_mask & (index.records["added"] <= scan_id)
     if selection.groups:
         mask &= index.build_mask_for_groups(selection.groups)
@@ -143,3 +142,10 @@ def select_messages(scan: Scan, selection: Selection, scan_id: int | None = None
         for rows, values in iter_values(scan, index, selection.field, mask):
             mask[rows] &= [value in wanted for value in values]
     return SelectedMessages(index, mask, scan_id)
+
+
+def _require_same_meaning(index: ScanIndex, selection: Selection, scan_id: int) -> None:
+    if scan_id not in index.reads:
+        raise ScanUnavailableError
+    if any(index.regrouped.get(key, 0) > scan_id for key in (*selection.groups, *selection.variants)):
+        raise ScanUnavailableError("A newer scan has regrouped these messages. Select them again.")

@@ -15,7 +15,7 @@ from brokers.messages.models import Scan
 from brokers.messages.peeking import PeekedMessage, PeekReport
 from brokers.messages.scans import store
 from brokers.messages.scans.draft import Draft, DraftBuilder, Read
-from brokers.messages.scans.index import DigestMatcher
+from brokers.messages.scans.index import DigestMatcher, RemovalKind
 from brokers.messages.scans.queue_read import read_queue
 from brokers.messages.scans.removals import list_archive_ids
 
@@ -25,6 +25,9 @@ _BATCH: Final = 500
 def draft_queue_scan(scan: Scan, running: RunningJob) -> Draft:
     builder = DraftBuilder(scan, running)
     matcher = DigestMatcher(builder.index, builder.index.remaining_mask)
+    # A message that a consumer held during the last read was missing only for a while.
+    was_gone = np.array([False, *(removal.kind is RemovalKind.GONE for removal in builder.index.removals)])
+    gone = DigestMatcher(builder.index, was_gone[builder.index.records["removal"]])
     count, read_ms, is_full = 0, 0, False
 
     def store_message(found: PeekedMessage) -> None:
@@ -34,7 +37,8 @@ def draft_queue_scan(scan: Scan, running: RunningJob) -> Draft:
             running.save_progress(counts={"read": found.position})
         if found.inbox_id is not None or is_full:
             return
-        if (row := matcher.claim(bytes.fromhex(found.digest))) is not None:
+        digest = bytes.fromhex(found.digest)
+        if (row := matcher.claim(digest)) is not None or (row := gone.claim(digest)) is not None:
             builder.keep(row, count + 1, found.delivery_count)
         elif builder.stored_bytes < store.MAX_SCAN_BYTES:
             size = len(found.letter.body)

@@ -6,12 +6,16 @@ message ID and body, and each is a step in the message's story.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import groupby
 
 import numpy as np
+from django.db.models.fields.json import KT
 from numpy.typing import NDArray
 
+from brokers.jobs.models import Job
 from brokers.messages.models import Scan
 from brokers.messages.scans.index import Mask, Removal, RemovalKind, Rows, ScanIndex
 
@@ -39,6 +43,10 @@ class Step:
         return self.index.removals[number - 1] if number else None
 
     @property
+    def digest(self) -> str:
+        return bytes(self.index.records["digest"][self.row]).hex()
+
+    @property
     def failed_s(self) -> int:
         return int(self.index.records["failed_s"][self.row])
 
@@ -57,48 +65,65 @@ class Stories:
     def __init__(self, matches: Sequence[Matches]) -> None:
         self._matches = matches
         wanted = np.concatenate([one.index.records["content"][one.mask] for one in matches])
-        self._related = [np.flatnonzero(np.isin(one.index.records["content"], wanted)) for one in matches]
+        self._related = [_find_among(one.index.records["content"], wanted) for one in matches]
         self._sources = np.repeat(np.arange(len(matches), dtype=np.uint8), list(map(len, self._related)))
         self._rows = np.concatenate(self._related)
-        self._order, continues = self._link_steps()
-        starts = np.flatnonzero(np.concatenate(([True], ~continues)))
-        is_match = np.concatenate([one.mask[rows] for one, rows in zip(matches, self._related, strict=True)])
-        has_match = np.logical_or.reduceat(is_match[self._order], starts)
-        starts, ends = starts[has_match], np.append(starts[1:], len(self._order))[has_match]
-        by_position = np.argsort(self._get_column("position")[self._order[ends - 1]], kind="stable")
-        self._starts, self._ends = starts[by_position], ends[by_position]
-        self.failed_s = self._get_column("failed_s")[self._order[self._ends - 1]]
+        self._previous = np.full(len(self._rows), -1, np.int32)
+        is_result = np.concatenate([one.mask[rows] for one, rows in zip(matches, self._related, strict=True)])
+        for before, after in self._iter_links():
+            self._previous[after] = before
+            is_result[before], is_result[after] = False, is_result[before] or is_result[after]
+        lasts = np.flatnonzero(is_result)
+        self._lasts = lasts[np.argsort(self._get_column("position")[lasts], kind="stable")]
+        self.failed_s = self._get_column("failed_s")[self._lasts]
 
     def get_steps(self, number: int) -> list[Step]:
         """Return a story's steps, oldest first."""
-        steps = []
-        for at in self._order[self._starts[number] : self._ends[number]]:
-            source = self._matches[self._sources[at]]
-            steps.append(Step(source.scan, source.index, int(self._rows[at])))
-        return steps
+        places = [self._lasts[number]]
+        while self._previous[places[-1]] >= 0:
+            places.append(self._previous[places[-1]])
+        return list(map(self._get_step, reversed(places)))
 
-    def _link_steps(self) -> tuple[Rows, Mask]:
-        """Sort the rows into stories, and return for each but the first whether it continues the row before it."""
-        content, added = self._get_column("content"), self._get_column("added")
-        # Identical messages that one scan found are different messages, so they are numbered.
-        order, places = np.lexsort((added, content)), np.arange(len(content), dtype=np.uint32)
-        is_twin = np.append(False, (np.diff(content[order]) == 0) & (np.diff(added[order]) == 0))
-        content[order] += places - np.maximum.accumulate(np.where(is_twin, 0, places))
-        order = np.lexsort((added, content))
-        before, after = order[:-1], order[1:]
-        returned = self._was(RemovalKind.PUT_BACK)[before]
-        returned |= self._was(RemovalKind.REPLAYED)[before] & (self._get_column("token")[after] > 0)
-        is_archive = np.array([one.scan.is_archive for one in self._matches])[self._sources[after]]
-        moved = returned | (self._was(RemovalKind.ARCHIVED)[before] & is_archive)
-        return order, (content[before] == content[after]) & moved
+    def _iter_links(self) -> Iterator[tuple[int, int]]:
+        """Yield each step that has a successor, with that successor. A story's links come oldest first."""
+        content = self._get_column("content")
+        places = _find_among(content, content[self._get_column("removal") > 0])
+        places = places[np.lexsort((self._get_column("added")[places], content[places]))]
+        jobs = Job.objects.filter(pk__in={removal.job_id for one in self._matches for removal in one.index.removals})
+        tokens = dict(jobs.values_list("pk", KT("params__token")))
+        for _, found in groupby(places, content.__getitem__):
+            if len(same := list(found)) > 1:
+                yield from _link_steps(((at, self._get_step(at)) for at in same), tokens)
+
+    def _get_step(self, at: int) -> Step:
+        source = self._matches[self._sources[at]]
+        return Step(source.scan, source.index, int(self._rows[at]))
 
     def _get_column(self, name: str) -> NDArray[np.int64]:
         pairs = zip(self._matches, self._related, strict=True)
         return np.concatenate([one.index.records[name][rows] for one, rows in pairs])
 
-    def _was(self, kind: RemovalKind) -> Mask:
-        parts = []
-        for one, rows in zip(self._matches, self._related, strict=True):
-            is_kind = np.array([False, *(removal.kind is kind for removal in one.index.removals)])
-            parts.append(is_kind[one.index.records["removal"][rows]])
-        return np.concatenate(parts)
+
+def _find_among(values: NDArray[np.int64], wanted: NDArray[np.int64]) -> Rows:
+    """Return the places of the wanted values. This needs much less memory than `np.isin`."""
+    ordered = np.sort(wanted)
+    return np.flatnonzero(ordered.take(ordered.searchsorted(values), mode="clip") == values if len(wanted) else [])
+
+
+def _link_steps(steps: Iterable[tuple[int, Step]], tokens: Mapping[int, str]) -> Iterator[tuple[int, int]]:
+    """Link steps that have the same message ID and body. One event can fail in several consumers."""
+    # The steps without a successor, by how they ended and then by group.
+    waiting: dict[tuple[RemovalKind, str], dict[str, deque[int]]] = {}
+    for at, step in steps:
+        digest, group, token = step.digest, step.group_key, step.replay_token
+        ways = [(RemovalKind.ARCHIVED, digest)] if step.scan.is_archive else []
+        ways += [(RemovalKind.REPLAYED, token), (RemovalKind.PUT_BACK, group + token)]
+        if by_group := next(filter(None, map(waiting.get, ways)), None):
+            key = group if group in by_group else next(iter(by_group))
+            yield by_group[key].popleft(), at
+            if not by_group[key]:
+                del by_group[key]
+        if removal := step.removal:
+            marks = {RemovalKind.REPLAYED: tokens.get(removal.job_id or 0), RemovalKind.PUT_BACK: group + token}
+            way = removal.kind, marks.get(removal.kind) or digest
+            waiting.setdefault(way, {}).setdefault(group, deque()).append(at)

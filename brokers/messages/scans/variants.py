@@ -14,6 +14,7 @@ from hashlib import blake2b
 from typing import Final
 
 import numpy as np
+from numpy.typing import NDArray
 
 from brokers.messages.scans.index import Mask, ScanIndex
 
@@ -118,6 +119,15 @@ def build_mask_for_variants(index: ScanIndex, keys: Container[str]) -> Mask:
         is_wanted[group, : len(texts)] = [_compute_key(text) in keys for text in texts]
     mask: Mask = is_wanted[index.records["group"], index.records["variant"]]
     return mask
+
+
+def list_variant_keys(index: ScanIndex, mask: Mask) -> NDArray[np.object_]:
+    """Return the variant key of each selected row."""
+    keys = np.full((len(index.variants), _MAX_VARIANTS + 1), "", np.object_)
+    for group, texts in enumerate(index.variants):
+        keys[group, : len(texts)] = list(map(_compute_key, texts))
+    found: NDArray[np.object_] = keys[index.records["group"][mask], index.records["variant"][mask]]
+    return found
 
 
 def find_shared_text(variants: Sequence[Variant]) -> str:

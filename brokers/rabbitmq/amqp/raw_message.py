@@ -77,7 +77,7 @@ def message_from_json(value: object, *, ignore: Container[str] = ()) -> RawMessa
         raise InvalidMessageError("A message must be a JSON object with keys such as routing_key and body.")
     for key in value:
         if key not in _KEYS and key not in ignore:
-            raise InvalidMessageError(f"A message has no field {key!r:.60}. Its fields are {', '.join(_KEYS)}.")
+            raise InvalidMessageError(f"Unknown field {key!r:.60}. A message's fields are {', '.join(_KEYS)}.")
     return RawMessage(
         exchange=_parse_short_string(value.get("exchange"), "exchange"),
         routing_key=_parse_short_string(value.get("routing_key"), "routing_key"),

@@ -21,6 +21,7 @@ from dashboard.queries.messages.scan_status import ScanProgress, datetime_from_m
 from dashboard.queries.messages.selected import build_place_query
 from dashboard.queries.messages.visible_scans import VisibleScans
 from dashboard.queries.metrics.facts import VisibleBrokerState, list_broker_states
+from dashboard.queries.queue_page.visible_queue import find_queue
 from dashboard.queries.queues.urls import build_dead_letters_url
 
 # RabbitMQ's statistics can be this much older than the poll that reads them.
@@ -101,6 +102,10 @@ class Coverage:
         return sum(queue.missing for queue in self.queues)
 
     @property
+    def is_exact(self) -> bool:
+        return all(queue.missing for queue in self.gaps)
+
+    @property
     def scanned(self) -> int:
         return sum(queue.scanned for queue in self.queues)
 
@@ -123,7 +128,8 @@ def measure_coverage(rights: Rights, visible: VisibleScans) -> Coverage:
     only = None if visible.scope.broker_id is None else [visible.scope.broker_id]
     brokers = {facts.id: facts for facts in list_broker_states(rights, clock.now_ms(), only)}
     scans, updating = {_get_place(scan): scan for scan in visible.scans}, set(map(_get_place, visible.updating))
-    depths = dict.fromkeys([*scans, *updating], _Depth()) | _load_depths(rights, visible, list(brokers.values()))
+    depths = _load_depths(rights, visible, list(brokers.values()))
+    depths |= {place: _load_other_depth(rights, place) for place in (*scans, *updating) if place not in depths}
     queues = []
     for place, depth in depths.items():
         scan, broker = scans.get(place), brokers[place[0]]
@@ -132,7 +138,7 @@ def measure_coverage(rights: Rights, visible: VisibleScans) -> Coverage:
         gap = Gap.UPDATING if place in updating else _find_gap(scan, missing, depth)
         if gap and not rights.has_permission(Power.LOOK, *place[:2]):
             gap = Gap.NO_PERMISSION
-        if gap or scan:
+        if gap or scanned or (scan and not scan.is_archive):
             may_replay = rights.has_permission(Power.REPLAY, *place[:2])
             queues.append(QueueCoverage(broker, *place[1:], scan, scanned, missing, gap, may_replay))
     return Coverage(sorted(queues, key=lambda queue: (-queue.missing, not queue.gap, -queue.scanned, queue.name)))
@@ -157,11 +163,20 @@ def _load_depths(rights: Rights, visible: VisibleScans, brokers: list[VisibleBro
     return depths
 
 
+def _load_other_depth(rights: Rights, place: _Place) -> _Depth:
+    """Return the depth of a scanned queue that is not listed as a dead-letter queue."""
+    queue = None if place[3] else find_queue(rights, *place[:3], clock.now_ms())
+    if queue is None:
+        return _Depth()
+    total, unacked = queue.get_metric("total"), queue.get_metric("unacked")
+    return _Depth(int(max(0, total)), int(max(0, unacked)), not queue.stale and not math.isnan(total))
+
+
 def _count_missing(scan: Scan, scanned: int, depth: _Depth, broker: VisibleBrokerState) -> int:
     if scan.is_archive:
         return max(0, depth.total - scanned)
     counted_ms = (broker.snapshot.at_ms if broker.snapshot else 0) - STATISTICS_DELAY_MS
-    if counted_ms > max(scan.scanned_ms or 0, get_last_replay_ms(scan)):
+    if depth.is_current and counted_ms > max(scan.scanned_ms or 0, get_last_replay_ms(scan)):
         return max(0, depth.total - scanned)
     # The poll may still count the messages that Warren has removed, and miss some that the scan counted.
     return max(0, depth.total - scan.count, (scan.depth or 0) - scan.count if scan.limit_reason else 0)

@@ -9,7 +9,7 @@ from typing import Final, Literal
 
 from django.db.models import OuterRef, Subquery
 
-from brokers.messages.models import GroupEvent, Scan, ScanGroup
+from brokers.messages.models import GroupEvent, GroupState, Scan, ScanGroup
 from brokers.messages.scans.index import GroupSummary, load_summary
 from brokers.teams.models import Team
 from brokers.teams.ownership import Owners, Ownership, load_owners
@@ -90,9 +90,16 @@ def find_group_owner(owners: Owners, scan: Scan, summary: GroupSummary) -> Owner
 
 
 def sort_rows(rows: Sequence[DeadLetterGroupRow], sort: str) -> list[DeadLetterGroupRow]:
-    """Sort the rows by the column named in `sort`, in descending order. Silenced rows come last."""
+    """Sort the rows by the column named in `sort`, in descending order. Resolved and silenced rows come last."""
     key = _SORT_KEYS.get(sort, _SORT_KEYS["count"])
-    return sorted(rows, key=lambda row: (row.scanned.group.silenced, -(key(row.scanned) or 0)))
+    return sorted(
+        rows,
+        key=lambda row: (
+            row.scanned.group.silenced,
+            row.scanned.group.state == GroupState.RESOLVED,
+            -(key(row.scanned) or 0),
+        ),
+    )
 
 
 def list_all_failure_groups(scans: Sequence[Scan]) -> list[DeadLetterGroupRow]:

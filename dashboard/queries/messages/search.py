@@ -37,9 +37,9 @@ LABELS: Final = {
     "archived": "Archived",
     "deleted": "Deleted",
     "put_back": "Put back",
-    "gone": "No longer in the queue",
+    "gone": "Missing from a rescan",
 }
-_GONE: Final = "It expired, or another client consumed or purged it."
+_GONE: Final = "It expired, was consumed or purged, or a consumer was holding it."
 _PREVIEW_FIELDS: Final = 4
 _COMPARED_FIELDS: Final = 200
 _MAX_STEPS: Final = 10

@@ -15,7 +15,7 @@ from brokers.messages.models import GroupEvent, Scan
 from brokers.messages.scans.index import load_summary
 from brokers.messages.scans.job import refresh_scan
 from brokers.messages.scans.selection import SelectedMessages, Selection, select_messages
-from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan, get_scan_id
+from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan, get_scan_id, retry_if_rescanned
 from brokers.messages.scans.variants import count_variants
 from brokers.registry.models import Broker
 from dashboard import formats
@@ -49,12 +49,15 @@ class ScanSelection:
         listed = [f"{variant.count:,} × {variant.text}" for variant in variants]
         filters = {
             "Failure group": self.title,
-            "Variants": _join_some(listed) if selection.variants or (self.title and len(variants) > 1) else "",
             "Filter": selection.field and f"{selection.field} = {describe_values(selection.values)}",
             "Containing": selection.text,
             "Search": selection.query,
         }
-        return [(label, formats.escape_bidi_controls(value)) for label, value in filters.items() if value]
+        pairs = list(filters.items())
+        if selection.variants or (self.title and len(variants) > 1):
+            pairs += [("Variant", text) for text in listed[:_LISTED]]
+            pairs.append(("More variants", f"{len(listed) - _LISTED:,}" if len(listed) > _LISTED else ""))
+        return [(label, formats.escape_bidi_controls(value)) for label, value in pairs if value]
 
     @property
     def facts(self) -> list[tuple[str, str]]:
@@ -108,6 +111,7 @@ def parse_message_selection(query: QueryDict) -> Selection:
     )
 
 
+@retry_if_rescanned
 def find_selected_messages(rights: Rights, broker: Broker, query: QueryDict) -> ScanSelection:
     """Return the scanned messages that a request's query parameters select.
 

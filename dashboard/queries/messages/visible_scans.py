@@ -50,9 +50,18 @@ def load_visible_scans(rights: Rights, scope: ScanScope) -> VisibleScans:
         if not rights.has_permission(Power.LOOK, scan.broker_id, scan.vhost):
             continue
         try:
-            found.scans.append(refresh_scan(scan))
+            found.scans.append(_refresh_or_reload(scan))
         except ScanOutdatedError:
             found.updating.append(scan)
         except ScanUnavailableError:
             continue  # The queue is listed as not scanned.
     return found
+
+
+def _refresh_or_reload(scan: Scan) -> Scan:
+    try:
+        return refresh_scan(scan)
+    except ScanUnavailableError:
+        if rescanned := get_usable_scans().filter(pk=scan.pk, revision__gt=scan.revision).first():
+            return refresh_scan(rescanned)
+        raise

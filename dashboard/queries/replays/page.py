@@ -158,7 +158,8 @@ class ReplayPage:
     def _failed_messages_url(self) -> str:
         replay, queues = self.replay, load_watch(self.replay.job.progress).failure_queues
         if replay.hides_target or replay.target is None or not queues:
-            return self.source_messages_url
+            broker_id = replay.job.broker_id
+            return build_dead_letters_url(broker_id, replay.spec.vhost, replay.spec.queue) if broker_id else ""
         name = max(queues, key=lambda name: (queues[name].failed, queues[name].suspected + queues[name].unread))
         return build_dead_letters_url(replay.target.pk, replay.target_vhost, name)
 
@@ -194,7 +195,9 @@ class ReplayPage:
         keys = scanned.groups if scanned else ()
         if replay.job.broker is None or len(keys) != 1 or not replay.may_peek:
             return ""
-        return get_failure_group_url(replay.job.broker.pk, replay.spec.vhost, replay.spec.queue, keys[0])
+        return get_failure_group_url(
+            replay.job.broker.pk, replay.spec.vhost, replay.spec.queue, keys[0], is_archive=replay.spec.inbox
+        )
 
     @property
     def remaining_count(self) -> int:
