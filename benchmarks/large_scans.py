@@ -161,7 +161,9 @@ class _User:
         finally:
             done.set()
         self.seconds[name] = get_seconds() if get_seconds else time.perf_counter() - began
-        print(f"{name:<30}{self.seconds[name]:>8.2f} s{max(samples) - self._idle_mb:>+8.0f} MB", flush=True)
+        peak = max(samples, key=lambda sample: sum(sample.values()))
+        grown = {process: round(size - self._idle_mb[process]) for process, size in peak.items()}
+        print(f"{name:<30}{self.seconds[name]:>8.2f} s{sum(grown.values()):>+8} MB  {grown}", flush=True)
 
-    def _read_memory(self) -> float:
-        return sum(process.memory_full_info().pss for process in self._server.children().values()) / 1e6
+    def _read_memory(self) -> dict[str, float]:
+        return {name: process.memory_full_info().pss / 1e6 for name, process in self._server.children().items()}

@@ -10,7 +10,7 @@ import pytest
 from brokers.messages import archiving
 from brokers.messages.models import GroupEvent, InboxLetter, Scan
 from brokers.messages.replay.spec import Target
-from brokers.messages.scans import analysis, archive, draft
+from brokers.messages.scans import analysis, archive, draft, store
 from brokers.messages.scans.index import load_index
 from brokers.messages.scans.job import start_scan
 from brokers.messages.scans.segments import iter_scanned_messages
