@@ -84,15 +84,17 @@ def test_email_handles_non_ascii_characters(excluded: str) -> None:
     assert message_from_bytes(mail.original_content, policy=policy.default).get_content().strip() == NAME
 
 
-def test_every_alertmanager_instance_gets_the_alerts() -> None:
+def test_every_alertmanager_instance_gets_the_alerts(caplog: pytest.LogCaptureFixture) -> None:
     with http_receiver() as first, http_receiver() as second:
         urls = [f"http://127.0.0.1:{receiver.port}" for receiver in (first, second)]
         channel = services.create_channel("cluster", "alertmanager", {"url": "\r\n".join(urls)})
         assert attempt_delivery(channel, MESSAGE, "k").is_delivered
         assert first.requests[0].body == second.requests[0].body
 
-        first.answer = status(503)
+        first.answer = status(503, b"Invalid alert: CardError")
         assert attempt_delivery(channel, MESSAGE, "k").is_delivered
+        assert f"127.0.0.1:{first.port}" in caplog.text
+        assert "CardError" not in caplog.text
         failed_test = send_test(channel)
         assert not failed_test.is_delivered
         assert f"127.0.0.1:{first.port} returned 503" in failed_test.sentence

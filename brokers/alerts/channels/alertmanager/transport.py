@@ -21,6 +21,7 @@ from brokers.alerts.channels.alertmanager.settings import Alertmanager
 from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.outgoing import post, summarize_response_or_raise
 from brokers.alerts.message import AlertedObject, Message
+from brokers.rabbitmq.endpoint import format_host_port
 
 logger = logging.getLogger(__name__)
 
@@ -54,8 +55,10 @@ def send_to_alertmanager(settings: Alertmanager, message: Message, key: str) -> 
     if len(errors) == len(results) or (errors and message.status == "test"):
         refused = all(error.refused for error in errors)
         raise DeliveryError(summary, refused=refused, again_ms=min(error.again_ms for error in errors))
-    if errors:
-        logger.warning("Not every Alertmanager instance received the alerts: %s", summary)
+    for url, result in zip(settings.urls, results, strict=True):
+        if isinstance(result, DeliveryError):
+            # The error has the response body, which can quote text from messages.
+            logger.warning("Alertmanager %s didn't receive the alerts. Send a test for details.", format_host_port(url))
     return summary
 
 
