@@ -191,3 +191,11 @@ def test_sparkline_history_is_cached_and_read_incrementally(shop: Broker, monkey
 def test_list_shows_whether_peeking_is_safe(shop: Broker, version: str, detail: QueueDetail, word: str) -> None:
     part = BrokerQueues(shop.pk, shop.name, None, None, None, version=version)
     assert render_peek_safety_cell(part, "dead", detail).text == word
+
+
+@pytest.mark.parametrize(("consumers", "is_refused"), [(0, True), (float("nan"), True), (1, False)])
+def test_list_shows_the_refusal_for_an_auto_delete_queue(shop: Broker, consumers: float, is_refused: bool) -> None:
+    part = BrokerQueues(shop.pk, shop.name, None, None, None, version="4.3.6")
+    cell = render_peek_safety_cell(part, "dead", QueueDetail(type="classic", auto_delete=True), consumers)
+    assert ("auto-delete queue with no consumers" in cell.exact) == is_refused
+    assert cell.state == ("unknown" if is_refused else "ok")

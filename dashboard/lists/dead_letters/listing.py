@@ -211,7 +211,9 @@ COLUMNS: tuple[QueueColumn, ...] = (
         head="Peek",
         says="How peeking would affect the messages",
         css="m0",
-        cell=lambda line: render_peek_safety_cell(line.part, line.queue.name, line.detail),
+        cell=lambda line: render_peek_safety_cell(
+            line.part, line.queue.name, line.detail, line.get_metric("consumers")
+        ),
     ),
 )
 

@@ -20,7 +20,7 @@ from dashboard.queries.queues.arrays import BrokerQueues
 _WANTED = 500
 
 
-def render_peek_safety_cell(part: BrokerQueues, name: str, detail: QueueDetail) -> Cell:
+def render_peek_safety_cell(part: BrokerQueues, name: str, detail: QueueDetail, consumers: float = 0) -> Cell:
     """Render how peeking would affect a queue's messages. The cell is marked critical if messages could be lost."""
     if detail.type is None:
         return Cell(text=formats.UNKNOWN, unknown="The queue type is unknown.")
@@ -36,6 +36,8 @@ def render_peek_safety_cell(part: BrokerQueues, name: str, detail: QueueDetail) 
         limit_fixed="x-delivery-limit" in arguments,
         sources=(DeadLetterSourceQueue("quorum", DEFAULT_LIMIT),) if may_be_over else (),
         exclusive_queue=detail.exclusive is True,
+        auto_delete=detail.auto_delete is True,
+        consumers=int(consumers) if consumers > 0 else 0,  # NaN if unknown
         state=detail.state or "",
     )
     look = build_peek_plan(facts)
