@@ -16,6 +16,8 @@ class AutoScanRule(models.Model):
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="auto_scan_rules")
     vhost = models.CharField(max_length=255, default="*")
     queue = models.CharField(max_length=255, default="*")
+    # Accepts `safety.DELIVERY_COUNT_RISK`.
+    raise_delivery_counts = models.BooleanField(default=False, db_default=False)
 
     class Meta:
         ordering: ClassVar[list[str]] = ["id"]
@@ -44,6 +46,8 @@ class AutoScanQueue(models.Model):
     attempted_ms = models.BigIntegerField()
     # A hash of the queue's metrics and settings before that attempt. Empty if the attempt must be repeated.
     fingerprint = models.CharField(max_length=32, blank=True, default="")
+    # Whether that attempt raised the messages' delivery counts, as the next one would.
+    raised_counts = models.BooleanField(default=False, db_default=False)
     # Why the queue is not scanned, and what would change that.
     reason = models.TextField(blank=True, default="")
     remedy = models.TextField(blank=True, default="")

@@ -69,7 +69,7 @@ def read_whole_queue(
         outcome = safety.FORBIDDEN._asdict() if is_denied else outcome | safety.FAILED._asdict()
         raise StopJob(Reason.CANCELLED) from error
     finally:
-        lease.release(attempted_ms=clock.now_ms(), **outcome)
+        lease.release(attempted_ms=clock.now_ms(), raised_counts=read.raised_counts, **outcome)
         pause_ms = budget.compute_pause_ms(read.requested, read.size)
         AutoScanSchedule.objects.filter(broker=broker).update(due_ms=clock.now_ms() + pause_ms)
     for position, message in enumerate(read.messages, 1):
@@ -81,6 +81,7 @@ class _Read:
     def __init__(self, running: RunningJob, broker: Broker, lease: leases.Lease) -> None:
         self.messages: list[Delivery] = []
         self.requested = self.size = 0
+        self.raised_counts = False
         self._running, self._broker, self._lease = running, broker, lease
         self._vhost: str = running.params["vhost"]
         self._queue: str = running.params["queue"]
@@ -92,7 +93,10 @@ class _Read:
             raise _UnsafeError(safety.REPLAYING)
         with queue_lock.lock_idle_queue(broker, vhost, queue, give_way.LEASE_MS) as hold:
             info = facts.fetch_reported_queue_info(broker, vhost, queue, budget.MAX_MESSAGES)
-            if obstacle := safety.find_obstacle_in_settings(info):
+            opted_in = any(
+                rule.matches(vhost, queue) for rule in broker.auto_scan_rules.filter(raise_delivery_counts=True)
+            )
+            if obstacle := safety.find_obstacle_in_settings(info, may_raise_counts=opted_in):
                 raise _UnsafeError(obstacle)
             with connect(facts.get_queue_amqp_address(broker, vhost, info), "Warren: automatic scan") as connection:
                 self._read_and_requeue(connection, info, hold)
@@ -113,7 +117,7 @@ class _Read:
             # Later peeks must read this far to keep the order, even if this process is killed.
             hold.record_requeued_messages(ready, ready=ready)
             hold.renew(returned=ready)
-        self.requested = ready
+        self.requested, self.raised_counts = ready, safety.raises_delivery_counts(info)
         channel.set_prefetch(ready)
         tag = channel.consume(name, tag=AUTO_SCAN_TAG.encode())
         try:

@@ -18,13 +18,13 @@ class Obstacle(NamedTuple):
     remedy: str
 
 
-_ARCHIVE: Final = "Move its messages to the archive."
+ARCHIVE_REMEDY: Final = "Move its messages to the archive."
 _RETRIES: Final = "Warren will try again."
 CONSUMERS: Final = Obstacle(
     "The queue has consumers, and a scan would withhold messages from them.", "Scans resume when it has none."
 )
-TOO_LARGE: Final = Obstacle("Reading the whole queue would exceed the budget for broker memory.", _ARCHIVE)
-TOO_SLOW: Final = Obstacle(f"Reading the whole queue takes more than {budget.MAX_HOLD_S} seconds.", _ARCHIVE)
+TOO_LARGE: Final = Obstacle("Reading the whole queue would exceed the budget for broker memory.", ARCHIVE_REMEDY)
+TOO_SLOW: Final = Obstacle(f"Reading the whole queue takes more than {budget.MAX_HOLD_S} seconds.", ARCHIVE_REMEDY)
 UNKNOWN_MEMORY: Final = Obstacle(
     "Warren can’t see the broker’s free memory, so it reads only short queues.",
     "Give Warren’s user the monitoring tag.",
@@ -35,12 +35,25 @@ FORBIDDEN: Final = Obstacle(
     "RabbitMQ denied access to the queue.", "Grant Warren’s management user the read and configure permissions on it."
 )
 REPLAYING: Final = Obstacle("A replay is using the queue.", "Scans resume when the replay ends or is canceled.")
+DELIVERY_COUNT_RISK: Final = (
+    "Before RabbitMQ 4.3, each scan raises the delivery counts in a quorum queue. If a policy change or an upgrade "
+    "later gives the queue a delivery limit, the next requeue can drop all its messages."
+)
+RAISES_COUNTS: Final = Obstacle(
+    DELIVERY_COUNT_RISK, "Use a classic queue, or accept this risk in a rule that allows raising delivery counts."
+)
 
 
-def find_obstacle_in_settings(info: QueueInfo) -> Obstacle | None:
+def raises_delivery_counts(info: QueueInfo) -> bool:
+    """Return whether even an uninterrupted scan counts as a delivery."""
+    return info.facts.queue_type == "quorum" and not get_requeue_rules(info.facts.version).is_nack_free
+
+
+def find_obstacle_in_settings(info: QueueInfo, *, may_raise_counts: bool) -> Obstacle | None:
     """Return the first of a queue's settings that makes an unattended read unsafe."""
     facts, record = info.facts, info.record
     policy, is_quorum = record.effective_policy or {}, facts.queue_type == "quorum"
+    needs_opt_in = raises_delivery_counts(info) and not may_raise_counts
     checks = (
         (
             facts.queue_type not in {"classic", "quorum"},
@@ -73,13 +86,15 @@ def find_obstacle_in_settings(info: QueueInfo) -> Obstacle | None:
         (
             build_peek_plan(facts).guard is not CrashProtection.NONE,
             f"Scans could use up the queue’s delivery limit of {facts.delivery_limit}.",
-            _explain_how_to_remove_limit(info),
+            _explain_how_to_remove_limit(info)
+            + (" A rule must also allow raising delivery counts." if needs_opt_in else ""),
         ),
         (
             is_quorum and facts.delayed_retry not in {"", "disabled"},
             "Delayed retry would delay and reorder the requeued messages.",
             "Remove the queue’s delayed-retry-type setting.",
         ),
+        (needs_opt_in, *RAISES_COUNTS),
     )
     return next((Obstacle(reason, remedy) for applies, reason, remedy in checks if applies), None)
 
@@ -88,7 +103,7 @@ def find_obstacle_in_counts(queue_type: str, ready: int, consumers: int) -> Obst
     most = budget.MAX_QUORUM_MESSAGES if queue_type == "quorum" else budget.MAX_MESSAGES
     if consumers:
         return CONSUMERS
-    return Obstacle(f"The queue has more than {most:,} messages.", _ARCHIVE) if ready > most else None
+    return Obstacle(f"The queue has more than {most:,} messages.", ARCHIVE_REMEDY) if ready > most else None
 
 
 def _explain_how_to_remove_limit(info: QueueInfo) -> str:

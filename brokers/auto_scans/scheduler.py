@@ -34,6 +34,8 @@ CHANGED_MS: Final = 15_000
 RETRY_MS: Final = 60_000
 UNCHANGED_MS: Final = 600_000
 _EMPTY_MS: Final = store.KEPT_MS // 4
+# If scans raise delivery counts, an unchanged queue is rescanned only to keep its scan from expiring.
+_RENEW_MS: Final = store.KEPT_MS * 3 // 4
 # Changed queues go first, until an unchanged queue is overdue by this long.
 _HEAD_START_MS: Final = clock.HOUR_MS
 _IDLE_MS: Final = 5_000
@@ -97,9 +99,19 @@ def _observe_covered_queues(broker: Broker, snapshot: LatestSnapshot) -> Iterato
         if not detail.is_dead_letter_queue or not any(rule.matches(queue.vhost, queue.name) for rule in rules):
             continue
         depth = ready[index] + unacked[index]
-        metrics = [depth, size[index], consumers[index] > 0, *(counter[index] for counter in counters)]
+        # A poll can see a scan's own consumer, which must not cost a quorum queue another delivery.
+        has_consumers = consumers[index] > 0 and detail.type != "quorum"
+        opted_in = any(rule.raise_delivery_counts and rule.matches(queue.vhost, queue.name) for rule in rules)
+        metrics = [depth, size[index], has_consumers, *(counter[index] for counter in counters)]
         has_replay = build_queue_lock_key(broker.pk, queue.vhost, queue.name) in in_use
-        state = (list(map(float, metrics)), has_replay, detail.type, detail.arguments, detail.effective_policy)
+        state = (
+            list(map(float, metrics)),
+            has_replay,
+            opted_in,
+            detail.type,
+            detail.arguments,
+            detail.effective_policy,
+        )
         fingerprint = hashlib.sha256(msgspec.json.encode(state, order="sorted")).hexdigest()[:32]
         # RabbitMQ doesn't count dead-lettered arrivals, so one that replaces a dropped message changes no metric.
         drops = any(key in detail.effective_policy or f"x-{key}" in detail.arguments for key in _DROPS_MESSAGES)
@@ -140,6 +152,8 @@ def _list_due_queues(broker: Broker, observed: dict[_Key, _Observation]) -> list
         else:
             has_changed = has_changed or (key not in scanned and not row.reason)
             interval_ms = CHANGED_MS if has_changed else observed[key].recheck_ms
+        if row.raised_counts and not has_changed and row.reason != safety.CONSUMERS.reason:
+            interval_ms = _RENEW_MS
         # The absolute value allows for a clock that was set back.
         if (overdue_ms := abs(now_ms - row.attempted_ms) - interval_ms) >= 0:
             ranks[row] = overdue_ms + has_changed * _HEAD_START_MS

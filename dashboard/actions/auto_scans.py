@@ -5,17 +5,21 @@ from __future__ import annotations
 from contextlib import AbstractContextManager
 
 from brokers.auto_scans.models import AutoScanRule
+from brokers.auto_scans.safety import DELIVERY_COUNT_RISK
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, AuditedAction, act
 from dashboard.accounts.rights import Role
 
 
-def add_rule(actor: Actor, broker: Broker, vhost: str, queue: str) -> AutoScanRule:
+def add_rule(actor: Actor, broker: Broker, vhost: str, queue: str, *, raise_delivery_counts: bool) -> AutoScanRule:
     """Enable automatic scans for the matching dead-letter queues. An empty pattern matches everything."""
     vhost, queue = vhost or "*", queue or "*"
-    with _audit(actor, "auto_scan_rule.add", broker, vhost, queue) as done:
-        rule, is_new = AutoScanRule.objects.get_or_create(broker=broker, vhost=vhost, queue=queue)
-        done.sentence = "" if is_new else "The rule already existed."
+    options = {"raise_delivery_counts": raise_delivery_counts}
+    with _audit(actor, "auto_scan_rule.add", broker, vhost, queue, **options) as done:
+        rule, is_new = AutoScanRule.objects.update_or_create(options, broker=broker, vhost=vhost, queue=queue)
+        done.sentence = "Added the rule." if is_new else "Replaced the rule with the same patterns."
+        if raise_delivery_counts:
+            done.sentence += f" Accepted this risk: {DELIVERY_COUNT_RISK}"
     return rule
 
 
@@ -30,6 +34,8 @@ def delete_rule(actor: Actor, rule: AutoScanRule) -> None:
         rows.filter(pk__in=uncovered).delete()
 
 
-def _audit(actor: Actor, action: str, broker: Broker, vhost: str, queue: str) -> AbstractContextManager[AuditedAction]:
-    intent = {"broker": broker.name, "vhost": vhost, "queue": queue}
+def _audit(
+    actor: Actor, action: str, broker: Broker, vhost: str, queue: str, **options: bool
+) -> AbstractContextManager[AuditedAction]:
+    intent = {"broker": broker.name, "vhost": vhost, "queue": queue, **options}
     return act(actor, action, needs=Role.ADMINISTRATOR, subject=broker.name, intent=intent)

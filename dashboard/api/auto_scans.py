@@ -11,6 +11,7 @@ from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
 from brokers.auto_scans.models import AutoScanRule
+from brokers.auto_scans.safety import DELIVERY_COUNT_RISK
 from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role
 from dashboard.actions import auto_scans as acting
@@ -37,6 +38,9 @@ class NewAutoScanRule(StrictSchema):
     broker_id: Id
     vhost: Text = Field("*", min_length=1, max_length=255)
     queue: Text = Field("*", min_length=1, max_length=255)
+    raise_delivery_counts: bool = Field(
+        default=False, description=f"Scan quorum queues despite this risk: {DELIVERY_COUNT_RISK}"
+    )
 
 
 class SavedAutoScanRule(Schema):
@@ -46,6 +50,7 @@ class SavedAutoScanRule(Schema):
     broker_id: int
     vhost: str
     queue: str
+    raise_delivery_counts: bool
 
 
 class AutoScannedQueue(Schema):
@@ -80,10 +85,13 @@ def list_rules(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
     summary="Add an automatic scan rule",
 )
 def add_rule(request: HttpRequest, body: NewAutoScanRule) -> Status[AutoScanRule]:
-    """Enable automatic scans, or return an identical rule. Requires the administrator role on all brokers."""
+    """Add a rule, or replace the one with the same patterns. Requires the administrator role on all brokers."""
     reject_unknown_params(request)
     broker = get_broker_or_404(get_api_rights(request), body.broker_id)
-    return Status(HTTPStatus.CREATED, acting.add_rule(get_api_actor(request), broker, body.vhost, body.queue))
+    rule = acting.add_rule(
+        get_api_actor(request), broker, body.vhost, body.queue, raise_delivery_counts=body.raise_delivery_counts
+    )
+    return Status(HTTPStatus.CREATED, rule)
 
 
 @router.delete(

@@ -36,11 +36,19 @@ def auto_scans_page(request: HttpRequest) -> HttpResponse:
 @require_http_methods(["GET", "POST"])
 @require_global_admin
 def add_rule(request: HttpRequest) -> HttpResponse:
-    form = AutoScanRuleForm(request.POST if request.method == "POST" else None, initial=request.GET.dict())
+    # A link can't preselect the risky option.
+    initial = {**request.GET.dict(), "raise_delivery_counts": False}
+    form = AutoScanRuleForm(request.POST if request.method == "POST" else None, initial=initial)
     if form.is_valid():
         values = form.cleaned_data
         broker = get_object_or_404(Broker, pk=values["broker"])
-        acting.add_rule(get_request_actor(request), broker, values["vhost"], values["queue"])
+        acting.add_rule(
+            get_request_actor(request),
+            broker,
+            values["vhost"],
+            values["queue"],
+            raise_delivery_counts=values["raise_delivery_counts"],
+        )
         messages.success(request, "Enabled automatic scans.")
         return redirect("pages:auto_scans")
     status = HTTPStatus.UNPROCESSABLE_ENTITY if form.is_bound else HTTPStatus.OK

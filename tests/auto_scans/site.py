@@ -34,7 +34,7 @@ class Site:
     def __init__(self, server: TestBroker, vhost: str) -> None:
         self.server, self.vhost = server, vhost
         self.broker = register_test_broker(server, "shop")
-        self.rule = AutoScanRule.objects.create(broker=self.broker, vhost=vhost)
+        self.rule = AutoScanRule.objects.create(broker=self.broker, vhost=vhost, raise_delivery_counts=True)
         self.connection = server.connect(vhost)
         self.channel = self.connection.channel()
         self.published = Counter[str]()

@@ -18,10 +18,13 @@ from brokers.messages.scans.job import start_scan
 from brokers.rabbitmq.operations.operation import Step
 from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.audit import get_startup_actor
+from dashboard.accounts.models import Role
 from dashboard.actions import operations
 from dashboard.confirmations.contract import UNCHECKED
 from dashboard.queries.operations.losses import count_messages_at_risk
 from tests.auto_scans.site import Site
+from tests.gateway.test_permissions import GatewayClient
+from tests.support.builders import make_user
 from tests.support.letters import replay, run_job_inline
 from tests.support.waiting import wait_until
 
@@ -107,3 +110,13 @@ def test_no_scan_starts_right_after_an_action(any_broker, site: Site):
     assert run_job_inline(job).state == "cancelled"
     assert site.run_due_scans() == [QUEUE]
     assert site.count_scanned(QUEUE) == 30
+
+
+def test_a_gateway_get_of_one_message_interrupts_a_scan(any_broker, site: Site):
+    site.declare(QUEUE, 30)
+    site.poll()
+    client = GatewayClient(make_user("maya", Role.ADMINISTRATOR), site.broker)
+    body = '{"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"}'
+    with hold_messages(site):
+        messages = client.call("POST", f"queues/{site.vhost}/{QUEUE}/get", body).json()
+    assert [message["properties"]["message_id"] for message in messages] == ["0"]

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from brokers.auto_scans import budget, scheduler
+from brokers import clock
+from brokers.auto_scans import budget, safety, scheduler
 from brokers.auto_scans.status import get_auto_scan_status
 from tests.auto_scans.site import Site
 from tests.support.letters import run_job_inline
@@ -59,7 +60,7 @@ def test_a_limit_that_is_set_after_scheduling_blocks_scans_until_it_is_removed(b
     site.poll()
     site.run_due_scans()
     assert ("limit of 20. Set delivery-limit to -1" in explain(site, "a.dlq")) == (broker.release >= (4, 0))
-    (job,) = site.schedule(scheduler.UNCHANGED_MS)
+    (job,) = site.schedule(clock.DAY_MS)
     broker.api("PUT", policy, {"pattern": "dlq", "definition": {"delivery-limit": 1}})
     assert run_job_inline(job).state == "cancelled"
     assert "limit of 1." in explain(site, "a.dlq")
@@ -70,7 +71,7 @@ def test_a_limit_that_is_set_after_scheduling_blocks_scans_until_it_is_removed(b
         broker.api("DELETE", policy)
     wait_until(lambda: site.run_due_scans(scheduler.UNCHANGED_MS) and not explain(site, "a.dlq"), 30, "scans resume")
     for _ in range(22):
-        assert run_job_inline(*site.schedule(scheduler.UNCHANGED_MS)).state == "done"
+        assert run_job_inline(*site.schedule(clock.DAY_MS)).state == "done"
     site.assert_intact("a.dlq")
 
 
@@ -84,3 +85,22 @@ def test_a_new_consumer_blocks_the_scan_and_the_previous_scan_stays(any_broker, 
     assert run_job_inline(job).state == "cancelled"
     assert "has consumers" in explain(site, "a.dlq")
     assert site.count_scanned("a.dlq") == 3
+
+
+def test_delivery_counts_rise_only_after_an_opt_in_and_rarely_while_unchanged(broker, site: Site):
+    counts = broker.release < (4, 3)
+    site.broker.auto_scan_rules.update(raise_delivery_counts=False)
+    site.broker.auto_scan_rules.create(queue="other", raise_delivery_counts=True)
+    site.declare("a.dlq", 3, "quorum", **{"x-max-length": 100})
+    site.poll()
+    site.run_due_scans()
+    assert explain(site, "a.dlq") == (" ".join(safety.RAISES_COUNTS) if counts else "")
+    site.broker.auto_scan_rules.update(raise_delivery_counts=True)
+    assert site.run_due_scans(scheduler.RETRY_MS) == ["a.dlq"]
+    assert site.run_due_scans(17 * clock.HOUR_MS) == ([] if counts else ["a.dlq"])
+    assert site.run_due_scans(clock.HOUR_MS) == ["a.dlq"]
+    site.publish("a.dlq", 1)
+    site.poll()
+    site.run_due_scans()
+    assert site.count_scanned("a.dlq") == 4
+    assert site.channel.basic_get("a.dlq")[1].headers.get("x-delivery-count", 0) == (3 if counts else 0)
