@@ -122,6 +122,8 @@ class FailureGroup(models.Model):
     stored_state = models.CharField(max_length=10, choices=GroupState.choices, default="", db_default="", db_index=True)
     # Since when the state applies, in Unix milliseconds.
     state_ms = models.BigIntegerField(default=0, db_default=0)
+    # When Warren set the state. A scan can detect a failure long after it began.
+    detected_ms = models.BigIntegerField(default=0, db_default=0)
 
     class Meta:
         constraints: ClassVar[list[models.BaseConstraint]] = [
@@ -139,10 +141,10 @@ class FailureGroup(models.Model):
     ) -> bool:
         """Set the state and add `event` to the history. Return False if another process changed the state first."""
         unchanged = FailureGroup.objects.filter(pk=self.pk, stored_state=self.stored_state, state_ms=self.state_ms)
-        is_updated = bool(unchanged.update(stored_state=state, state_ms=since_ms))
+        is_updated = bool(unchanged.update(stored_state=state, state_ms=since_ms, detected_ms=clock.now_ms()))
         if is_updated and event:
             self.events.create(kind=event, at_ms=clock.now_ms(), by_whom=by_whom[:150], job=job)
-        self.refresh_from_db(fields=["stored_state", "state_ms"])
+        self.refresh_from_db(fields=["stored_state", "state_ms", "detected_ms"])
         return is_updated
 
 

@@ -15,6 +15,7 @@ BACKLOG = "backlog"
 ADVICE_PREFIX, FINDING_PREFIX = "advice.", "permissions."
 # Followed by the ID of a failure group.
 FAILURE_PREFIX = "failure."
+SCANS_STOPPED = "scans_stopped"
 KEY_LENGTH = 20
 
 
@@ -40,6 +41,11 @@ class ProblemIdentity(NamedTuple):
     @property
     def is_failure_group(self) -> bool:
         return self.code.startswith(FAILURE_PREFIX)
+
+    @property
+    def is_queue_condition(self) -> bool:
+        """Whether the problem is about a queue itself, rather than about its scans."""
+        return self.kind == "queue" and not self.is_failure_group and self.code != SCANS_STOPPED
 
 
 # Health checks that are missing here use their own code.

@@ -47,9 +47,7 @@ class FiringMessageBuilder:
         self._facts, self._now_ms = facts, now_ms
         # The worst detected problem of each queue, which explains the alerts on that queue.
         self._detected = {
-            one.fault[1:4]: one
-            for one in reversed(problems)
-            if one.fault.kind == Kind.QUEUE and one.detection and not one.fault.is_failure_group
+            one.fault[1:4]: one for one in reversed(problems) if one.fault.is_queue_condition and one.detection
         }
 
     @timezone.override(dt.UTC)

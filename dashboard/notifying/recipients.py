@@ -52,9 +52,7 @@ class RecipientList:
         levels: dict[object, int] = {}
         for one in sorted((one for one in found if not one.alert), key=lambda one: one.level):
             fault = one.problem.fault
-            levels[(fault.vhost, fault.name) if fault.kind == "queue" and not fault.is_failure_group else one.key] = (
-                one.level
-            )
+            levels[(fault.vhost, fault.name) if fault.is_queue_condition else one.key] = one.level
         unused = []
         for row in self.rows:
             if row.closed_ms is not None or row.pk in current:

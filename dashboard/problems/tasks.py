@@ -19,6 +19,7 @@ from dashboard.problems.clients.leaks import find_leaks
 from dashboard.problems.clients.timeouts import find_consumer_timeouts
 from dashboard.problems.clients.unroutable import find_unroutable_messages
 from dashboard.problems.failures.occurrences import sync_failure_problems
+from dashboard.problems.failures.stopped_scans import sync_stopped_scan_problems
 from dashboard.problems.narrowing import find_access_problems
 from dashboard.problems.permissions import find_permission_problems
 from dashboard.problems.tracking import record_new_and_resolved_problems
@@ -49,6 +50,7 @@ def track() -> None:
     try:
         began = time.thread_time()
         sync_failure_problems(clock.now_ms())
+        sync_stopped_scan_problems(clock.now_ms())
         create_and_deliver_notifications(record_new_and_resolved_problems(clock.now_ms()))
         _rests_until = clock.monotonic() + min(_LONGEST_REST_S, (time.thread_time() - began) / TRACKING_SHARE)
     finally:

@@ -15,18 +15,20 @@ from brokers.alerts.channels.alertmanager.transport import build_alerts
 from brokers.alerts.delivery import send_due_notifications
 from brokers.alerts.message import deserialize_notification
 from brokers.alerts.models import Attempt, Channel, Notification
+from brokers.auto_scans import safety
 from brokers.clock import DAY_MS, now_ms
 from brokers.content.models import FailureMapping, MaskingRule
 from brokers.messages.models import FailureGroup, Scan, ScanBaseline
 from brokers.messages.replay.spec import Target
 from brokers.messages.replay.watch.follow_up import check_replay
-from brokers.messages.scans.job import ScanOutdatedError, discard_scans, refresh_scan
+from brokers.messages.scans.job import ScanOutdatedError, discard_scans, refresh_scan, start_archive_scan
 from brokers.problems.models import Occurrence
 from brokers.teams.models import Team
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.annotations.models import Annotation
 from dashboard.notifying.compose import create_due_notifications
 from dashboard.problems.failures.occurrences import sync_failure_problems
+from dashboard.problems.failures.stopped_scans import sync_stopped_scan_problems
 from dashboard.queries.alerts.problem_urls import get_problem_url
 from dashboard.queries.messages.selected import get_failure_group_url
 from tests.alerts.receivers import http_receiver, status
@@ -247,6 +249,83 @@ def test_successful_replay_of_the_last_message_resolves(scene, inbox):
     assert scene.group.state == "open"
 
 
+def test_messages_that_a_replay_left_behind_reopen_the_group_until_they_are_purged(scene):
+    scene.scan(NEW, NEW)
+    scene.fail(*[NEW] * 5)
+    time.sleep(1.1)
+    with Application(scene.shop):
+        wait_for_headline(scene.replay(first=2), "2 sent, none failed")
+    assert scene.group.state == "resolved"
+    scene.scan()
+    assert scene.group.state == "reopened"
+    assert "5 messages failed" in scene.notify()[0]["text"]
+    scene.shop.take("dead")
+    scene.scan()
+    assert scene.group.state == "open"
+
+
+def test_replay_does_not_resolve_from_a_partial_scan(scene):
+    scene.scan(NEW, NEW, limit=1)
+    with Application(scene.shop):
+        wait_for_headline(scene.replay(first=1), "1 sent, none failed")
+    assert scene.group.state == "open"
+
+
+@pytest.mark.parametrize(("targets", "state"), [(("own_queue", "nowhere"), "open"), (("nowhere", "own_queue"), "new")])
+def test_only_the_last_removal_keeps_an_empty_group_new(scene, targets, state):
+    scene.scan()
+    scene.scan(NEW, NEW)
+    for target in targets:
+        replay(scene.broker, scene.vhost, target=Target(target), first=1)
+    scene.scan()
+    assert scene.group.state == state
+
+
+def test_group_that_was_archived_unscanned_notifies_when_it_fails_again(scene):
+    scene.scan()
+    scene.fail(NEW)
+    replay(scene.broker, scene.vhost, target=Target("inbox"))
+    run_scan_jobs()
+    start_archive_scan(scene.broker, scene.vhost, "dead")
+    scene.scan()
+    assert (scene.group.state, scene.notify()) == ("open", [])
+    scene.scan(NEW)
+    assert NEW in scene.notify()[0]["text"]
+
+
+def test_failure_that_is_detected_after_a_week_notifies(scene):
+    scene.scan()
+    ScanBaseline.objects.update(scanned_ms=now_ms() - 10 * DAY_MS)
+    headers = {"x-exception-message": NEW, "x-original-exchange": "orders"}
+    properties = pika.BasicProperties(headers=headers, timestamp=(now_ms() - 9 * DAY_MS) // 1000)
+    scene.shop.channel.basic_publish("", "dead", b"1", properties)
+    scene.shop.wait("dead", 1)
+    scene.scan()
+    assert scene.group.state_ms < now_ms() - 8 * DAY_MS
+    assert "New kind of failure" in scene.notify()[0]["title"]
+
+
+def test_owner_hears_that_scans_stopped_until_they_resume(scene):
+    def notify(obstacle):
+        scene.broker.auto_scan_queues.update(**obstacle._asdict())
+        sync_stopped_scan_problems(now_ms())
+        return scene.notify()
+
+    scene.broker.auto_scan_queues.create(vhost=scene.vhost, queue="dead", attempted_ms=0)
+    too_long = safety.find_obstacle_in_counts("classic", 10_001, 0)
+    assert notify(too_long) == []
+    scene.scan()
+    assert notify(safety.CONSUMERS) == []
+    [sent] = notify(too_long)
+    assert sent["team"] == "Ops"
+    assert all(part in str(sent) for part in ("Automatic scans stopped", too_long.reason, "archive its messages"))
+    assert (
+        "Open dead letters" in Page.open(scene.admin, get_problem_url(Occurrence.objects.get().problem_identity)).text
+    )
+    assert notify(safety.REPLAYING) == []
+    assert notify(safety.Obstacle("", ""))[0]["title"].startswith("Resolved")
+
+
 def test_replay_that_fails_again_does_not_resolve(scene):
     scene.scan()
     scene.scan(NEW, NEW)
@@ -313,8 +392,22 @@ def test_other_problems_of_the_queue_neither_hide_a_group_nor_wait_for_it(db, cl
     make_webhook()
     cluster.faults["pay.a"] = "stopped"
     assert cluster.run_for_titles(150) == {"on-call": ["Warning: No consumers (pay.a on shop)"]}
-    cluster.broker.failure_groups.create(vhost="/", queue="pay.a", read_ms=0, stored_state="new", state_ms=clock.now_ms)
+    cluster.broker.failure_groups.create(vhost="/", queue="pay.a", read_ms=0).change_state("new", clock.now_ms)
     sync_failure_problems(clock.now_ms)
     assert cluster.run_for_titles(30) == {"on-call": ["Warning: New kind of failure (pay.a on shop)"]}
+    cluster.faults.clear()
+    assert cluster.run_for_titles(90) == {"on-call": ["Resolved: No consumers (pay.a on shop)"]}
+
+
+def test_other_problems_of_the_queue_do_not_hide_stopped_scans(db, clock):
+    cluster = Cluster(clock)
+    make_webhook()
+    cluster.faults["pay.a"] = "stopped"
+    cluster.run_for_titles(150)
+    place = {"vhost": "/", "queue": "pay.a"}
+    ScanBaseline.objects.create(broker=cluster.broker, **place, scanned_ms=0, is_complete=True, is_empty=True)
+    cluster.broker.auto_scan_queues.create(**place, attempted_ms=0, **safety.TOO_LARGE._asdict())
+    sync_stopped_scan_problems(clock.now_ms)
+    assert cluster.run_for_titles(90) == {"on-call": ["Warning: Automatic scans stopped (pay.a on shop)"]}
     cluster.faults.clear()
     assert cluster.run_for_titles(90) == {"on-call": ["Resolved: No consumers (pay.a on shop)"]}

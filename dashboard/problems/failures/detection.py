@@ -91,7 +91,8 @@ def update_group_states(scan: Scan) -> None:
         comparison = _Comparison(scan, before, is_continuous and not put_back.exists())
         for scanned in groups:
             _update_state(scanned, comparison)
-    unclassified.update(stored_state=GroupState.OPEN)
+    # A group that is only in the archive can still be new when it appears in the queue.
+    unclassified.filter(scanned__scan=scan).update(stored_state=GroupState.OPEN)
     baseline = {"scanned_ms": scan.scanned_ms, "version": scan.version}
     ScanBaseline.objects.update_or_create(
         baseline | {"is_complete": not scan.limit_reason, "is_empty": not groups}, **place
@@ -102,5 +103,11 @@ def _update_state(scanned: ScanGroup, comparison: _Comparison) -> None:
     group = scanned.group
     if not group.stored_state and comparison.is_new(scanned):
         group.change_state(GroupState.NEW, comparison.estimate_start_ms(scanned))
-    elif group.state == GroupState.RESOLVED and comparison.has_failed_since(scanned, group.state_ms):
-        group.change_state(GroupState.REOPENED, comparison.estimate_start_ms(scanned), GroupEvent.Kind.REOPENED)
+    elif group.state == GroupState.RESOLVED:
+        events = group.events.filter(kind__in=_STATE_EVENTS).order_by("at_ms", "pk")
+        replayed_ms = events.values_list("job__ended_ms", flat=True).last() or 0
+        # A replay resolves a group by emptying it, so any message in a later scan disproves that.
+        has_leftovers = 0 < replayed_ms <= (comparison.scan.scanned_ms or 0)
+        if has_leftovers or comparison.has_failed_since(scanned, group.state_ms):
+            since_ms = max(replayed_ms, comparison.estimate_start_ms(scanned))
+            group.change_state(GroupState.REOPENED, since_ms, GroupEvent.Kind.REOPENED)

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from fnmatch import fnmatchcase
 
-from django.db.models import Exists, OuterRef, Q
+from django.db.models import Exists, OuterRef, Q, Subquery, Value
+from django.db.models.functions import Coalesce
 
 from brokers.alerts.failure_text import find_scanned_group
 from brokers.clock import DAY_MS
@@ -35,8 +36,8 @@ _ADVICE = "Fix the cause and replay the messages, or mark the group as resolved.
 def sync_failure_problems(now_ms: int, scan: Scan | None = None) -> None:
     """Open and end problems to match the groups' states, and update the counts from `scan`."""
     # Problems are read first, so that one that another process has just opened isn't ended.
-    rows = Occurrence.objects.filter(source=Source.FAILURES, ended_ms=None).values_list("code", "pk")
-    stored = {parse_failure_group_id(code): pk for code, pk in rows}
+    rows = Occurrence.objects.filter(source=Source.FAILURES, code__startswith=FAILURE_PREFIX, ended_ms=None)
+    stored = {parse_failure_group_id(code): pk for code, pk in rows.values_list("code", "pk")}
     groups = FailureGroup.objects.filter(stored_state__in=_TITLES)
     if groups.exists():
         _clear_outdated_states(now_ms)
@@ -55,13 +56,20 @@ def sync_failure_problems(now_ms: int, scan: Scan | None = None) -> None:
 def _clear_outdated_states(now_ms: int) -> None:
     """A group stops being new or reopened after a while, or when its messages are gone for good."""
     place = {name: OuterRef(name) for name in ("broker", "vhost", "queue")}
-    complete = Scan.objects.filter(**place, is_ready=True, is_archive=False, limit_reason="")
+    complete = Scan.objects.filter(
+        **place, is_ready=True, is_archive=False, limit_reason="", scanned_ms__gte=OuterRef("state_ms")
+    )
     remaining = ScanGroup.objects.filter(group=OuterRef("pk"), scan__is_ready=True, count__gt=0)
-    kinds = GroupEvent.Kind.REPLAYED, GroupEvent.Kind.ARCHIVED
-    moved = GroupEvent.objects.filter(group=OuterRef("pk"), kind__in=kinds)
-    outdated = Q(Exists(complete), ~Exists(remaining), ~Exists(moved)) | Q(state_ms__lt=now_ms - NEW_DAYS * DAY_MS)
-    for group in FailureGroup.objects.filter(outdated, stored_state__in=_TITLES):
-        group.change_state(GroupState.OPEN, group.state_ms)
+    moves = GroupEvent.Kind.REPLAYED, GroupEvent.Kind.ARCHIVED
+    removals = GroupEvent.objects.filter(
+        group=OuterRef("pk"), kind__in=[*moves, GroupEvent.Kind.DELETED], at_ms__gte=OuterRef("state_ms")
+    )
+    last_removal = Coalesce(Subquery(removals.order_by("-at_ms", "-pk").values("kind")[:1]), Value(""))
+    gone = Q(Exists(complete), ~Exists(remaining), ~Q(last_removal__in=moves))
+    groups = FailureGroup.objects.filter(stored_state__in=_TITLES).alias(last_removal=last_removal)
+    outdated = groups.filter(gone | Q(detected_ms__lt=now_ms - NEW_DAYS * DAY_MS))
+    if outdated.exists():
+        outdated.update(stored_state=GroupState.OPEN)
 
 
 def _build_occurrence(group: FailureGroup, now_ms: int) -> Occurrence:
@@ -114,6 +122,6 @@ def _describe_ending(group_id: int, now_ms: int) -> str:
         return f"Replay {event.job_id} succeeded." if event and event.job_id else "The group was marked as resolved."
     if group and group.silenced:
         return "The group was silenced."
-    if group and group.state_ms < now_ms - NEW_DAYS * DAY_MS:
+    if group and group.detected_ms < now_ms - NEW_DAYS * DAY_MS:
         return f"After {NEW_DAYS} days, the failure is no longer new. It may still be happening."
     return "The group has no messages left."

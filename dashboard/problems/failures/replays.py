@@ -49,6 +49,8 @@ def _list_emptied_groups(job: Job, spec: Spec) -> list[FailureGroup]:
     """Return a replay's unresolved groups that have no messages left, unless their state changed after it started."""
     place = Q(broker_id=job.broker_id, vhost=spec.vhost, queue=spec.queue)
     scans = Scan.objects.filter(place, is_ready=True, expires_ms__gt=clock.now_ms(), is_archive__in={False, spec.inbox})
+    if any(scan.limit_reason for scan in scans):
+        return []  # A partial scan can't show that no messages are left.
     try:
         for scan in scans:
             refresh_scan(scan)
