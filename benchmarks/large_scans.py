@@ -2,7 +2,8 @@
 
 For each size, starts a broker and `manage.py up`, and fills one classic queue with that many Spring failures and 19
 more queues with 500 each. The broker gets 400 MB of headroom. Warren then scans the queues, moves the large one to the
-archive, and finds and replays its newest message. Memory is the peak growth of Warren's processes together (PSS).
+archive, and finds and replays its newest message. Memory is the peak growth of Warren's processes together, without the
+128 MiB of the database file that SQLite maps (anonymous PSS).
 """
 
 from __future__ import annotations
@@ -166,4 +167,8 @@ class _User:
         print(f"{name:<30}{self.seconds[name]:>8.2f} s{sum(grown.values()):>+8} MB  {grown}", flush=True)
 
     def _read_memory(self) -> dict[str, float]:
-        return {name: process.memory_full_info().pss / 1e6 for name, process in self._server.children().items()}
+        return {name: _read_anonymous_mb(pid) for name, pid in self._server.child_pids().items()}
+
+
+def _read_anonymous_mb(pid: int) -> float:
+    return int(Path(f"/proc/{pid}/smaps_rollup").read_text().split("Pss_Anon:")[1].split()[0]) * 1024 / 1e6

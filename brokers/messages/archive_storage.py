@@ -124,16 +124,23 @@ def get_unacknowledged_messages(broker: Broker, vhost: str, queue: str) -> Query
     return InboxLetter.objects.filter(broker=broker, vhost=vhost, queue=queue, acknowledged=False).order_by("id")
 
 
-def load_possible_redeliveries(broker: Broker, vhost: str, queue: str) -> list[InboxLetter]:
-    """Return the archived messages that the broker may redeliver. Their bodies and properties are deferred.
+def update_in_batches(messages: QuerySet[InboxLetter], **changes: bool) -> None:
+    """Use small transactions, because SQLite rewrites each whole row while other writers wait."""
+    ids = list(messages.values_list("pk", flat=True))
+    for first in range(0, len(ids), 900):
+        InboxLetter.objects.filter(pk__in=ids[first : first + 900]).update(**changes)
+
+
+def load_possible_redeliveries(broker: Broker, vhost: str, queue: str) -> set[bytes]:
+    """Return the digests of the archived messages that the broker may redeliver.
 
     As a side effect, their `read_since` flag is set, so that they can be told apart from messages archived later.
     """
     rows = get_unacknowledged_messages(broker, vhost, queue)
-    messages = list(rows.defer("properties", "body"))
-    if messages:
-        rows.filter(read_since=None).update(read_since=True)
-    return messages
+    digests = set(map(bytes, rows.values_list("digest", flat=True).iterator()))
+    if digests:
+        update_in_batches(rows.filter(read_since=None), read_since=True)
+    return digests
 
 
 def restore_unconfirmed_messages(broker: Broker, vhost: str, queue: str) -> None:

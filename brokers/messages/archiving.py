@@ -292,7 +292,7 @@ class _Archiver:
         self._hold.record_requeued_messages(max(0, self._hold.requeued_count - len(taken.ids) - taken.again))
         if ready is not None and len(taken.ids) + taken.again >= ready:
             rows = archive_storage.get_unacknowledged_messages(self._broker, self._vhost, self._queue)
-            rows.filter(read_since=True).update(acknowledged=True)
+            archive_storage.update_in_batches(rows.filter(read_since=True), acknowledged=True)
 
     def _handle_delivered_message(self, reader: Reader, consumer: ConsumerChannel, message: Delivery) -> None:
         times = archive_storage.read_delivery_count(message)

@@ -87,7 +87,11 @@ class InboxLetter(models.Model):
     class Meta:
         indexes: ClassVar[list[models.Index]] = [
             models.Index(fields=["broker", "vhost", "queue", "place", "id"], name="inbox_queue"),
-            models.Index(fields=["place", "broker"], name="inbox_place"),
+            models.Index(fields=["broker", "vhost", "queue", "taken_ms"], name="inbox_taken"),
+            # Every read of a queue looks for these rows.
+            models.Index(
+                fields=["broker", "vhost", "queue"], condition=models.Q(acknowledged=False), name="inbox_unacked"
+            ),
         ]
 
 
@@ -178,6 +182,7 @@ class GroupEvent(models.Model):
         REPLAYED = "replayed"
         ARCHIVED = "archived"
         DELETED = "deleted"
+        PUT_BACK = "put_back"
         CAME_BACK = "came_back"
         RESOLVED = "resolved"
         UNRESOLVED = "unresolved"

@@ -57,12 +57,12 @@ class QueueLock:
     """An exclusive lock for reading a queue.
 
     If a previous holder was interrupted while archiving, some messages may be in both the archive and the queue.
-    `in_doubt` lists those messages.
+    `in_doubt` has the digests of those messages.
     """
 
     def __init__(self, broker: Broker, row: QueueHold, lease: Lease) -> None:
         self.broker = broker
-        self.in_doubt: Sequence[InboxLetter] = ()
+        self.in_doubt: set[bytes] = set()
         # The number of messages that were saved from the safety queue to the archive.
         self.rescued = 0
         # While this is true, health checks attribute the queue's requeues to Warren.
@@ -94,8 +94,7 @@ class QueueLock:
 
     def build_archive_note(self, message: Delivery, why: str) -> str:
         """Return a note that explains why a message was archived, with a warning if it may be a duplicate."""
-        message_digest = hash_message(message)
-        is_double = message.redelivered and any(bytes(row.digest) == message_digest for row in self.in_doubt)
+        is_double = message.redelivered and hash_message(message) in self.in_doubt
         return f"{why} {archive_storage.MAY_BE_DOUBLE}" if is_double else why
 
     def try_renew(self, **changes: object) -> bool:
@@ -231,9 +230,8 @@ def lock_queue(broker: Broker, vhost: str, queue: str, *, job_id: int | None = N
         # After a clean exit the connection is closed, so the broker has received every ack. Messages in doubt stay in
         # doubt, because only archiving can detect whether they were redelivered.
         if hold.try_renew():
-            archive_storage.get_unacknowledged_messages(broker, vhost, queue).filter(read_since=None).update(
-                acknowledged=True
-            )
+            unacknowledged = archive_storage.get_unacknowledged_messages(broker, vhost, queue)
+            archive_storage.update_in_batches(unacknowledged.filter(read_since=None), acknowledged=True)
     finally:
         hold.release()
 
@@ -311,8 +309,7 @@ def release_abandoned_locks() -> int:
         lease = leases.acquire_lease(QueueHold.objects.filter(pk=row.pk), LEASE_MS)
         if lease is not None:
             hold = QueueLock(row.broker, row, lease)
-            messages = archive_storage.get_unacknowledged_messages(row.broker, row.vhost, row.queue)
-            hold.in_doubt = list(messages.defer("properties", "body"))
+            hold.in_doubt = archive_storage.load_possible_redeliveries(row.broker, row.vhost, row.queue)
             hold.release()
             left += QueueHold.objects.filter(pk=row.pk).exclude(policy="", safety_queue="").exists()
     return left

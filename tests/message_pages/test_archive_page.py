@@ -55,6 +55,7 @@ def test_archived_messages_can_be_returned_to_their_queue(here: Broker, vhost: s
     assert "No archived messages are left" in page.follow("Put back 9…").press("Put back").text
     shop.wait("dead", 9)
     assert scan_queue(here, vhost).groups.count() == here.failure_groups.count() == 2
+    assert "3 put back" in page.follow("CardRefused: card … is not valid").text
 
 
 def test_actions_ignore_messages_archived_after_the_page_loaded(here: Broker, vhost: str, shop: Shop) -> None:

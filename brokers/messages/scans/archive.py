@@ -5,8 +5,6 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from django.db.models import Count
-
 from brokers import clock
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.services import BusyError
@@ -34,8 +32,12 @@ class Archive(NamedTuple):
 
 def list_archives(broker_id: int | None = None, vhost: str = "", queue: str = "") -> list[Archive]:
     filters = {name: value for name, value in {"broker_id": broker_id, "vhost": vhost, "queue": queue}.items() if value}
-    counts = get_stored_messages().filter(**filters).values_list("broker_id", "vhost", "queue").annotate(Count("pk"))
-    return [Archive(*row) for row in counts]
+    rows = get_stored_messages().filter(**filters)
+    # Counting each queue's range of the index is much faster than grouping all rows.
+    return [
+        Archive(place["broker_id"], place["vhost"], place["queue"], rows.filter(**place).count())
+        for place in rows.values("broker_id", "vhost", "queue").distinct()
+    ]
 
 
 def update_archive_scans() -> None:

@@ -120,7 +120,7 @@ def _compute_removals_fingerprint(scan: Scan) -> str:
     else:
         pages = LedgerPage.objects.filter(job__in=_get_replays_since_scan(scan).values("pk"))
         state = pages.aggregate(Max("pk"), Max("settled_ms"), Count("settled_ms"))
-        state |= _get_archived_messages(scan).aggregate(archived=Max("pk"))
+        state["archived"] = _get_archived_messages(scan).order_by("taken_ms", "pk").values_list("pk").last()
     return REMOVALS_FORMAT + blake2b(repr(state).encode(), digest_size=15).hexdigest()
 
 
@@ -156,7 +156,7 @@ def _iter_queue_removals(scan: Scan, index: ScanIndex) -> Iterator[tuple[Removal
         return
     counted = DigestMatcher(index, is_archived_by_job)
     batches: dict[str, tuple[Removal, list[int]]] = {}
-    archived = _get_archived_messages(scan).filter(taken_ms__gt=scan.scanned_ms).order_by("pk")
+    archived = _get_archived_messages(scan).filter(taken_ms__gt=scan.scanned_ms).order_by("taken_ms", "pk")
     for taken_ms, by_whom, stored, rescue in archived.values_list(
         "taken_ms", "taken_by", "digest", "rescue_digest"
     ).iterator():
