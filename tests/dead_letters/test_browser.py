@@ -40,7 +40,7 @@ def test_page_updates_live_as_dead_letters_arrive(
     server = shop_dashboard
     sign_in_page(page, server)
     page.goto(f"{server.url}/dead-letters")
-    row = page.locator("tbody tr", has_text=graves)
+    row = page.locator("tbody tr[data-row]", has_text=graves)
     expect(row).to_be_visible(timeout=SLOW)
     expect(row.locator("td").nth(1)).to_have_text("3", timeout=SLOW)
     expect(row).to_contain_text(work)

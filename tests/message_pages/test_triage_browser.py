@@ -56,7 +56,7 @@ def test_user_can_replay_delete_and_edit_scanned_messages(
         for exception, message, count in reversed(KINDS):
             page.goto(queue_url)
             page.get_by_role("link", name=exception.rpartition(".")[2]).click()
-            expect(page.locator(".group__error")).to_contain_text(message.partition("{}")[0])
+            expect(page.locator(".group__error")).to_contain_text(re.sub(r"[\w-]*{}\S*", "…", message))
             expect(page.get_by_role("link", name=f"Replay {count:,}…")).to_be_visible()
         library_snapshot = page.get_by_text("NioSocketImpl.java").filter(visible=True)
         expect(library_snapshot).to_have_count(0)

@@ -57,7 +57,7 @@ def test_partial_scan_offers_the_archive_and_asks_first(row, vhost):
     page = Page.open(signed_in(make_user("a", Role.ADMINISTRATOR)), build_queue_url(row, vhost))
     assert f"only the first {scan.count} of 3,000 messages" in page.text
     assert "could cause a memory alarm" in page.text
-    assert "Archive" in page.follow("Move to archive…").text
+    assert "Move 3,000 messages to the archive?" in page.follow("Move to archive…").text
     assert not InboxLetter.objects.exists()
     job = replay(row, vhost, target=Target("inbox"))
     assert (job.state, InboxLetter.objects.count()) == ("done", COUNT)

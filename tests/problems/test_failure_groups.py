@@ -9,7 +9,6 @@ from ipaddress import ip_network
 import pika
 import pytest
 from django.apps import apps
-from django.template.loader import render_to_string
 
 from brokers.alerts.channels.alertmanager.transport import build_alerts
 from brokers.alerts.delivery import send_due_notifications
@@ -126,9 +125,9 @@ def test_owner_gets_exception_count_deploy_and_link_once(scene, settings):
     assert (sent["team"], sent["link"]) == ("Pay", f"http://warren.test{scene.url}")
     for part in (NEW, "2 messages failed in work", "after the deploy “pay 2.15”"):
         assert part in sent["text"]
-    assert "New" in render_to_string("letters/group_state.html", {"group": scene.group})
-    button = render_to_string("letters/group_resolve.html", {"group": scene.group})
-    assert scene.url.replace("?", "/resolve?").replace("&", "&amp;") in button
+    page = Page.open(signed_in(make_user("reader", Role.ADMINISTRATOR)), scene.url)
+    assert " New " in page.text
+    assert page.fields("Mark resolved")["resolved"] == "1"
     settings.WARREN_REMIND_HOURS = 0.001
     scene.scan(NEW)
     assert scene.notify() == []
