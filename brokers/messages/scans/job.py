@@ -122,6 +122,7 @@ def run_scan(running: RunningJob) -> None:
                 index.revision = get_next_revision(outdated, running)
                 index.reads[index.revision] = outdated.scanned_ms or 0
                 analyze_scan(outdated, Draft(index), running)
+                exclude_removed_messages_from_scan(outdated)
         return
     # Each read of a queue can count toward a delivery limit, so a resumed job doesn't repeat it.
     is_resumed = "scan" in running.progress and not running.params.get("archive")
