@@ -16,11 +16,11 @@ from brokers.rabbitmq.amqp.frames import HEADER_OVERHEAD
 from brokers.rabbitmq.amqp.properties import decode_headers, decode_properties, edit_properties, get_raw_headers
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.capabilities import parse_major_minor_version
-from brokers.rabbitmq.deaths import build_origin_headers, find_message_origin
+from brokers.rabbitmq.deaths import FAILED_IN, build_origin_headers, find_message_origin
 
 _MIB: Final = 1 << 20
 _OFFSET: Final = b"x-stream-offset"
-_HISTORY: Final = frozenset({DEATH, DEATHS})
+_HISTORY: Final = frozenset({DEATH, DEATHS, FAILED_IN})
 _COPIES: Final = frozenset({b"CC", b"BCC"})
 _EXPIRATION: Final = re.compile(rb"\+?[0-9]{1,18}")
 # Ten years. A larger value makes the broker close the channel (measured on 3.10, 4.0 and 4.3).

@@ -23,7 +23,7 @@ def test_user_can_complete_a_replay_after_a_dry_run(
         sign_in_page(page, server)
         # Depth is polled before definitions, so wait until the queue is detected as a dead-letter queue.
         page.goto(f"{server.url}/dead-letters")
-        expect(page.locator("tbody tr", has_text=vhost)).to_be_visible(timeout=120_000)
+        expect(page.locator("tbody tr[data-row]", has_text=vhost)).to_be_visible(timeout=120_000)
         page.goto(f"{server.url}/brokers/1/replay?vhost={vhost}&queue=dead")
         page.get_by_label("Test batch (optional)").fill("5")
         # Slow enough that the replay is still running when the test opens the cancel dialog.
