@@ -36,6 +36,19 @@ _INSTANCE: Final = re.compile(
     rf"{_UUID}|{_POD}|(?<![0-9a-zA-Z])(?:(?=[a-f]*[0-9])[0-9a-f]{{6,}}|[0-9]+)(?![0-9a-zA-Z])"
 )
 _CLIENT_LENGTH: Final = 120
+SEPARATOR: Final = "[._:/-]"
+_SEPARATOR: Final = re.compile(SEPARATOR)
+_POD_SUFFIX: Final = re.compile(_POD)
+
+
+def list_name_prefixes(name: str) -> list[str]:
+    """Return `a`, `a.b` and `a.b-c` for the name `a.b-c`."""
+    return [*(name[: match.start()] for match in _SEPARATOR.finditer(name, 1)), name]
+
+
+def remove_pod_suffix(name: str) -> str:
+    """Replace the random part of a Kubernetes pod's name with `*`."""
+    return _POD_SUFFIX.sub("-*", name)
 
 
 def escape_name(name: str) -> str:
