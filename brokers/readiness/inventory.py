@@ -16,6 +16,7 @@ from brokers.rabbitmq.clients import format_protocol
 from brokers.rabbitmq.decoding import decode_list
 from brokers.rabbitmq.errors import ResponseError
 from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.permissions.expression import parse_version
 from brokers.rabbitmq.structs import ApiStruct, Binding, Consumer, Exchange, FeatureFlag, Node, Policy, Queue
 
 S = TypeVar("S", bound=ApiStruct)
@@ -118,7 +119,7 @@ def read_inventory(api: Management, management: Management) -> Inventory:
     )
 
     versions = [inventory.version, *(node.version for node in inventory.nodes)]
-    inventory.version = min(filter(parse_major_minor_version, versions), key=parse_major_minor_version, default="")
+    inventory.version = min(filter(parse_major_minor_version, versions), key=parse_version, default="")
     if api.whoami().tag_set.isdisjoint({"monitoring", "administrator"}):
         inventory.gaps.append(
             UncheckedItem("Other users' clients", "The monitoring user doesn't have the monitoring tag.")

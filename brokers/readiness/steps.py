@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
+from brokers.rabbitmq.permissions.decision import PASSIVE_DECLARE_CHECKED_SINCE
+from brokers.rabbitmq.permissions.expression import parse_version
 from brokers.readiness.inventory import Inventory
 from brokers.readiness.releases import Release, Series, find_upgrade_path, format_release
 
@@ -73,12 +75,16 @@ _MANUAL_CHECKS: Final = (
         (*_MQTT, "rabbitmq_amqp1_0"),
     ),
     ManualCheck((4, 1), "The default MQTT packet size limit drops from 256 MiB to 16 MiB.", _MQTT),
-    ManualCheck((4, 2), "A passive declaration requires configure, write or read permission on the queue or exchange."),
     ManualCheck((4, 2), "AMQP 1.0 messages without a header section are no longer durable."),
     ManualCheck(
         (4, 2),
         "The rabbitmq_raft metrics have new names. Update your Prometheus alerts and dashboards.",
         ("rabbitmq_prometheus",),
+    ),
+    ManualCheck(
+        PASSIVE_DECLARE_CHECKED_SINCE,
+        "A passive declaration requires configure, write or read permission on the queue or exchange. 4.2.6 and 4.3.0 "
+        "accept only configure. Check this before you install the latest 4.2 patch release.",
     ),
     ManualCheck(
         (4, 3), "The cluster_partition_handling setting has no effect. A majority of the nodes must be online."
@@ -89,7 +95,7 @@ _MANUAL_CHECKS: Final = (
 
 
 def list_manual_checks(inventory: Inventory, target: Series) -> list[ManualCheck]:
-    """Return the manual checks that apply to an upgrade to `target`.
+    """Return the manual checks that apply to an upgrade to the latest patch release of `target`.
 
     A check that concerns a plugin is included if that plugin is enabled, or if the list of enabled plugins is unknown.
     """
@@ -97,7 +103,8 @@ def list_manual_checks(inventory: Inventory, target: Series) -> list[ManualCheck
     return [
         check
         for check in _MANUAL_CHECKS
-        if inventory.release < check.since <= target.release
+        if parse_version(inventory.version) < check.since
+        and check.since[:2] <= target.release
         and not (check.plugins and plugins and plugins.isdisjoint(check.plugins))
     ]
 

@@ -6,7 +6,7 @@ import msgspec
 
 from brokers.rabbitmq.permissions.decision import decide_access
 from brokers.rabbitmq.permissions.model import Definitions, build_access_index
-from brokers.rabbitmq.permissions.question import parse_access_question
+from brokers.rabbitmq.permissions.question import Question, parse_access_question
 from tests.access.permission_oracle import PermissionOracle
 from tests.support.brokers import TestBroker
 from tests.support.cases import all_cases
@@ -65,3 +65,21 @@ def test_decision_includes_its_reason(question: dict[str, str], allowed: bool, w
     )
     assert answer.allowed is allowed
     assert why in " ".join(answer.why)
+
+
+@all_cases(
+    ("versions", "expected"),
+    [
+        (("3.10.8", "4.1.0", "4.2.5"), {"nothing", "configure", "write", "read"}),
+        (("4.2.6", "4.3.0"), {"configure"}),
+        (("4.2.7", "4.2.10", "4.3.1", ""), {"configure", "write", "read"}),
+    ],
+)
+def test_passive_declare_depends_on_the_patch_release(versions: tuple[str, ...], expected: set[str]) -> None:
+    users = ("nothing", "configure", "write", "read")
+    rows = [{"user": user, "vhost": "/", "configure": "", "write": "", "read": "", user: ".*"} for user in users]
+    definitions = {"users": [{"name": user} for user in users], "vhosts": [{"name": "/"}], "permissions": rows}
+    for version in versions:
+        access = build_access_index(msgspec.convert(definitions, Definitions), version)
+        questions = [Question(user, "/", "queue.declare", queue="jobs", passive=True) for user in users]
+        assert {one.user for one in questions if decide_access(access, one).allowed} == expected, version

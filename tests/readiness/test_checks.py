@@ -112,6 +112,16 @@ def test_checks_for_disabled_plugins_are_omitted():
     assert not mentions_mqtt("rabbitmq_management")
 
 
+def test_passive_declare_check_is_listed_until_the_patch_release_that_added_it():
+    def is_listed(version: str, target: str) -> bool:
+        return any("passive" in check.text for check in list_manual_checks(Inventory(version=version), BY_NAME[target]))
+
+    assert is_listed("4.1.3", "4.2")
+    assert is_listed("4.2.5", "4.3")
+    assert not is_listed("4.2.6", "4.3")
+    assert not is_listed("4.0.5", "4.1")
+
+
 def test_operator_policy_is_matched_to_queues_by_its_pattern():
     queues = [Queue(vhost="/", name=name, type="quorum") for name in ("limited", "other")]
     policy = Policy(vhost="/", name="cap", pattern="^limited", apply_to="queues", definition={"delivery-limit": 5})

@@ -16,6 +16,7 @@ from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, AccessIndex, Pe
 from brokers.rabbitmq.permissions.question import Question
 
 CONFIGURE, WRITE, READ = "configure", "write", "read"
+PASSIVE_DECLARE_CHECKED_SINCE: Final = (4, 2, 6)
 _DLX, _AE = "x-dead-letter-exchange", "alternate-exchange"
 # Only these operations strip line breaks from names.
 _STRIPS: Final = frozenset({"declare", "delete", "bind", "unbind"})
@@ -86,6 +87,17 @@ def decide_access(access: AccessIndex, question: Question) -> AccessDecision:
     return AccessDecision(True, why or ("No other permission is required.",))
 
 
+def list_passive_declare_permissions(rabbitmq: str) -> tuple[str, ...]:
+    """Return the permissions that allow a passive declare on this RabbitMQ version. Any one of them is enough.
+
+    The result is empty if the version doesn't check passive declares. An unknown version counts as the latest.
+    """
+    version = parse_version(rabbitmq)
+    if version < PASSIVE_DECLARE_CHECKED_SINCE:
+        return ()
+    return (CONFIGURE,) if version in {(4, 2, 6), (4, 3, 0)} else (CONFIGURE, WRITE, READ)
+
+
 def _is_direct_reply_to(question: Question) -> bool:
     return question.queue == _REPLY_TO and question.operation in {"basic.consume", "queue.declare"}
 
@@ -130,11 +142,8 @@ def _iter_checks_for_declaration(
     access: AccessIndex, question: Question, area: str, name: str
 ) -> Iterator[PermissionCheck]:
     if question.passive:
-        version = parse_version(access.rabbitmq)
-        if version < (4, 1):
-            return
-        narrow = version < (4, 2, 7) or version == (4, 3, 0)
-        yield PermissionCheck((CONFIGURE,) if narrow else (CONFIGURE, WRITE, READ), area, name)
+        if permissions := list_passive_declare_permissions(access.rabbitmq):
+            yield PermissionCheck(permissions, area, name)
         return
     if area == "exchange":
         _reject_default_exchange(name)
