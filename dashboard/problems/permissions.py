@@ -14,7 +14,11 @@ from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.registry.models import Broker
 from dashboard.problems.checks import CheckResult
 from dashboard.queries.access.all_findings import compute_all_security_findings, merge_usage_findings
-from dashboard.queries.access.findings import build_query_string_for_fix, get_finding_key
+from dashboard.queries.access.findings import (
+    build_query_string_for_fix,
+    build_query_string_for_suggestion,
+    get_finding_key,
+)
 from dashboard.queries.access.index import PermissionIndex
 
 _TITLES = {
@@ -25,6 +29,7 @@ _TITLES = {
     "half_anchored": "Permission is only partly anchored",
     "invalid": "Invalid permission expression",
     "no_access": "User has no access",
+    "other_queues": "User has access to other queues",
     "shared_account": "User is shared by several applications",
     "topic_slash": "Slash in a topic permission",
     "unanchored": "Permission is not anchored",
@@ -44,18 +49,20 @@ def find_permission_problems(broker: Broker, _now_ms: int) -> CheckResult:
     """
     index = PermissionIndex(definitions.fetch_users_and_permissions(broker), broker=broker)
     findings = merge_usage_findings(index, compute_all_security_findings(index))
-    edit_url, accept_url = (reverse(f"pages:access_{name}", args=[broker.pk]) for name in ("edit", "accept"))
-    return CheckResult([_build_problem_record(broker, index, finding, edit_url, accept_url) for finding in findings])
+    urls = {name: reverse(f"pages:access_{name}", args=[broker.pk]) for name in ("edit", "suggestion", "accept")}
+    return CheckResult([_build_problem_record(broker, index, finding, urls) for finding in findings])
 
 
 def _build_problem_record(
-    broker: Broker, index: PermissionIndex, finding: AccessFinding, edit_url: str, accept_url: str
+    broker: Broker, index: PermissionIndex, finding: AccessFinding, urls: dict[str, str]
 ) -> Occurrence:
     # PostgreSQL can't store NUL, which RabbitMQ allows in names.
     vhost, user, detail = (text.replace("\0", "\ufffd") for text in (finding.vhost, finding.user, finding.says))
     identity, edit = get_finding_key(finding), build_query_string_for_fix(index, finding)
-    links = [["Fix…", f"{edit_url}?{edit}"]] if edit else []
-    links.append(["Accept risk…", f"{accept_url}?{urlencode(dict(zip(KEY, identity, strict=True)))}"])
+    links = [["Fix…", f"{urls['edit']}?{edit}"]] if edit else []
+    if suggestion := build_query_string_for_suggestion(finding):
+        links.append(["Suggest permissions…", f"{urls['suggestion']}?{suggestion}"])
+    links.append(["Accept risk…", f"{urls['accept']}?{urlencode(dict(zip(KEY, identity, strict=True)))}"])
     return Occurrence.from_identity(
         ProblemIdentity(
             broker.pk, "user" if user else "broker", vhost, user, build_problem_code_for_permission_issue(identity)

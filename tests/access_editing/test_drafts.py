@@ -22,6 +22,7 @@ from brokers.series.metrics import Kind
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 
 VHOSTS = ("a", "b", "c")
+CAN = "The user can read, purge or delete every queue there."
 ALL = {"configure": ".*", "write": ".*", "read": ".*"}
 
 
@@ -47,9 +48,9 @@ def build_draft(*edits: dict[str, Any]) -> PlanDraft:
 def test_preview_still_warns_about_a_partly_fixed_problem() -> None:
     preview = build_draft({"operation": "clear_permissions", "user": "app", "vhost": "a"}).preview
     assert preview.solved == ()
-    assert [one.says for one in preview.warnings] == ["app has full permissions in 2 vhosts: b, c."]
+    assert [one.says for one in preview.warnings] == [f"app has full permissions in 2 vhosts: b, c. {CAN}"]
     preview = build_draft({"operation": "clear_permissions", "user": "app", "vhost": ["a", "b", "c"]}).preview
-    assert preview.solved == ("app has full permissions in 3 vhosts: a, b, c.",)
+    assert preview.solved == (f"app has full permissions in 3 vhosts: a, b, c. {CAN}",)
 
 
 def test_preview_warns_if_warren_would_lose_vhost_access() -> None:

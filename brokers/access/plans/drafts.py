@@ -191,8 +191,9 @@ def _build_access_index_for_users(
     """
 
     def build_permission_row(key: Key, value: Value) -> PermissionRow:
-        counts = (key.user, key.vhost) in changed or has_full_permissions(value)
-        return PermissionRow(key.user, key.vhost, **(value if counts else _NOTHING))
+        row = PermissionRow(key.user, key.vhost, **value)
+        counts = (key.user, key.vhost) in changed or has_full_permissions(row, access.engine)
+        return row if counts else PermissionRow(key.user, key.vhost, **_NOTHING)
 
     # One finding covers all administrators, so keep them all.
     relevant = {

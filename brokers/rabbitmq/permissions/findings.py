@@ -5,14 +5,15 @@ from __future__ import annotations
 import hashlib
 import json
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final
 
 from brokers import clock
-from brokers.rabbitmq.permissions.expression import EVERY_NAME, Engine, match_expression
+from brokers.rabbitmq.permissions.expression import Engine, match_expression
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, AccessIndex, PermissionRow
+from brokers.rabbitmq.permissions.reach import matches_every_name
 
 PERMISSIONS: Final = ("configure", "write", "read")
 _PLAIN: Final = re.compile(r"[\w./:-]+")
@@ -39,7 +40,8 @@ class AccessFinding:
     """A problem found in a broker's users or permissions.
 
     If the problem is in a permission regex, `expression` is that regex and `fix` may suggest a replacement. If it
-    affects several users or vhosts, `names` lists them.
+    affects several users or vhosts, `names` lists them. If it is about a whole permission entry, `patterns` has the
+    entry's three regexes.
     """
 
     code: str
@@ -51,11 +53,13 @@ class AccessFinding:
     expression: str = ""
     fix: str = ""
     names: tuple[str, ...] = ()
+    patterns: tuple[str, ...] = ()
 
     @property
     def names_digest(self) -> str:
-        """A hash of `names` that is short enough for a URL, or an empty string if there are no names."""
-        return hashlib.sha256(json.dumps(self.names).encode()).hexdigest()[:32] if self.names else ""
+        """A short hash of `names` or `patterns`, or "" without either. An accepted risk reopens when it changes."""
+        scope = self.names or self.patterns
+        return hashlib.sha256(json.dumps(scope).encode()).hexdigest()[:32] if scope else ""
 
 
 def audit_permissions(access: AccessIndex) -> list[AccessFinding]:
@@ -77,9 +81,9 @@ def _get_severity_sort_key(finding: AccessFinding) -> tuple[int | str, ...]:
     return -list(FindingSeverity).index(finding.severity), finding.code, finding.user, finding.vhost, finding.permission
 
 
-def has_full_permissions(row: Mapping[str, str]) -> bool:
+def has_full_permissions(row: PermissionRow, engine: Engine) -> bool:
     """Return whether the configure, write and read expressions all match every name."""
-    return all(row[permission] in EVERY_NAME for permission in PERMISSIONS)
+    return all(matches_every_name(text, engine) for text in (row.configure, row.write, row.read))
 
 
 def _audit_users(access: AccessIndex) -> Iterator[AccessFinding]:
@@ -94,7 +98,7 @@ def _audit_users(access: AccessIndex) -> Iterator[AccessFinding]:
     everything: dict[str, list[str]] = {}
     for (name, vhost), row in access.rows.items():
         reached.setdefault(name, []).append(vhost)
-        if has_full_permissions({permission: getattr(row, permission) for permission in PERMISSIONS}):
+        if has_full_permissions(row, access.engine):
             everything.setdefault(name, []).append(vhost)
     for name, user in sorted(access.users.items()):
         vhosts = reached.get(name, [])
@@ -117,7 +121,7 @@ def _audit_users(access: AccessIndex) -> Iterator[AccessFinding]:
         open_ = sorted(everything.get(name, ()))
         if open_ and "administrator" not in user.tag_list:
             where = f"vhost {open_[0]}" if len(open_) == 1 else f"{len(open_)} vhosts: {format_name_list(open_)}"
-            says = f"{name} has full permissions in {where}."
+            says = f"{name} has full permissions in {where}. The user can read, purge or delete every queue there."
             severity = FindingSeverity.NOTICE if len(open_) == 1 else FindingSeverity.WARNING
             yield AccessFinding("everything", severity, says, user=name, names=tuple(open_))
 
@@ -126,7 +130,7 @@ def _audit_expression(
     access: AccessIndex, row: PermissionRow, permission: str, names: Sequence[str]
 ) -> Iterator[AccessFinding]:
     text = getattr(row, permission)
-    if not text or text in EVERY_NAME:
+    if not text or matches_every_name(text, access.engine):
         return
     where = f"{row.user} in {row.vhost}: {permission} {_quote_regex_for_display(text)}"
     template = AccessFinding("", FindingSeverity.WARNING, "", row.user, row.vhost, permission, text)

@@ -45,6 +45,7 @@ _NO_ANSWER = 3
 _MISUSED = 2
 _LONGEST_QUESTION = 1_000_000
 _VERSION = re.compile(r"[0-9]+(\.[0-9]+)*([-+~].*)?", re.ASCII)
+_FINDING_FIELDS = ("code", "severity", "says", "user", "vhost", "permission", "expression", "fix", "names")
 
 
 class Command(WarrenCommand):
@@ -215,8 +216,9 @@ class Command(WarrenCommand):
 
     def _print_findings(self, findings: list[AccessFinding], fail_on: str | None, *, as_json: bool) -> None:
         for finding in findings:
+            fields = {name: getattr(finding, name) for name in _FINDING_FIELDS}
             self.stdout.write(
-                msgspec.json.encode(finding).decode() if as_json else f"{finding.severity.capitalize()}: {finding.says}"
+                msgspec.json.encode(fields).decode() if as_json else f"{finding.severity.capitalize()}: {finding.says}"
             )
         if not findings:
             self.write_note_to_stderr("No findings.")

@@ -12,9 +12,16 @@ from dataclasses import replace
 from typing import Final
 
 from brokers import clock
+from brokers.access.queue_facts import QueueFacts, load_queue_facts
+from brokers.access.queue_findings import drop_covered_findings
 from brokers.access.usage_findings import add_usage_findings
 from brokers.rabbitmq.permissions.expression import EVERY_NAME, Engine
-from brokers.rabbitmq.permissions.findings import AccessFinding, FindingSeverity, audit_permissions
+from brokers.rabbitmq.permissions.findings import (
+    AccessFinding,
+    FindingSeverity,
+    audit_permissions,
+    has_full_permissions,
+)
 from brokers.rabbitmq.permissions.model import AccessIndex, Exchange, PermissionRow
 from dashboard.queries.access.expression_matches import is_simple_regex
 from dashboard.queries.access.index import PermissionIndex
@@ -26,7 +33,8 @@ _SOUND: Final = re.compile(r"\^(?:[^$|*]|(?<=\.)\*)*(?:\$$)?")
 
 
 def compute_all_security_findings(index: PermissionIndex) -> list[AccessFinding]:
-    """Return the security findings for all of a broker's permissions, most severe first."""
+    """Return the security findings that don't depend on usage, most severe first. This needs no database."""
+    index.queue_audit.match_durable_queues()
     unsorted = [*_audit_users_and_topic_permissions(index.access)]
     for vhost, rows in index.by_vhost.items():
         unsorted += _audit_permission_regexes_in_vhost(index, vhost, rows)
@@ -35,9 +43,16 @@ def compute_all_security_findings(index: PermissionIndex) -> list[AccessFinding]
 
 def merge_usage_findings(index: PermissionIndex, findings: list[AccessFinding]) -> list[AccessFinding]:
     """Return `findings` plus the findings derived from recorded permission usage, sorted by severity."""
-    if index.broker is None:
-        return findings
-    return sorted(add_usage_findings(index.broker, index.access, findings, clock.now_ms()), key=_get_sort_key)
+    return drop_covered_findings(merge_overlapping_usage_findings(index, findings), findings)
+
+
+def merge_overlapping_usage_findings(index: PermissionIndex, findings: list[AccessFinding]) -> list[AccessFinding]:
+    """Like `merge_usage_findings`, but also report full permissions per vhost, as `other_queues`."""
+    facts, now_ms = QueueFacts(), clock.now_ms()
+    if index.broker is not None:
+        facts = load_queue_facts(index.broker, now_ms)
+        findings = add_usage_findings(index.broker, index.access, findings, now_ms)
+    return sorted([*findings, *index.queue_audit.list_findings(facts)], key=_get_sort_key)
 
 
 def _get_sort_key(finding: AccessFinding) -> tuple[int, str, str, str, str]:
@@ -50,7 +65,7 @@ def _audit_users_and_topic_permissions(access: AccessIndex) -> list[AccessFindin
     monitoring = {name for name, user in access.users.items() if "monitoring" in user.tag_list}
     reaching: set[str] = set()
     for key, row in access.rows.items():
-        if row.configure in EVERY_NAME and row.write in EVERY_NAME and row.read in EVERY_NAME:
+        if has_full_permissions(row, access.engine):
             rows[key] = row
         elif row.user in monitoring or row.user not in reaching:
             rows[key] = PermissionRow(row.user, row.vhost, "", "", "")

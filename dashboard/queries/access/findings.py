@@ -12,6 +12,7 @@ from urllib.parse import urlencode
 from django.utils.safestring import SafeString
 
 from brokers.access.accepted_risks import KEY, AcceptedRisk
+from brokers.access.queue_findings import OTHER_QUEUES
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.registry.models import Broker
 from dashboard.queries.access.index import PermissionIndex
@@ -20,10 +21,7 @@ from dashboard.queries.access.markup import render_quoted_text_as_code
 
 WHY: Final[Mapping[str, str]] = {
     "administrators": "Administrators can read and delete everything. Remove the tag from users who rarely need it.",
-    "everything": (
-        "Anyone with this user's password can read and delete every queue there. Allow only the names that the "
-        "user needs."
-    ),
+    "everything": "A bug or a leaked password can destroy any message. Allow only the names that the user needs.",
     "glob": "Permissions are regular expressions, so “*” repeats the previous character and is not a wildcard.",
     "guest": "RabbitMQ lets guest sign in from localhost only, unless loopback_users was changed.",
     "half_anchored": (
@@ -32,6 +30,7 @@ WHY: Final[Mapping[str, str]] = {
     ),
     "invalid": "RabbitMQ denies access without an explanation. The application only gets ACCESS_REFUSED.",
     "no_access": "Delete the user if it is no longer needed. A leaked password for an unused account is easy to miss.",
+    "other_queues": "Configure allows deleting a queue, and read allows purging it. Limit both to the user's queues.",
     "shared_account": (
         "Give each application its own user, so that you can narrow its permissions and rotate its password separately."
     ),
@@ -55,6 +54,7 @@ TITLES: Final[Mapping[str, str]] = {
     "half_anchored": "Partly anchored",
     "invalid": "Invalid expressions",
     "no_access": "Users without access",
+    "other_queues": "Access to other queues",
     "shared_account": "Shared users",
     "topic_slash": "Slashes in topics",
     "unanchored": "Not anchored",
@@ -84,6 +84,10 @@ class FindingRow:
     @property
     def is_fixed_by_deleting_user(self) -> bool:
         return self.edit.startswith("operation=delete_user")
+
+    @property
+    def suggestion(self) -> str:
+        return build_query_string_for_suggestion(self.finding)
 
     @property
     def key(self) -> str:
@@ -154,8 +158,10 @@ def split_open_and_accepted_findings(
     if not accepted:
         return list(findings), []
     still, risks = [], []
+    # Building a key is too slow to do for every finding of a large broker.
+    places = {(risk.user, risk.vhost) for risk in accepted.values()}
     for finding in findings:
-        risk = accepted.get(get_finding_key(finding))
+        risk = accepted.get(get_finding_key(finding)) if (finding.user, finding.vhost) in places else None
         if risk is None:
             still.append(finding)
         else:
@@ -217,10 +223,13 @@ def build_findings_page(
 def filter_findings(findings: Iterable[AccessFinding], params: Mapping[str, str]) -> list[AccessFinding]:
     """Filter findings by `kind`, `user` and `vhost`."""
     filters = [(field, params[name]) for name, field in _FILTERS if params.get(name)]
-    return [finding for finding in findings if all(getattr(finding, field) == value for field, value in filters)]
+    matching = list(findings)
+    for field, value in filters:
+        matching = [finding for finding in matching if getattr(finding, field) == value]
+    return list(filter_findings_by_vhost(matching, params.get("vhost", "")))
 
 
-_FILTERS: Final = (("kind", "code"), ("user", "user"), ("vhost", "vhost"))
+_FILTERS: Final = (("kind", "code"), ("user", "user"))
 
 
 def _build_finding_group(index: PermissionIndex, alike: Sequence[AccessFinding]) -> FindingGroup:
@@ -229,6 +238,14 @@ def _build_finding_group(index: PermissionIndex, alike: Sequence[AccessFinding])
         for finding in alike[:ROWS_SHOWN]
     )
     return FindingGroup(first, others, max(0, len(alike) - ROWS_SHOWN), WHY.get(alike[0].code, ""))
+
+
+def build_query_string_for_suggestion(finding: AccessFinding) -> str:
+    """Return the query string of the suggestion dialog, if the remedy is to narrow a user in one vhost."""
+    vhosts = get_finding_vhosts(finding)
+    if finding.code not in {"everything", OTHER_QUEUES} or len(vhosts) != 1:
+        return ""
+    return urlencode({"user": finding.user, "vhost": vhosts[0]})
 
 
 def build_query_string_for_fix(index: PermissionIndex, finding: AccessFinding) -> str:

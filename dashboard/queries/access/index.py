@@ -10,6 +10,7 @@ from typing import Final
 
 import msgspec
 
+from brokers.access.queue_findings import QueueAudit
 from brokers.rabbitmq.permissions.model import AccessIndex, PermissionRow
 from brokers.registry.models import Broker
 from dashboard.queries.access.expression_matches import NameMatcher
@@ -72,6 +73,10 @@ class PermissionIndex:
     def queues(self) -> Mapping[str, NameMatcher]:
         """Each vhost's queue names."""
         return {vhost: NameMatcher(self.access.queues.get(vhost, ())) for vhost in self.access.vhosts}
+
+    @cached_property
+    def queue_audit(self) -> QueueAudit:
+        return QueueAudit(self.access)
 
     @cached_property
     def access_without_topic_permissions(self) -> AccessIndex:
