@@ -97,6 +97,12 @@ class PlanStep(RecordChange):
         ]
 
 
+# The steps after which RabbitMQ may refuse something new. Without topic permissions, every routing key is allowed.
+MAY_REDUCE_ACCESS = models.Q(kind=RecordKind.PERMISSIONS, before__isnull=False) | models.Q(
+    kind=RecordKind.TOPIC_PERMISSIONS, after__isnull=False
+)
+
+
 class AccessChange(RecordChange):
     """A change to a user, vhost, permission or limit, made between `since_ms` and `at_ms`."""
 

@@ -16,6 +16,7 @@ ADVICE_PREFIX, FINDING_PREFIX = "advice.", "permissions."
 # Followed by the ID of a failure group.
 FAILURE_PREFIX = "failure."
 SCANS_STOPPED = "scans_stopped"
+ACCESS_REFUSED = "permissions.refused_after_change"
 KEY_LENGTH = 20
 
 

@@ -62,6 +62,8 @@ class Occurrence(models.Model):
     # The vhost and name of each affected queue, for a problem that isn't on a queue. Their owners are notified.
     # For a failure group, the queue in which its messages failed.
     queues = models.JSONField(default=list, blank=True, db_default=models.Value([], models.JSONField()))
+    # The member whose change caused the problem, who is notified too.
+    caused_by = models.CharField(max_length=150, blank=True, default="", db_default="")
     started_ms = models.BigIntegerField()
     # The fault already existed when Warren began to check for it.
     started_before = models.BooleanField(default=False)

@@ -82,3 +82,14 @@ class ProblemRouter:
         return choose_notification_channels(
             Rule(severity=severity, notify=names, notify_owners=True), owner, self._channels
         )
+
+    def list_member_channels(self, username: str) -> list[Channel]:
+        """Return the channels of a member's teams. Members have no address of their own."""
+        teams = Team.objects.filter(members__username=username)
+        names = {name for notify in teams.values_list("notify", flat=True) for name in notify}
+        return [channel for channel in self._channels if channel.name in names]
+
+    def choose_member_channels(self, severity: str, username: str) -> NotificationRoute:
+        """Choose the channels of a member's teams, or else those for problems without an owner."""
+        names = [channel.name for channel in self.list_member_channels(username) or self._catch_all]
+        return choose_notification_channels(Rule(severity=severity, notify=names), None, self._channels)

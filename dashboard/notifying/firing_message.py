@@ -95,6 +95,8 @@ class FiringMessageBuilder:
                 detail = "Warren can’t monitor your queues, and clients may be unable to connect."
             if len(entries) > 1 and settings.PUBLIC_URL and (link := _find_group_path(problems[one.problem_key])):
                 detail += f" {settings.PUBLIC_URL}{link}"
+            if settings.PUBLIC_URL and (link := _find_undo_path(problems[one.problem_key])):
+                detail += f" Undo: {settings.PUBLIC_URL}{link}"
             return f"{name} (detected at {since} UTC). {detail}".strip()
 
         path = _find_group_path(evidence.problem) or get_problem_url(evidence.problem.fault)
@@ -174,6 +176,12 @@ class FiringMessageBuilder:
 def _find_group_path(problem: Problem) -> str:
     """Return the URL path of a problem's failure group, or "" for other problems."""
     occurrence = load_occurrence(problem) if problem.fault.is_failure_group else None
+    return occurrence.links[0][1] if occurrence else ""
+
+
+def _find_undo_path(problem: Problem) -> str:
+    """Return the URL path for undoing the change that caused a problem, or "" for other problems."""
+    occurrence = load_occurrence(problem) if problem.stored and problem.stored.caused_by else None
     return occurrence.links[0][1] if occurrence else ""
 
 

@@ -18,7 +18,7 @@ from brokers.access.models import Plan, PlanState
 from brokers.access.plans.edits import OPERATIONS, EditError
 from brokers.access.plans.plan_runner import get_plan_state
 from brokers.access.plans.plan_storage import load_plan_edits, load_planned_change
-from brokers.access.records import RecordKind
+from brokers.access.records import Key, RecordKind
 from brokers.rabbitmq.errors import BrokerError
 from brokers.reviews.models import Review
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
@@ -139,16 +139,18 @@ def undo_single_permission_change(request: HttpRequest, broker_id: int, plan_id:
     """Show the page for undoing a single permission change."""
     broker = get_broker_and_require_role(get_request_rights(request), broker_id, Role.ADMINISTRATOR)
     plan = get_plan_or_404(broker, plan_id)
-    step = load_planned_change(get_object_or_404(plan.steps, number=number, kind=RecordKind.PERMISSIONS))
+    kinds = RecordKind.PERMISSIONS, RecordKind.TOPIC_PERMISSIONS
+    step = load_planned_change(get_object_or_404(plan.steps, number=number, kind__in=kinds))
+    only = Key(RecordKind.USER, step.key.user) if step.follows else step.key
     error = ""
     if request.method == "POST":
         try:
             return redirect(
-                "pages:access_plan", broker.pk, acting.create_undo_plan(get_request_actor(request), plan, step.key).pk
+                "pages:access_plan", broker.pk, acting.create_undo_plan(get_request_actor(request), plan, only).pk
             )
         except ActionRefusedError as refusal:
             error = str(refusal)
-    context = {"broker": broker, "plan": plan, "key": step.key, "change": describe_change(step.change), "error": error}
+    context = {"broker": broker, "plan": plan, "step": step, "change": describe_change(step.change), "error": error}
     status = HTTPStatus.UNPROCESSABLE_ENTITY if error else HTTPStatus.OK
     return render(request, "access_edits/undo_step.html", context, status=status)
 

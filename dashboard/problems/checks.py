@@ -40,7 +40,7 @@ _PROBLEMS_OF: dict[str, Q] = {
     CheckType.LEAKS: Q(code__in=["connection_leak", "channel_leak"]),
     CheckType.TIMEOUTS: Q(code="consumer_timeout"),
 }
-_UPDATED_FIELDS = "source", "severity", "title", "detail", "links", "advice", "queues"
+_UPDATED_FIELDS = "source", "severity", "title", "detail", "links", "advice", "queues", "caused_by"
 MOST_STORED = 2_000
 # These actions don't change a broker.
 _HARMLESS = r"^(alert|problem|rule|team|note|annotation|message|letter)s?\."

@@ -15,7 +15,7 @@ from brokers.access.plans.regressions import (
     find_clients_broken_by_steps,
     find_recent_steps_that_reduced_access,
 )
-from brokers.problems.faults import ProblemIdentity
+from brokers.problems.faults import ACCESS_REFUSED, ProblemIdentity
 from brokers.problems.models import CheckType, Occurrence, Source
 from brokers.registry.models import Broker
 from brokers.usage.models import Observation
@@ -28,6 +28,8 @@ from dashboard.queries.wording import format_truncated_list
 _WATCHING_EVERY_MS: Final = 8_000
 # Finding absent clients reads all recorded activity, so without a new refusal or plan step it is done less often.
 _RECHECK_MS: Final = 120_000
+_NEW_MS: Final = 90_000
+_REFUSALS: Final = (UsageOperation.REFUSED, UsageOperation.FAILED_SIGN_IN)
 _NAMED: Final = 3
 _REFUSED_ADVICE: Final = "Undo the change, or add the refused names to the user’s permissions. Then restart the client."
 _ABSENT_ADVICE: Final = "Search the client’s log for ACCESS_REFUSED. If the client can’t start, undo the change."
@@ -44,7 +46,7 @@ def find_access_problems(broker: Broker, now_ms: int) -> CheckResult:
     step_ms = PlanStep.objects.filter(plan__broker=broker).aggregate(at=Max("at_ms"))["at"]
     if step_ms is None or now_ms - step_ms > REFUSAL_WATCH_MS:
         return CheckResult()
-    refusals = Observation.objects.filter(broker=broker, operation=UsageOperation.REFUSED)
+    refusals = Observation.objects.filter(broker=broker, operation__in=_REFUSALS)
     state = _State(now_ms, (step_ms, refusals.aggregate(at=Max("last_ms"))["at"]))
     before = load_check_state(broker, CheckType.NARROWING, _State)
     # The permission history can be stored a moment after a step.
@@ -55,9 +57,17 @@ def find_access_problems(broker: Broker, now_ms: int) -> CheckResult:
     return CheckResult([_build_problem_record(broker, one) for one in broken], every_ms=_WATCHING_EVERY_MS, state=state)
 
 
+def has_new_refusal(broker: Broker, now_ms: int) -> bool:
+    """Return whether a refusal is so recent that its notifications may still be unsent."""
+    problems = select_open_problems(broker, CheckType.NARROWING)
+    return problems.filter(code=ACCESS_REFUSED, started_ms__gte=now_ms - _NEW_MS).exists()
+
+
 def _build_problem_record(broker: Broker, regression: Regression) -> Occurrence:
     step = regression.step
-    change = f"Plan {step.plan_id} {'narrowed' if step.after else 'removed'} the permissions of “{step.user}”."
+    member = step.by_whom or step.plan.applied_by
+    what = "deleted the user" if step.follows else f"{'narrowed' if step.after else 'removed'} the permissions of"
+    change = f"Plan {step.plan_id}, applied by {member}, {what} “{step.user}”."
     if regression.refusals:
         code, severity, title = "refused", "critical", "Access refused after a permission change"
         objects = list(dict.fromkeys(f"{one.kind} “{one.name or one.vhost}”" for one in regression.refusals))
@@ -78,6 +88,7 @@ def _build_problem_record(broker: Broker, regression: Regression) -> Occurrence:
         detail=f"{change} {detail}",
         advice=_REFUSED_ADVICE if regression.refusals else _ABSENT_ADVICE,
         queues=pair_with_vhost(step.vhost, affected),
+        caused_by=member,
         started_ms=regression.first_refused_ms,
         links=[
             ["Undo…", reverse("pages:access_undo_step", args=[broker.pk, step.plan_id, step.number])],

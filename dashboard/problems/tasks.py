@@ -20,7 +20,7 @@ from dashboard.problems.clients.timeouts import find_consumer_timeouts
 from dashboard.problems.clients.unroutable import find_unroutable_messages
 from dashboard.problems.failures.occurrences import sync_failure_problems
 from dashboard.problems.failures.stopped_scans import sync_stopped_scan_problems
-from dashboard.problems.narrowing import find_access_problems
+from dashboard.problems.narrowing import find_access_problems, has_new_refusal
 from dashboard.problems.permissions import find_permission_problems
 from dashboard.problems.tracking import record_new_and_resolved_problems
 
@@ -75,6 +75,9 @@ def _run_due_checks(types: Sequence[CheckType], threads: threading.Semaphore) ->
     try:
         for due in list_due_checks(clock.now_ms(), types):
             run_check(due, _READERS[CheckType(due.source)], clock.now_ms())
+            # Tracking may be resting, and a refusal must notify within a minute.
+            if due.source == CheckType.NARROWING and has_new_refusal(due.broker, clock.now_ms()):
+                create_and_deliver_notifications()
     finally:
         threads.release()
 

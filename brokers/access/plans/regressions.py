@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -10,15 +11,23 @@ from typing import Final
 from django.db.models import Max
 
 from brokers.access import history
-from brokers.access.models import AccessSeen, Plan, PlanStep, StepOutcome
+from brokers.access.models import MAY_REDUCE_ACCESS, AccessSeen, Plan, PlanStep, StepOutcome
 from brokers.access.plans.effects import find_access_losses
 from brokers.access.plans.in_use import is_permission_revoked
 from brokers.access.plans.plan_storage import load_plan_preview
-from brokers.access.records import RecordKind
+from brokers.access.records import Key, RecordKind
 from brokers.clock import DAY_MS
 from brokers.rabbitmq.permissions.expression import Engine
 from brokers.registry.models import Broker
-from brokers.usage.evidence import Refusal, Usage, read_activity_per_user_and_vhost, read_refused_operations
+from brokers.suggestions.observed import find_generated_name_pattern
+from brokers.suggestions.vhost_objects import VhostObjects
+from brokers.usage.evidence import (
+    RecordedOperation,
+    Refusal,
+    Usage,
+    read_activity_per_user_and_vhost,
+    read_refused_operations,
+)
 from brokers.usage.models import CoveredPeriod, Observation
 from brokers.usage.operations import UsageOperation, UsageSource
 
@@ -50,12 +59,11 @@ class Regression:
 
 
 def find_recent_steps_that_reduced_access(broker: Broker, now_ms: int) -> list[PlanStep]:
-    """Return the recently applied permission changes that reduced access and are still in effect."""
+    """Return the recently applied permission changes that may have reduced access and are still in effect."""
     steps = PlanStep.objects.filter(
+        MAY_REDUCE_ACCESS,
         plan__broker=broker,
-        kind=RecordKind.PERMISSIONS,
         outcome=StepOutcome.DONE,
-        follows=False,
         at_ms__gte=now_ms - REFUSAL_WATCH_MS,
     )
     latest = {history.get_record_key(step): step for step in steps.order_by("at_ms", "pk")}
@@ -63,7 +71,21 @@ def find_recent_steps_that_reduced_access(broker: Broker, now_ms: int) -> list[P
     if seen is None:
         return []
     records = history.unpack_records(bytes(seen.records))
-    current = [step for key, step in latest.items() if step.before is not None and records.get(key) == step.after]
+    return [
+        step
+        for key, step in latest.items()
+        # Permissions also disappear with their vhost, which leaves nothing to restore them in.
+        if records.get(key) == step.after and not (step.follows and Key(RecordKind.USER, step.user) in records)
+    ]
+
+
+def _select_steps_watched_for_absence(steps: Sequence[PlanStep], now_ms: int) -> list[PlanStep]:
+    """Return the recent steps that took away access to an existing object."""
+    current = [
+        step
+        for step in steps
+        if step.kind == RecordKind.PERMISSIONS and step.after and now_ms - (step.at_ms or 0) < ABSENCE_WATCH_MS
+    ]
     plans = Plan.objects.only("preview").in_bulk({step.plan_id for step in current})
     previews = {plan_id: load_plan_preview(plan) for plan_id, plan in plans.items()}
     # The preview of a very large plan omits some effects. All steps of such a plan are watched.
@@ -83,7 +105,9 @@ def find_clients_broken_by_steps(broker: Broker, steps: Sequence[PlanStep], now_
     refusals = defaultdict[tuple[str, str], list[Refusal]](list)
     for refusal in read_refused_operations(broker, now_ms - REFUSAL_WATCH_MS):
         refusals[refusal.user, refusal.vhost].append(refusal)
-    watched = [step for step in steps if step.after is not None and now_ms - (step.at_ms or 0) < ABSENCE_WATCH_MS]
+    for refusal in _read_failed_sign_ins_of_deleted_users(broker, steps):
+        refusals[refusal.user, refusal.vhost].append(refusal)
+    watched = set(_select_steps_watched_for_absence(steps, now_ms))
     usages = read_activity_per_user_and_vhost(
         broker, [(step.user, step.vhost) for step in watched], now_ms - REFUSAL_WATCH_MS
     )
@@ -95,21 +119,42 @@ def find_clients_broken_by_steps(broker: Broker, steps: Sequence[PlanStep], now_
         key = step.user, step.vhost
         if caused := [refusal for refusal in refusals[key] if _is_refusal_caused_by_step(step, refusal)]:
             regressions.append(Regression(step, refusals=caused))
-        elif key in usages and (
+        elif step in watched and (
             absence := _find_client_inactive_since_step(step, usages[key], intervals.get(key), polled_ms)
         ):
             regressions.append(absence)
     return regressions
 
 
+def _read_failed_sign_ins_of_deleted_users(broker: Broker, steps: Sequence[PlanStep]) -> list[Refusal]:
+    """Return a refusal for each vhost that a deleted user connected to. Anyone can try a name such as `guest`."""
+    if not (deleted := {(step.user, step.vhost) for step in steps if step.follows}):
+        return []
+    rows = Observation.objects.filter(broker=broker)
+    failures = {row.user: row for row in rows.filter(operation=UsageOperation.FAILED_SIGN_IN).order_by("last_ms")}
+    connected = rows.filter(operation=UsageOperation.CONNECT).values_list("user", "vhost")
+    return [
+        Refusal(user, vhost, "connection.open", "vhost", vhost, row.first_ms, row.last_ms, row.count)
+        for user, vhost in deleted.intersection(connected)
+        if (row := failures.get(user))
+    ]
+
+
 def _is_refusal_caused_by_step(step: PlanStep, refusal: Refusal) -> bool:
-    if step.before is None or refusal.last_ms < (step.at_ms or 0):
+    if refusal.last_ms < (step.at_ms or 0):
         return False
+    if step.kind == RecordKind.TOPIC_PERMISSIONS:
+        # Routing keys aren't stored, so a refusal that began under the old patterns can't be blamed on the new ones.
+        is_new = step.before is None or refusal.first_ms >= (step.at_ms or 0)
+        return is_new and (refusal.kind, refusal.name) == ("topic", step.exchange)
     if step.after is None:
         return True
-    return refusal.kind in {"queue", "exchange"} and any(
-        is_permission_revoked(step.before, step.after, permission, refusal.name, Engine()) for permission in step.after
-    )
+    return refusal.kind in {"queue", "exchange"} and _has_lost_permission(step, refusal.name)
+
+
+def _has_lost_permission(step: PlanStep, name: str) -> bool:
+    before, after = step.before or {}, step.after or {}
+    return any(is_permission_revoked(before, after, permission, name, Engine()) for permission in after)
 
 
 def _load_sign_in_intervals(broker: Broker) -> dict[tuple[str, str], tuple[int, int]]:
@@ -134,7 +179,17 @@ def _find_client_inactive_since_step(
 
     if usage.clients and has_stopped(min(client.first_ms for client in usage.clients), last_seen_ms):
         return Regression(step, last_seen_ms=last_seen_ms)
-    consumed = (use for use in usage.uses if use.operation == UsageOperation.CONSUME and not use.pattern)
-    if stopped := [use for use in consumed if has_stopped(use.first_ms, use.last_ms)]:
+    consumed = [use for use in usage.uses if use.operation == UsageOperation.CONSUME and not use.pattern]
+    active = [use.name for use in consumed if use.last_ms + patience_ms >= polled_ms]
+    idle = (use for use in consumed if has_stopped(use.first_ms, use.last_ms))
+    if stopped := [use for use in idle if not _has_other_instance(step, use, active)]:
         return Regression(step, last_seen_ms=max(use.last_ms for use in stopped), queues=[use.name for use in stopped])
     return None
+
+
+def _has_other_instance(step: PlanStep, use: RecordedOperation, active: Sequence[str]) -> bool:
+    """Return whether a queue is named after one instance of a client, and another instance is still consuming."""
+    family = find_generated_name_pattern(use, VhostObjects())
+    if family is None or is_permission_revoked(step.before or {}, step.after or {}, "read", use.name, Engine()):
+        return False
+    return any(map(re.compile(family.pattern).fullmatch, active))

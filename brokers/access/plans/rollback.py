@@ -28,7 +28,7 @@ _BY_NAME: Final = frozenset({RecordKind.PERMISSIONS, RecordKind.TOPIC_PERMISSION
 def create_undo_plan(plan: Plan, by_whom: str, only: Key | None = None) -> Plan:
     """Create a plan that undoes `plan`. Raises PlanError or BrokerError.
 
-    To undo the change to just one user, vhost or permission, pass its key as `only`.
+    To undo the change to just one user, vhost or permission, pass its key as `only`. A user includes its permissions.
     """
     if get_plan_state(plan) is PlanState.APPLYING:
         raise PlanError("This plan is being applied. Wait until it finishes, then undo it.")
@@ -37,7 +37,7 @@ def create_undo_plan(plan: Plan, by_whom: str, only: Key | None = None) -> Plan:
     rows = list(plan.steps.order_by("number"))
     cut_off = next((row for row in rows if not row.outcome and not row.follows), None)
     done = [step for row in rows if _was_step_applied(row, step := load_planned_change(row), records, cut_off)]
-    done = [step for step in done if only in {None, step.key}]
+    done = [step for step in done if only in {None, step.key, Key(RecordKind.USER, step.key.user)}]
     if state is None or not done:
         raise PlanError("This plan changed nothing, so there is nothing to undo.")
     left = [get_part_of_change_still_in_effect(step, records.get(step.key)) for step in done]

@@ -6,13 +6,14 @@ import datetime as dt
 from dataclasses import dataclass
 from typing import Final
 
+from django.db.models import Exists, OuterRef
 from django.utils.safestring import SafeString
 
 from brokers.access.models import Plan, PlanState, PlanStep, StepOutcome
 from brokers.access.plans.drafts import PlanPreview
 from brokers.access.plans.plan_runner import get_plan_state
 from brokers.access.plans.plan_storage import load_plan_preview, load_planned_change
-from brokers.access.records import RecordKind
+from brokers.access.records import Key, RecordKind
 from brokers.rabbitmq.permissions.findings import FindingSeverity
 from dashboard.queries.access.markup import render_quoted_text_as_code
 from dashboard.queries.access_edits.descriptions import ChangeDescription, describe_change, format_count_with_noun
@@ -115,26 +116,19 @@ def build_plan_page(plan: Plan) -> PlanPage:
 
 
 def format_plan_title(plan: Plan) -> str:
-    """Return a plan's title: a description of its only change, or the number of changes."""
-    requested = plan.steps.filter(follows=False)
-    first = requested.order_by("number").first()
-    what = (
-        format_count_with_noun(requested.count(), "change")
-        if first is None or requested.count() > 1
-        else _build_change_row(first).worded.title
-    )
-    return what if plan.undo_of is None else _format_undo_title(plan.undo_of)
+    """Return a description of a plan's only change, or the number of changes.
 
-
-def _format_undo_title(plan: Plan) -> str:
-    """Return the title of a plan that reverses another plan. It starts with "Undo", or with "Redo" if it reverses an
-    undo.
+    An undo plan is named after the original changes that it reverses, which may be only some of them.
     """
-    word, first = "Undo", plan
-    while first.undo_of is not None:
-        word, first = "Redo" if word == "Undo" else "Undo", first.undo_of
-    what = format_plan_title(first)
-    return f"{word}: {what[:1].lower()}{what[1:]}"
+    word, original = "", plan
+    while original.undo_of is not None:
+        word, original = "Redo" if word == "Undo" else "Undo", original.undo_of
+    requested = original.steps.filter(follows=False)
+    if word and requested.count() > 1:
+        requested = requested.filter(Exists(plan.steps.filter(**{name: OuterRef(name) for name in Key._fields})))
+    count = requested.count()
+    what = _build_change_row(requested.get()).worded.title if count == 1 else format_count_with_noun(count, "change")
+    return f"{word}: {what[:1].lower()}{what[1:]}" if word else what
 
 
 def _build_change_row(step: PlanStep) -> ChangeRow:

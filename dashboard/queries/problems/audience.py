@@ -42,7 +42,10 @@ class Audience:
             if not any(teams) and not self._get_route(evidence, None).channels:
                 teams = self._list_owners(problem, self.dependencies.nodes_by_queue)
             teams = [None, *teams]
-        return [self._get_route(evidence, team) for team in dict.fromkeys(teams)]
+        routes = [self._get_route(evidence, team) for team in dict.fromkeys(teams)]
+        if problem.stored and problem.stored.caused_by:
+            routes.append(self._problem_router.choose_member_channels(evidence.severity, problem.stored.caused_by))
+        return routes
 
     def list_affected_queues(self, problem: Problem) -> Sequence[tuple[str, str]]:
         """Return the vhost and name of each queue that a problem of another object affects."""

@@ -12,7 +12,7 @@ from brokers.alerts.causes import CONSUMER_TIMEOUT, get_topic
 from brokers.alerts.models import AlertPhase, AlertSeverity, Hold, Rule
 from brokers.alerts.silences import BrokerSilences, is_severity_covered_by_silence
 from brokers.health.problem import Code
-from brokers.problems.faults import BACKLOG, SCANS_STOPPED
+from brokers.problems.faults import ACCESS_REFUSED, BACKLOG, SCANS_STOPPED
 from brokers.series.metrics import Kind
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.problems.problem import RANKS, AlertReport, Incident, Problem, ProblemStatus
@@ -61,7 +61,11 @@ class Evidence:
 
     @property
     def delay_ms(self) -> int:
-        if self.alert or self.problem.fault.is_failure_group or self.problem.fault.code == SCANS_STOPPED:
+        if (
+            self.alert
+            or self.problem.fault.is_failure_group
+            or self.problem.fault.code in {SCANS_STOPPED, ACCESS_REFUSED}
+        ):
             return 0
         # A timeout has already happened, so waiting would prove nothing.
         if self.severity != AlertSeverity.CRITICAL and self.problem.fault.code != CONSUMER_TIMEOUT:

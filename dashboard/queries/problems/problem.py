@@ -88,6 +88,7 @@ class StoredProblem(NamedTuple):
     acknowledged_severity: str
     ended_ms: int | None
     queues: Sequence[Sequence[str]] = ()
+    caused_by: str = ""
 
 
 class Incident(NamedTuple):
