@@ -61,6 +61,7 @@ nav:
       - topology.md
       - access.md
       - usage.md
+      - permission-suggestions.md
       - access-reviews.md
   - Deploy:
       - running.md

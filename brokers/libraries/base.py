@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 import msgspec
 
+from brokers.libraries.access import ClientTraits, LibraryNeed
 from brokers.rabbitmq.amqp.fields import decode_value
 from brokers.rabbitmq.amqp.properties import (
     NONE,
@@ -132,6 +133,13 @@ class Library:
     delay_queues: str = ""
     # A regular expression for the queues and exchanges that delay messages for a whole vhost.
     shared_delays: str = ""
+
+    # The permissions that clients need on error paths and on request. Yields nothing for another library's clients.
+    list_needs: Callable[[ClientTraits], Iterable[LibraryNeed]] | None = None
+    # The library uses the default exchange only to reach its own kind of queues.
+    sends_only_to_peers: bool = False
+    # If the library declares a queue in order to send to it, it also binds the queue.
+    binds_targets: bool = False
 
 
 def build_queue_origin(queue: str, routing_key: bytes | None = None) -> Origin | None:

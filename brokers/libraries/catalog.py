@@ -14,7 +14,9 @@ from brokers.libraries import (
     generic,
     masstransit,
     moleculer,
+    nameko,
     nservicebus,
+    oslo,
     rascal,
     rebus,
     sneakers,
@@ -51,6 +53,8 @@ LIBRARIES: Final = (
     rascal.LIBRARY,
     easynetq.LIBRARY,
     sneakers.LIBRARY,
+    nameko.LIBRARY,
+    oslo.LIBRARY,
     generic.LIBRARY,
 )
 EXCEPTION_HEADERS: Final = tuple(name for library in LIBRARIES for name in library.exception_headers)

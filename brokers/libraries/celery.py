@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from typing import Final
 
+from brokers.libraries.access import UUID, ClientTraits, LibraryNeed
 from brokers.libraries.base import (
     Library,
     Message,
@@ -15,9 +17,8 @@ from brokers.rabbitmq.amqp.properties import (
     edit_properties,
 )
 
-CONTROL_EXCHANGE: Final = "celery.pidbox"
 # A worker publishes to these exchanges only on request, for example to reply to `celery inspect`.
-ON_REQUEST_EXCHANGES: Final = (CONTROL_EXCHANGE, "reply.celery.pidbox", "celeryev")
+ON_REQUEST_EXCHANGES: Final = ("celery.pidbox", "reply.celery.pidbox", "celeryev")
 # A worker's own queue. The groups are the text before and after the host name.
 WORKER_QUEUE: Final = re.compile(r"([^@]*@).+(\.celery\.pidbox|\.dq2)")
 
@@ -37,6 +38,16 @@ def _reset_retries(message: Message) -> Payload | None:
     return Payload(edit_properties(message.properties, set_headers={b"retries": Field("I", 0)}), message.body)
 
 
+def _list_needs(client: ClientTraits) -> Iterator[LibraryNeed]:
+    names = client.queues | client.exchanges
+    if "celery" not in names and not any(name == "celeryev" or name.endswith(".pidbox") for name in names):
+        return
+    for pattern in (r"(.+\.)?celery\.pidbox", r"celeryev(\..+)?"):
+        yield LibraryNeed(pattern, "remote control and events, under any hostname")
+    yield LibraryNeed(UUID, "result queues, which a retry also reads")
+    yield LibraryNeed("celery_delayed_.+", "delayed retries on quorum queues")
+
+
 LIBRARY: Final = Library(
     "Celery",
     marker_headers=(b"retries",),
@@ -46,4 +57,7 @@ LIBRARY: Final = Library(
     restore=_reset_retries,
     retry_queues=r"celery_delayed_\d+",
     shared_delays=r"celery_delayed_(\d+|delivery)",
+    list_needs=_list_needs,
+    sends_only_to_peers=True,
+    binds_targets=True,
 )

@@ -5,9 +5,10 @@ Each retry adds the traceback and a counter to the body's options, and drops all
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from brokers.libraries.access import ClientTraits, LibraryNeed, escape_name
 from brokers.libraries.base import (
     Failure,
     Library,
@@ -41,6 +42,12 @@ def _reset_retries(message: Message) -> Payload | None:
     return Payload(message.properties, remove_json_fields(message.body, "options", _RETRY_OPTIONS))
 
 
+def _list_needs(client: ClientTraits) -> Iterator[LibraryNeed]:
+    for queue in sorted(client.consumed):
+        if f"{queue}.DQ" in client.consumed:
+            yield LibraryNeed(rf"{escape_name(queue)}\.[DX]Q", "delayed retries and dead letters")
+
+
 LIBRARY: Final = Library(
     "Dramatiq",
     first_fields=("queue_name", "actor_name"),
@@ -50,4 +57,6 @@ LIBRARY: Final = Library(
     error_queue_suffixes=(".XQ",),
     retry_queues=r"{queue}\.DQ",
     drops_headers=True,
+    list_needs=_list_needs,
+    sends_only_to_peers=True,
 )

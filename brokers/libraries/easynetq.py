@@ -8,8 +8,10 @@ from __future__ import annotations
 import base64
 import decimal
 import re
+from collections.abc import Iterator
 from typing import Any, Final
 
+from brokers.libraries.access import PUBLISH, ClientTraits, LibraryNeed
 from brokers.libraries.base import (
     Failure,
     Library,
@@ -93,6 +95,13 @@ def _convert_header(saved: Any) -> Field:
     return Field(tag, float(value) if tag in "fd" else value)
 
 
+def _list_needs(client: ClientTraits) -> Iterator[LibraryNeed]:
+    # A subscription's queue is named after the message type, as in "Shop.Order, Shop_billing".
+    if any(", " in name for name in client.consumed) or (client.consumed and "EasyNetQ" in client.products):
+        yield LibraryNeed("EasyNetQ_Default_Error_Queue", "failed messages", PUBLISH)
+        yield LibraryNeed("ErrorExchange_.*", "failed messages")
+
+
 LIBRARY: Final = Library(
     "EasyNetQ",
     first_fields=("RoutingKey", "Exchange", "Queue", "Exception", "BasicProperties"),
@@ -101,4 +110,5 @@ LIBRARY: Final = Library(
     read_origin=_read_origin,
     restore=_unwrap,
     drops_headers=True,
+    list_needs=_list_needs,
 )

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 from urllib.parse import unquote
 
+from brokers.libraries.access import ClientTraits, LibraryNeed
 from brokers.libraries.base import (
     Library,
     Message,
@@ -30,6 +32,13 @@ def _reset_redeliveries(message: Message) -> Payload | None:
     return Payload(message.properties, remove_json_fields(message.body, "headers", {_REDELIVERIES}))
 
 
+def _list_needs(client: ClientTraits) -> Iterator[LibraryNeed]:
+    # Each queue has an exchange of the same name, which is bound to message types such as "Shop:OrderPaid".
+    if client.consumed & client.exchanges and any(":" in name for name in client.exchanges - client.consumed):
+        yield LibraryNeed("MassTransit:.+", "fault events")
+        yield LibraryNeed(".+_bus_[a-z0-9]{26}", "responses and faults for requests")
+
+
 LIBRARY: Final = Library(
     "MassTransit",
     marker_headers=(_ADDRESS, b"MT-Reason"),
@@ -42,6 +51,7 @@ LIBRARY: Final = Library(
     # MT-Fault-Address and MT-Host-Info come from the sender.
     reset_headers=rb"MT-(Reason|Fault-(?!Address$).+|Host-(?!Info$).+)",
     error_queue_suffixes=("_error", "_skipped"),
+    list_needs=_list_needs,
 )
 # MassTransit reads the count from the JSON envelope, if there is one. Only these messages need their body parsed.
 REDELIVERED: Final = Library(

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
+from brokers.libraries.access import ClientTraits, LibraryNeed
 from brokers.libraries.base import (
     Library,
     Message,
@@ -17,6 +19,13 @@ _QUEUE: Final = b"NServiceBus.FailedQ"
 def _read_origin(message: Message) -> Origin | None:
     # The address can end in @machine.
     return build_queue_origin(message.get_text(_QUEUE).partition("@")[0])
+
+
+def _list_needs(client: ClientTraits) -> Iterator[LibraryNeed]:
+    if "NServiceBus" in client.products or any(name.startswith("nsb.") for name in client.exchanges):
+        yield LibraryNeed(r"nsb\..+", "delayed retries")
+        for name in ("error", "audit"):
+            yield LibraryNeed(name, "the error and audit queues")
 
 
 LIBRARY: Final = Library(
@@ -33,4 +42,5 @@ LIBRARY: Final = Library(
     ),
     retry_queues=r"nsb\.(v2\.)?delay-level-\d+",
     shared_delays=r"nsb\.(v2\.)?delay-(level-\d+|delivery)",
+    list_needs=_list_needs,
 )

@@ -5,8 +5,10 @@ If `rbs2-delivery-count` is at the limit, Rebus returns the message there withou
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
+from brokers.libraries.access import PUBLISH, ClientTraits, LibraryNeed
 from brokers.libraries.base import (
     Library,
     Message,
@@ -22,6 +24,12 @@ def _read_origin(message: Message) -> Origin | None:
     return build_queue_origin(message.get_text(_QUEUE).rsplit("@", 1)[0])
 
 
+def _list_needs(client: ClientTraits) -> Iterator[LibraryNeed]:
+    if client.consumed and "RebusDirect" in client.exchanges:
+        yield LibraryNeed("Rebus(Direct|Topics)", "sending and publishing")
+        yield LibraryNeed("error", "the error queue", PUBLISH)
+
+
 LIBRARY: Final = Library(
     "Rebus",
     marker_headers=(_QUEUE,),
@@ -30,4 +38,5 @@ LIBRARY: Final = Library(
     send_time_headers=(b"rbs2-senttime",),
     read_origin=_read_origin,
     reset_headers=rb"rbs2-(error-details|source-queue|delivery-count|defer-count)",
+    list_needs=_list_needs,
 )

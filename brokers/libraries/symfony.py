@@ -13,12 +13,13 @@ import base64
 import binascii
 import datetime as dt
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from brokers.libraries import php
+from brokers.libraries.access import ClientTraits, LibraryNeed, escape_name
 from brokers.libraries.base import (
     Failure,
     Library,
@@ -164,6 +165,16 @@ def find_retried_queue(name: str, arguments: Mapping[str, object]) -> str:
     return str(arguments.get("x-dead-letter-routing-key", "")) if is_retry_queue else ""
 
 
+def _list_needs(client: ClientTraits) -> Iterator[LibraryNeed]:
+    if not any(product.startswith("php-amqp extension") for product in client.products):
+        return
+    yield LibraryNeed("delays", "delayed retries")
+    for exchange in sorted(client.exchanges - {"delays"}) or [""]:
+        yield LibraryNeed(f"delay_{escape_name(exchange)}_.*", "delayed retries")
+    if client.consumed:
+        yield LibraryNeed("failed", "the failure transport")
+
+
 LIBRARY: Final = Library(
     "Symfony Messenger",
     marker_headers=(_ERROR_HEADER, _REDELIVERY_HEADER, _FAILED_HEADER),
@@ -178,4 +189,5 @@ LIBRARY: Final = Library(
     restore=_remove_failure_stamps,
     retry_queues=r"delay_.*_{queue}_\d+_retry",
     delay_queues=r"delay_.*_\d+_delay",
+    list_needs=_list_needs,
 )

@@ -56,7 +56,7 @@ def record_decision(review: Review, entry_id: int, verdict: DecisionInput, membe
             what = f"{entry.decided_by} recorded a decision" if entry.decision else "The permissions changed"
             raise ReviewError(f"{what} while you were reviewing this user. Check the entry and try again.")
         patterns = _validate_patterns(review, entry, verdict.patterns) if verdict.decision == Decision.NARROW else {}
-        if verdict.decision == Decision.KEEP and entry.snapshot.suggestion.action != "keep" and not verdict.comment:
+        if verdict.decision == Decision.KEEP and entry.snapshot.suggestion.is_recommended and not verdict.comment:
             raise ReviewError("Explain why this user keeps access that it didn’t use.", "comment")
         if entry.is_access_change or verdict.decision in CHANGING:
             discard_pending_changes(review)
@@ -68,22 +68,29 @@ def record_decision(review: Review, entry_id: int, verdict: DecisionInput, membe
 def hash_entries(entries: Iterable[Entry]) -> str:
     """Return a hash of the entries' permissions and suggestions, to detect changes while a dialog is open."""
     shown = sorted(
-        (entry.pk, entry.snapshot.permissions, entry.snapshot.suggestion.action, entry.snapshot.suggestion.patterns)
+        (entry.pk, entry.snapshot.permissions, suggestion.action, suggestion.patterns, suggestion.is_tentative)
         for entry in entries
+        for suggestion in [entry.snapshot.suggestion]
     )
     return hashlib.sha256(json.dumps(shown, sort_keys=True).encode()).hexdigest()
 
 
-def record_remaining_decisions(review: Review, member: str, comment: str, *, use_suggestions: bool, seen: str) -> int:
+def record_remaining_decisions(
+    review: Review, member: str, comment: str, *, use_suggestions: bool, seen: str, include_tentative: bool = False
+) -> int:
     """Record a decision for each undecided entry in an access review, and return the number of entries.
 
-    If `use_suggestions` is true, each decision follows Warren's suggestion. Otherwise, the decision is to keep the
-    user's access. `seen` is the hash of the undecided entries that the reviewer saw. Raises ReviewError.
+    If `use_suggestions` is true, each decision follows Warren's suggestion, and entries with too little evidence stay
+    undecided unless `include_tentative` is set. Otherwise, the decision is to keep the user's access.
+
+    `seen` is the hash of the undecided entries that the reviewer saw. Raises ReviewError.
     """
     with lock_open_review(review):
         entries = list(review.entries.filter(decision=""))
         if hash_entries(entries) != seen:
             raise ReviewError("The undecided entries changed while this dialog was open. Check them and try again.")
+        if use_suggestions and not include_tentative:
+            entries = [entry for entry in entries if not entry.snapshot.suggestion.is_tentative]
         for entry in entries:
             suggestion = entry.snapshot.suggestion
             decision = Decision(suggestion.action) if use_suggestions else Decision.KEEP

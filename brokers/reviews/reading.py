@@ -14,9 +14,11 @@ from brokers.clock import DAY_MS
 from brokers.rabbitmq.permissions.findings import PERMISSIONS
 from brokers.registry.models import Broker
 from brokers.reviews.snapshot import AccessSnapshot, Coverage, DataSourceCoverage, OperationUsage, TopicPermission
-from brokers.suggestions.evidence import ObservedOperation
+from brokers.suggestions.applications import Applications
+from brokers.suggestions.evidence import ObservedActivity, ObservedOperation
+from brokers.suggestions.limits import UNUSED_AFTER_DAYS
 from brokers.suggestions.observed import summarize_user_activity
-from brokers.suggestions.suggest import UNUSED_AFTER_DAYS, suggest_permissions
+from brokers.suggestions.suggest import suggest_permissions
 from brokers.suggestions.vhost_objects import VhostObjects, read_vhost_objects
 from brokers.usage.coverage import read_coverage
 from brokers.usage.evidence import read_activity_per_user_and_vhost
@@ -58,19 +60,24 @@ def fetch_permissions_and_usage(broker: Broker, vhost: str, since_ms: int, user:
         message = f"A review can have up to {MAX_ENTRIES:,} entries, and this one would have {len(rows):,}."
         raise ReviewError(f"{message} Review one vhost at a time.", "vhost")
     objects = read_vhost_objects(broker, vhost, now_ms) if rows else {}
-    usages = read_activity_per_user_and_vhost(broker, rows, since_ms)
+    # One user's suggestion depends on what all users of the vhost do.
+    vhosts = {name: objects.get(name) or VhostObjects() for _, name in rows}
+    pairs = (pair for pair in access.rows if pair[1] in vhosts)
+    usages = read_activity_per_user_and_vhost(broker, pairs, since_ms, with_startup=True)
+    activity = {pair: summarize_user_activity(usage, vhosts[pair[1]]) for pair, usage in usages.items()}
+    by_vhost = defaultdict[str, dict[str, ObservedActivity]](dict)
+    for (user_name, name), seen in activity.items():
+        if user_name not in {broker.username, state.acting}:
+            by_vhost[name][user_name] = seen
+    applications = {name: Applications(vhosts[name], by_vhost[name]) for name in vhosts}
     new = list_recent_grants(broker, now_ms - UNUSED_AFTER_DAYS * DAY_MS)
     snapshots = {}
     for key, row in sorted(rows.items(), key=lambda item: item[1].vhost):
-        usage, of_vhost = usages[key], objects.get(row.vhost) or VhostObjects()
-        evidence = summarize_user_activity(usage, of_vhost)
+        usage, evidence = usages[key], activity[key]
         tags = access.users[row.user].tag_list if row.user in access.users else ()
-        is_own_user = row.user in {broker.username, state.acting}
         snapshots[key] = AccessSnapshot(
             permissions={name: getattr(row, name) for name in PERMISSIONS},
-            suggestion=suggest_permissions(
-                row, evidence, of_vhost, access.engine, tags=tags, is_own_user=is_own_user, is_new=key in new
-            ),
+            suggestion=suggest_permissions(row, applications[row.vhost], access.engine, tags=tags, is_new=key in new),
             tags=tags,
             topics=tuple(TopicPermission(one.exchange, one.write, one.read) for one in access.topics.get(key, ())),
             last_seen_ms=usage.last_seen_ms,

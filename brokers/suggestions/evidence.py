@@ -4,21 +4,25 @@ from __future__ import annotations
 
 import msgspec
 
-from brokers.suggestions.patterns import GeneratedNamePattern
-
 
 class ObservedOperation(msgspec.Struct, frozen=True, omit_defaults=True):
     """An operation that a RabbitMQ user was seen performing on a queue or exchange.
 
-    If the queue or exchange has an auto-generated name, `family` is a pattern that matches all names of that form.
+    If the name differs between instances, `pattern` matches all names of that form. `is_guess` is true if the name
+    only seems to contain a hostname.
     """
 
     operation: str
     permission: str
     kind: str
     name: str
-    last_ms: int = 0
-    family: GeneratedNamePattern | None = None
+    pattern: str = ""
+    is_guess: bool = False
+
+    @property
+    def is_read(self) -> bool:
+        """Whether the user took messages from a queue."""
+        return self.operation in {"consume", "get"}
 
 
 class ObservedActivity(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -26,7 +30,9 @@ class ObservedActivity(msgspec.Struct, frozen=True, omit_defaults=True):
 
     - `listened_ms`: how long Warren listened to the broker's events, or 0 if there were long interruptions.
     - `saw_startup`: whether Warren saw the user's clients connect and create their bindings.
-    - `saw_channels`: whether Warren checked every channel of the user for publishing and basic.get calls.
+    - `saw_traffic`: whether Warren can identify the clients' publishing and basic.get calls.
+    - `has_short_channels`: whether some channels closed without leaving metrics.
+    - `products`: the AMQP clients that the user connected with.
     - `other_protocols`: the protocols other than AMQP 0-9-1 that the user connected with.
     """
 
@@ -36,6 +42,24 @@ class ObservedActivity(msgspec.Struct, frozen=True, omit_defaults=True):
     listened_ms: int = 0
     has_gaps: bool = False
     saw_startup: bool = False
-    saw_channels: bool = False
+    saw_traffic: bool = False
+    has_short_channels: bool = False
+    products: frozenset[str] = frozenset()
     is_truncated: bool = False
     other_protocols: tuple[str, ...] = ()
+
+    @property
+    def consumed(self) -> set[str]:
+        """The queues that the user took messages from."""
+        return {use.name for use in self.uses if use.is_read}
+
+    @property
+    def published(self) -> set[str]:
+        """The exchanges that the user published to."""
+        return {use.name for use in self.uses if use.operation == "publish"}
+
+    @property
+    def observed_ms(self) -> int:
+        """How long Warren listened, from the user's first activity to its latest."""
+        last_ms = self.last_seen_ms or 0
+        return min(self.listened_ms, last_ms - (last_ms if self.first_seen_ms is None else self.first_seen_ms))

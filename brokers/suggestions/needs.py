@@ -1,89 +1,94 @@
-"""Finds the queues and exchanges on which a RabbitMQ user needs permissions."""
+"""Finds the permissions that an application needs, judging by its usage, its queues and its library."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from dataclasses import dataclass, field
+import re
+from collections.abc import Iterable, Iterator
 
-from brokers.libraries import celery
+from msgspec.structs import replace
+
+from brokers.libraries.access import ALL, PUBLISH
 from brokers.rabbitmq.permissions.decision import CONFIGURE, READ, WRITE
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE
+from brokers.suggestions import reasons
+from brokers.suggestions.applications import Applications
 from brokers.suggestions.evidence import ObservedOperation
-from brokers.suggestions.patterns import GeneratedNamePattern
-from brokers.suggestions.vhost_objects import VhostObjects
+from brokers.suggestions.namespaces import find_namespace_needs
+from brokers.suggestions.patterns import filter_by_prefix, get_literal_prefix
+from brokers.suggestions.reasons import Need, Reason, list_name_needs
+from brokers.suggestions.vhost_objects import Resource, VhostObjects
 
 
-@dataclass(slots=True)
-class RequiredNames:
-    """The queue and exchange names that a permission pattern must allow."""
-
-    exact: set[str] = field(default_factory=set)
-    families: set[GeneratedNamePattern] = field(default_factory=set)
-
-    def add_name_from_operation(self, use: ObservedOperation) -> None:
-        """Add the name of the operation's queue or exchange, or its pattern if the name is auto-generated."""
-        if use.family:
-            self.families.add(use.family)
-        else:
-            self.exact.add(use.name)
-
-    def copy_with_added_names(self, names: Iterable[str]) -> RequiredNames:
-        """Return a copy that also contains `names`."""
-        return RequiredNames({*self.exact, *names}, set(self.families))
-
-
-def find_required_names_per_permission(
-    uses: Iterable[ObservedOperation], objects: VhostObjects
-) -> dict[str, RequiredNames]:
-    """Return the queue and exchange names that a user needs access to, keyed by permission.
-
-    Every queue and exchange that the user accessed is also listed under the configure permission, because clients often
-    redeclare them at startup and RabbitMQ doesn't report redeclarations.
-    """
-    needs = {permission: RequiredNames() for permission in (CONFIGURE, WRITE, READ)}
-    for use in uses:
-        needs[use.permission].add_name_from_operation(use)
-        if use.name == DEFAULT_EXCHANGE:
-            continue
-        needs[CONFIGURE].add_name_from_operation(use)
-        if use.permission == CONFIGURE:
-            # A temporary object can be gone before its traffic is sampled.
-            needs[READ if use.kind == "queue" else WRITE].add_name_from_operation(use)
-        if use.kind == "queue":
-            _add_permissions_needed_for_bindings(needs, use, objects)
-        _add_dlx_and_alternate_exchange_permissions(needs, use, objects)
-        if use.kind == "exchange" and use.name == celery.CONTROL_EXCHANGE:
-            for names in needs.values():
-                names.exact.update(celery.ON_REQUEST_EXCHANGES)
-    return needs
+def find_needs(user: str, applications: Applications) -> Iterator[Need]:
+    """Yield a user's needs. If several cover a name, the first one gives the reason."""
+    seen, objects = applications.activity[user], applications.objects
+    pinned = find_pinned_patterns(user, applications)
+    uses = [replace(use, pattern="") if use.pattern in pinned else use for use in seen.uses]
+    yield from find_namespace_needs(user, uses, applications)
+    for library, needs in applications.libraries[user].items():
+        for need in needs:
+            yield Need(need.permissions, Reason("expected", f"{library.name}: {need.purpose}"), pattern=need.pattern)
+    for use in sorted(uses, key=lambda use: (not use.is_read, use.operation != "publish")):
+        yield _build_observed_need(use, objects)
+    own = applications.names_by_reader[user]
+    yield from list_name_needs(ALL, reasons.COMPANION, own)
+    queues = [("queue", name) for name in seen.consumed | (own & objects.queues)]
+    yield from find_binding_needs(queues, objects, reasons.BINDING)
+    yield from _find_dead_letter_needs({*queues, *((use.kind, use.name) for use in seen.uses)}, objects)
+    if seen.consumed:
+        sources = {source for queue in queues for source in objects.sources.get(queue, ())}
+        yield from list_name_needs((WRITE,), reasons.RETRY, {DEFAULT_EXCHANGE, *sources})
 
 
-def _add_permissions_needed_for_bindings(
-    needs: dict[str, RequiredNames], use: ObservedOperation, objects: VhostObjects
-) -> None:
-    """Add to `needs` the permissions that a client requires to recreate a queue's bindings.
-
-    RabbitMQ requires write permission on the queue and read permission on each source exchange.
-    """
-    for source in objects.sources.get((use.kind, use.name), ()):
-        needs[WRITE].add_name_from_operation(use)
-        needs[READ].exact.add(source)
-        needs[CONFIGURE].exact.add(source)
-        _add_dlx_and_alternate_exchange_permissions(
-            needs, ObservedOperation("bind_from", READ, "exchange", source), objects
+def find_pinned_patterns(user: str, applications: Applications) -> set[str]:
+    """Return the guessed hostname patterns that can't be used, because they match another application's queue."""
+    objects = applications.objects
+    return {
+        pattern
+        for pattern in {use.pattern for use in applications.activity[user].uses if use.is_guess}
+        if any(
+            name not in objects.temporary and user not in (applications.readers[name] or {user})
+            for name in filter(
+                re.compile(pattern).fullmatch, filter_by_prefix(objects.names, get_literal_prefix(pattern))
+            )
         )
+    }
 
 
-def _add_dlx_and_alternate_exchange_permissions(
-    needs: dict[str, RequiredNames], use: ObservedOperation, objects: VhostObjects
-) -> None:
-    """Add to `needs` the extra permissions that a dead-letter or alternate exchange requires.
+def find_binding_needs(destinations: Iterable[Resource], objects: VhostObjects, reason: Reason) -> Iterator[Need]:
+    """Yield what a client needs to declare objects with their bindings, including those between upstream exchanges."""
+    visited = set(destinations)
+    pending = list(visited)
+    while pending:
+        resource = pending.pop()
+        sources = objects.sources.get(resource, frozenset())
+        yield Need(PUBLISH if sources else (CONFIGURE,), reason, resource[1])
+        yield from list_name_needs((CONFIGURE, READ), reason, sources)
+        upstream = {("exchange", name) for name in sources} - visited
+        visited |= upstream
+        pending += upstream
 
-    To declare a queue or exchange with such an argument, a client needs read permission on the object being declared,
-    and write permission on the exchange named in the argument.
-    """
-    if exchange := objects.fallbacks.get((use.kind, use.name)):
-        needs[READ].add_name_from_operation(use)
-        needs[WRITE].exact.add(exchange)
-        if exchange != DEFAULT_EXCHANGE:
-            needs[CONFIGURE].exact.add(exchange)
+
+def _build_observed_need(use: ObservedOperation, objects: VhostObjects) -> Need:
+    # Clients redeclare what they use, and RabbitMQ doesn't report redeclarations.
+    permissions: tuple[str, ...] = (CONFIGURE, use.permission)
+    if use.is_read or (use.operation == "declare" and use.name not in objects.non_temporary_object_names):
+        # A temporary object can be gone before its traffic is sampled.
+        permissions = ALL
+    elif use.operation == "declare" and use.kind == "exchange":
+        permissions = PUBLISH
+    if use.pattern:
+        return Need(permissions, reasons.GENERATED, use.name, use.pattern)
+    reason = reasons.CONSUMED if use.is_read else reasons.PUBLISHED if use.operation == "publish" else reasons.DECLARED
+    return Need(permissions, reason, use.name)
+
+
+def _find_dead_letter_needs(resources: set[Resource], objects: VhostObjects) -> Iterator[Need]:
+    """Creating an object with a dead-letter or alternate exchange requires read on it, and write on that exchange."""
+    sources = {("exchange", name) for resource in resources for name in objects.sources.get(resource, ())}
+    for resource in resources | sources:
+        if exchange := objects.fallbacks.get(resource):
+            yield Need((READ,), reasons.DEAD_LETTER, resource[1])
+            yield Need(PUBLISH, reasons.DEAD_LETTER, exchange)
+            if exchange == DEFAULT_EXCHANGE and (queue := objects.dead_letter_keys.get(resource)):
+                yield Need((CONFIGURE,), reasons.DEAD_LETTER, queue)

@@ -8,12 +8,13 @@ from typing import Final
 
 from brokers.libraries import celery
 from brokers.suggestions.evidence import ObservedActivity, ObservedOperation
-from brokers.suggestions.patterns import GeneratedNamePattern, escape_literal_name
+from brokers.suggestions.patterns import escape_literal_name
 from brokers.suggestions.vhost_objects import VhostObjects
 from brokers.usage import evidence as stored
+from brokers.usage.names import build_regex_for_generated_name
 from brokers.usage.operations import AMQP_091, UsageSource
 
-_UNSAMPLED: Final = frozenset({"no_channel_metrics", "short_channels", "unknown_exchanges", "unknown_queues"})
+_UNSAMPLED: Final = frozenset({"no_channel_metrics", "no_start", "unknown_exchanges", "unknown_queues"})
 _NANO_ID: Final = "[A-Za-z0-9_-]{21}"
 # A part of a name that differs between instances.
 _INSTANCE: Final = re.compile(
@@ -25,7 +26,15 @@ _INSTANCE: Final = re.compile(
     # A Kubernetes pod's suffix or hash that happens to have no digit. These never contain vowels.
     "|(?<=-)(?:[b-df-hj-np-tv-xz]{5}|[b-df-hj-np-tv-xz]{8,10})(?![A-Za-z0-9]))"
 )
-_LITERAL_START: Final = re.compile(r"(?:\\.|[^\\.\[(])*", re.DOTALL)
+_POD_PART: Final = "[b-df-hj-np-tv-xz2-9]"
+# The forms of hostnames in a lasting queue's name, each with the pattern that replaces it.
+_HOSTNAMES: Final = (
+    (rf"(?<=-){_POD_PART}{{8,10}}-{_POD_PART}{{5}}", "[a-z0-9]+-[a-z0-9]{5}"),  # A Deployment's pod.
+    (rf"(?<=-){_POD_PART}{{5}}", f"{_POD_PART}{{5}}"),  # A DaemonSet's or Job's pod.
+    ("(?<![0-9A-Za-z])[0-9a-f]{12}", "[0-9a-f]{12}"),  # A Docker container.
+    ("[0-9]+", "[0-9]+"),  # A StatefulSet's pod, a numbered server or an IP address.
+)
+_HOSTNAME: Final = re.compile("|".join(f"({form})(?![0-9A-Za-z])" for form, _ in _HOSTNAMES))
 
 
 def summarize_user_activity(usage: stored.Usage, objects: VhostObjects) -> ObservedActivity:
@@ -33,48 +42,50 @@ def summarize_user_activity(usage: stored.Usage, objects: VhostObjects) -> Obser
     events, blind_spots = usage.coverage[UsageSource.EVENTS], {spot.code for spot in usage.blind_spots}
     is_seen = usage.last_seen_ms is not None and usage.last_seen_ms >= usage.since_ms
     return ObservedActivity(
-        uses=tuple(
-            ObservedOperation(
-                str(use.operation),
-                use.permission,
-                use.kind,
-                use.name,
-                use.last_ms,
-                find_generated_name_pattern(use, objects),
-            )
-            for use in usage.uses
-        ),
+        uses=tuple(build_observed_operation(use, objects) for use in usage.uses),
         last_seen_ms=usage.last_seen_ms if is_seen else None,
         first_seen_ms=min((max(client.first_ms, usage.since_ms) for client in usage.clients), default=None),
         listened_ms=events.reliable_coverage_duration_ms,
         has_gaps=bool(events.gaps),
         saw_startup=bool(usage.clients) and "no_start" not in blind_spots,
-        saw_channels=bool(usage.coverage[UsageSource.CHANNELS].reliable_coverage_duration_ms)
+        has_short_channels="short_channels" in blind_spots,
+        products=frozenset(client.library for client in usage.clients),
+        saw_traffic=bool(usage.coverage[UsageSource.CHANNELS].reliable_coverage_duration_ms)
         and not blind_spots & _UNSAMPLED,
         is_truncated=bool(blind_spots & {"overflow", "unknown_consumers"}),
         other_protocols=tuple(sorted({client.protocol for client in usage.clients} - {AMQP_091})),
     )
 
 
-def find_generated_name_pattern(use: stored.RecordedOperation, objects: VhostObjects) -> GeneratedNamePattern | None:
-    """Return a pattern for an auto-generated object name, or None if the name is fixed."""
+def build_observed_operation(use: stored.RecordedOperation, objects: VhostObjects) -> ObservedOperation:
+    """Return an operation with a pattern for the names that other instances of its client would use."""
+    pattern, is_guess = _find_generated_name_pattern(use, objects), False
+    if not pattern and use.kind == "queue" and _HOSTNAME.search(use.name):
+        pattern, is_guess = _generalize_hostnames(use.name), True
+    return ObservedOperation(str(use.operation), use.permission, use.kind, use.name, pattern, is_guess)
+
+
+def _find_generated_name_pattern(use: stored.RecordedOperation, objects: VhostObjects) -> str:
     if node := celery.WORKER_QUEUE.fullmatch(use.name):
-        return GeneratedNamePattern(node[1], f"{escape_literal_name(node[1])}.+{escape_literal_name(node[2])}")
+        return f"{escape_literal_name(node[1])}.+{escape_literal_name(node[2])}"
     if use.pattern:
-        start = _LITERAL_START.match(use.pattern)
-        return GeneratedNamePattern(re.sub(r"\\(.)", r"\1", start[0] if start else "", flags=re.DOTALL), use.pattern)
+        return build_regex_for_generated_name(use.name, _generalize_hostnames)
     is_temporary = use.kind == "queue" and (use.name in objects.temporary or use.name not in objects.queues)
     parts = _INSTANCE.split(use.name)
     if not is_temporary or len(parts) == 1:
-        return None
+        return ""
     pattern = "".join(
         _generalize(part) if number % 2 else escape_literal_name(part) for number, part in enumerate(parts)
     )
-    return (
-        None
-        if _matches_any_name(pattern, objects.non_temporary_object_names)
-        else GeneratedNamePattern(parts[0], pattern)
-    )
+    return "" if _matches_any_name(pattern, objects.non_temporary_object_names) else pattern
+
+
+def _generalize_hostnames(name: str) -> str:
+    parts, position = [], 0
+    for match in _HOSTNAME.finditer(name):
+        parts += [escape_literal_name(name[position : match.start()]), _HOSTNAMES[(match.lastindex or 1) - 1][1]]
+        position = match.end()
+    return "".join([*parts, escape_literal_name(name[position:])])
 
 
 def _generalize(part: str) -> str:

@@ -1,66 +1,49 @@
-"""Builds short permission regexes that match a set of names without granting any new access."""
+"""Builds and analyzes the regexes in permissions."""
 
 from __future__ import annotations
 
 import re
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterable, Sequence
 from itertools import islice, product
-from typing import Final, NamedTuple
+from typing import Final
 
-from brokers.rabbitmq.permissions.expression import EVERY_NAME, LONGEST, Engine, match_expression
-from brokers.usage import names as usage_names
+from brokers.libraries.access import escape_name
+from brokers.rabbitmq.permissions.expression import EVERY_NAME, Engine, match_expression
 
-NOTHING: Final = "^$"
 # This many names with a common prefix are replaced by the prefix.
 _GROUP_SIZE: Final = 3
 _MAX_EXAMPLES: Final = 200
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f]")
 _SEPARATOR: Final = re.compile(r"[._:/-]")
 _TOKEN: Final = re.compile(r"\\.|\[\^?\]?(?:\\.|[^\]\\])*\]|\(\?:|.", re.DOTALL)
+_LITERAL_START: Final = re.compile(r"(?:\\[^x]|[^\\.\[(])*", re.DOTALL)
 # With these, a match can depend on the text that follows it: lookarounds, verbs, possessive quantifiers, \b and \z.
 _LOOKS_AHEAD: Final = re.compile(r"\(\?(?!:)|\(\*|[*+?}]\+|\\[^\Wdws]|\[:")
 
 
-class GeneratedNamePattern(NamedTuple):
-    """The prefix of some auto-generated queue or exchange names, and a regex that matches those names."""
-
-    prefix: str
-    pattern: str
-
-
 def escape_literal_name(name: str) -> str:
     """Return a pattern that matches a name literally, using escape sequences for control characters."""
-    return _CONTROL.sub(lambda match: f"\\x{ord(match[0]):02x}", usage_names.escape_name(name))
+    return _CONTROL.sub(lambda match: f"\\x{ord(match[0]):02x}", escape_name(name))
 
 
-def build_permission_pattern(
-    names: Collection[str],
-    families: Collection[GeneratedNamePattern],
-    existing: Sequence[str],
-    current: str,
-    engine: Engine,
-) -> str | None:
-    """Build a permission regex that matches `names` and everything that the `families` patterns match.
+def get_literal_prefix(pattern: str) -> str:
+    """Return the text that all matches of one of Warren's own patterns start with."""
+    start = _LITERAL_START.match(pattern)
+    return re.sub(r"\\(.)", r"\1", start[0] if start else "", flags=re.DOTALL)
 
-    Return None if the new regex might allow something that the `current` regex doesn't.
 
-    To keep the regex short, several names can be replaced by their common prefix, but only if no other queue or
-    exchange in the vhost has that prefix. `existing` must list all names in the vhost, sorted.
-    """
-    if not all(matches_all_names_with_prefix(current, family.prefix, engine) for family in families):
-        return None
-    allowed = {name: match_expression(current, name, engine).matches for name in names if name}
-    if None in allowed.values():
-        return None
-    generated = sorted({family.pattern for family in families})
-    is_generated = re.compile("|".join(generated) or "(?!)").fullmatch
-    wanted = sorted(name for name, matches in allowed.items() if matches and not is_generated(name))
-    parts = [*_build_regexes_grouped_by_prefix(wanted, existing, current, engine), *generated]
-    if not parts:
-        return NOTHING
-    pattern = f"^({'|'.join(parts)})$" if len(parts) > 1 else f"^{parts[0]}$"
-    return pattern if len(pattern.encode(errors="surrogatepass")) <= LONGEST else None
+def join_alternatives(parts: Collection[str]) -> str:
+    """Return a permission regex that matches the names that any of the parts matches in full."""
+    return f"^({'|'.join(parts)})$" if len(parts) > 1 else f"^{''.join(parts)}$"
+
+
+def has_alternative(expression: str, part: str) -> bool:
+    """Return whether an expression has the form that `join_alternatives` builds, with `part` as one of its parts."""
+    tokens = _TOKEN.findall(expression)
+    if tokens[:2] != ["^", "("] or tokens[-2:] != [")", "$"] or not _has_balanced_parentheses(tokens[2:-2]):
+        return expression == f"^{part}$"
+    return not _LOOKS_AHEAD.search(expression) and part in map("".join, _split_alternatives(tokens[2:-2]))
 
 
 def matches_all_names_with_prefix(expression: str, prefix: str, engine: Engine) -> bool:
@@ -102,13 +85,10 @@ def list_example_names(expression: str) -> frozenset[str]:
 def _iter_alternatives_without_end_anchor(tokens: list[str]) -> Iterable[str]:
     """Yield the alternatives of a regular expression that have no end anchor."""
     for branch in _split_alternatives(tokens):
-        if (
-            branch[:2] in (["^", "("], ["^", "(?:"])
-            and branch[-2:] == [")", "$"]
-            and _has_balanced_parentheses(branch[2:-2])
-        ):
-            for inner in _split_alternatives(branch[2:-2]):
-                yield from _iter_alternatives_without_end_anchor(["^", *inner, "$"])
+        group, anchor = (branch[:-1], ["$"]) if branch[-1:] == ["$"] else (branch, [])
+        if group[:2] in (["^", "("], ["^", "(?:"]) and group[-1] == ")" and _has_balanced_parentheses(group[2:-1]):
+            for inner in _split_alternatives(group[2:-1]):
+                yield from _iter_alternatives_without_end_anchor(["^", *inner, *anchor])
             continue
         open_ended = branch[:-3] if branch[-3:] == [".", "*", "$"] else branch
         if "$" not in open_ended:
@@ -136,21 +116,19 @@ def _has_balanced_parentheses(tokens: list[str]) -> bool:
     return not depth
 
 
-def _build_regexes_grouped_by_prefix(
-    wanted: list[str], existing: Sequence[str], current: str, engine: Engine
-) -> list[str]:
+def group_names_by_prefix(wanted: list[str], existing: Sequence[str], current: str, engine: Engine) -> list[str]:
     """Return regexes that match the `wanted` names, combining names with a common prefix where safe."""
     parts, position, known = [], 0, set(wanted)
     while position < len(wanted):
         name = wanted[position]
         for separator in _SEPARATOR.finditer(name, 1):
             prefix = name[: separator.end()]
-            group = _filter_by_prefix(wanted, prefix)
+            group = filter_by_prefix(wanted, prefix)
             # The longest common prefix grants the fewest future names.
             is_longest = len(group) >= _GROUP_SIZE and not _has_next_name_segment_in_common(group, len(prefix))
             if not is_longest or group[0] != name or prefix == "amq.":
                 continue
-            if known.issuperset(_filter_by_prefix(existing, prefix)) and matches_all_names_with_prefix(
+            if known.issuperset(filter_by_prefix(existing, prefix)) and matches_all_names_with_prefix(
                 current, prefix, engine
             ):
                 parts.append(f"{escape_literal_name(prefix)}.*")
@@ -167,6 +145,6 @@ def _has_next_name_segment_in_common(group: Sequence[str], start: int) -> bool:
     return separator is not None and group[-1].startswith(group[0][: separator.end()])
 
 
-def _filter_by_prefix(names: Sequence[str], prefix: str) -> Sequence[str]:
-    after = prefix[:-1] + chr(ord(prefix[-1]) + 1)
-    return names[bisect_left(names, prefix) : bisect_left(names, after)]
+def filter_by_prefix(names: Sequence[str], prefix: str) -> Sequence[str]:
+    """Return the part of a sorted list that starts with `prefix`."""
+    return names[bisect_left(names, prefix) : bisect_right(names, prefix, key=lambda name: name[: len(prefix)])]

@@ -13,6 +13,7 @@ import msgspec
 from brokers.rabbitmq import response_errors
 from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.permissions.decision import list_passive_declare_permissions
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE
 from brokers.rabbitmq.structs import Overview
 from brokers.registry.connections import get_management_user_client
@@ -37,11 +38,13 @@ class VhostObjects:
 
     - `sources`: maps each queue or exchange to the exchanges that it is bound to.
     - `fallbacks`: maps each queue to its dead-letter exchange, and each exchange to its alternate exchange.
+    - `dead_letter_keys`: maps each queue to its dead-letter routing key.
     - `fetched`: the queues that some client has read with basic.get.
     - `unconsumed`: the queues that have messages but no consumers.
     - `published`: the exchanges that some client has published to.
     - `counted_since_ms`: when the broker started counting messages, or None if its statistics are disabled.
     - `reports_rebinding`: whether the broker emits an event when a binding is redeclared (RabbitMQ 3.12 and later).
+    - `passive_permissions`: a passive declare requires any one of these.
     """
 
     queues: frozenset[str] = frozenset()
@@ -49,11 +52,13 @@ class VhostObjects:
     temporary: frozenset[str] = frozenset()
     sources: Mapping[Resource, frozenset[str]] = field(default_factory=dict)
     fallbacks: Mapping[Resource, str] = field(default_factory=dict)
+    dead_letter_keys: Mapping[Resource, str] = field(default_factory=dict)
     fetched: frozenset[str] = frozenset()
     unconsumed: frozenset[str] = frozenset()
     published: frozenset[str] = frozenset()
     counted_since_ms: int | None = None
     reports_rebinding: bool = True
+    passive_permissions: tuple[str, ...] = ()
 
     @cached_property
     def names(self) -> list[str]:
@@ -66,9 +71,13 @@ class VhostObjects:
         return (self.queues - self.temporary) | self.exchanges
 
     @cached_property
-    def binding_source_exchanges(self) -> frozenset[str]:
-        """The exchanges that are the source of a binding."""
-        return frozenset().union(*self.sources.values())
+    def destinations(self) -> Mapping[str, list[Resource]]:
+        """The queues and exchanges that are bound to each exchange."""
+        destinations: dict[str, list[Resource]] = {}
+        for resource, sources in self.sources.items():
+            for source in sources:
+                destinations.setdefault(source, []).append(resource)
+        return destinations
 
 
 class _ListedObject(msgspec.Struct, frozen=True):
@@ -121,9 +130,10 @@ def read_vhost_objects(broker: Broker, vhost: str, now_ms: int) -> dict[str, Vho
             temporary=frozenset(queue.name for queue in queues[name] if queue.is_temporary),
             sources={resource: frozenset(names) for resource, names in sources[name].items()},
             fallbacks={
-                **_find_exchanges_named_in_argument("queue", queues[name], "x-dead-letter-exchange"),
-                **_find_exchanges_named_in_argument("exchange", exchanges[name], "alternate-exchange"),
+                **_find_names_in_argument("queue", queues[name], "x-dead-letter-exchange"),
+                **_find_names_in_argument("exchange", exchanges[name], "alternate-exchange"),
             },
+            dead_letter_keys=_find_names_in_argument("queue", queues[name], "x-dead-letter-routing-key"),
             fetched=frozenset(queue.name for queue in queues[name] if queue.has_nonzero_counter(*_GET_COUNTERS)),
             unconsumed=frozenset(queue.name for queue in queues[name] if queue.messages and not queue.consumers),
             published=frozenset(
@@ -131,6 +141,7 @@ def read_vhost_objects(broker: Broker, vhost: str, now_ms: int) -> dict[str, Vho
             ),
             counted_since_ms=since_ms,
             reports_rebinding=parse_major_minor_version(overview.rabbitmq_version or "") >= (3, 12),
+            passive_permissions=list_passive_declare_permissions(overview.rabbitmq_version or ""),
         )
         for name in list(exchanges)
     }
@@ -147,9 +158,7 @@ def _fetch_objects_by_vhost(api: Management, kind: str, vhost: str, columns: str
     return by_vhost
 
 
-def _find_exchanges_named_in_argument(
-    kind: str, objects: Iterable[_ListedObject], argument: str
-) -> dict[Resource, str]:
+def _find_names_in_argument(kind: str, objects: Iterable[_ListedObject], argument: str) -> dict[Resource, str]:
     values = ((listed.name, listed.get_argument(argument)) for listed in objects)
     return {(kind, name): value or DEFAULT_EXCHANGE for name, value in values if isinstance(value, str)}
 

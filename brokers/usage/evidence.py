@@ -17,6 +17,7 @@ from brokers.usage.operations import AMQP_091, FAILURES, PERMISSION_OF, UsageOpe
 # The period of findings and user pages.
 PERIOD_MS: Final = 90 * DAY_MS
 Coverage = Mapping[UsageSource, SourceCoverage]
+_STARTUP: Final = (UsageOperation.DECLARE, UsageOperation.BIND_FROM, UsageOperation.BIND_TO)
 _COLUMNS: Final = (
     *("user", "vhost", "operation", "kind", "name", "pattern", "client", "detail", "host"),
     *("first_ms", "last_ms", "count"),
@@ -122,9 +123,12 @@ def read_user_activity(broker: Broker, user: str, vhost: str, since_ms: int) -> 
 
 
 def read_activity_per_user_and_vhost(
-    broker: Broker, pairs: Iterable[tuple[str, str]], since_ms: int
+    broker: Broker, pairs: Iterable[tuple[str, str]], since_ms: int, *, with_startup: bool = False
 ) -> dict[tuple[str, str], Usage]:
-    """Return the recorded activity for each (user, vhost) pair, using two database queries in total."""
+    """Return the recorded activity for each (user, vhost) pair, using two database queries in total.
+
+    `with_startup` adds earlier declarations and bindings, which a long-running client repeats at its next start.
+    """
     wanted, now = set(pairs), clock.now_ms()
     rows = Observation.objects.filter(broker=broker).exclude(operation__in=FAILURES)
     for field, values in (("user", {user for user, _ in wanted}), ("vhost", {vhost for _, vhost in wanted})):
@@ -134,7 +138,9 @@ def read_activity_per_user_and_vhost(
     for row in rows.values_list(*_COLUMNS, named=True):
         grouped[row.user, row.vhost].append(row)
     coverage = read_coverage(broker.pk, since_ms, now)
-    return {pair: _build_usage(*pair, grouped[pair], coverage, since_ms, now) for pair in wanted}
+    return {
+        pair: _build_usage(*pair, grouped[pair], coverage, since_ms, now, with_startup=with_startup) for pair in wanted
+    }
 
 
 def read_refused_operations(broker: Broker, since_ms: int = 0, *, user: str | None = None) -> list[Refusal]:
@@ -148,10 +154,13 @@ def read_refused_operations(broker: Broker, since_ms: int = 0, *, user: str | No
     return [Refusal(*values) for values in rows.order_by("-last_ms").values_list(*fields)]
 
 
-def _build_usage(user: str, vhost: str, rows: list[Any], coverage: Coverage, since_ms: int, now: int) -> Usage:
+def _build_usage(
+    user: str, vhost: str, rows: list[Any], coverage: Coverage, since_ms: int, now: int, *, with_startup: bool
+) -> Usage:
     # Someone who manages objects through the management API has uses, but no connections.
     last_seen_ms = max((row.last_ms for row in rows), default=None)
-    rows = [row for row in rows if row.last_ms >= since_ms]
+    timeless = _STARTUP if with_startup and (last_seen_ms or 0) >= since_ms else ()
+    rows = [row for row in rows if row.last_ms >= since_ms or row.operation in timeless]
     uses: dict[tuple[str, ...], RecordedOperation] = {}
     for row in rows:
         if row.operation not in PERMISSION_OF:

@@ -6,10 +6,12 @@ This lets similar names, such as those of temporary reply queues, share one data
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from functools import lru_cache
 from typing import Final
 
 from brokers.libraries import spring
+from brokers.libraries.access import UUID, escape_name
 
 _UUID: Final = "[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}"
 _PREFIXES: Final = (r"^amq\.gen-", "^stomp-subscription-", *spring.GENERATED_NAME_PREFIXES)
@@ -24,12 +26,11 @@ _GENERATED: Final = re.compile(
 )
 _REPLACEMENTS: Final = {
     "rest": "[A-Za-z0-9_-]+",
-    "uuid": "[0-9a-fA-F-]{36}",
+    "uuid": UUID,
     "hex": "[0-9a-fA-F]+",
     "number": "[0-9]+",
     "unreadable": ".+",
 }
-_SPECIAL: Final = re.compile(r"[\\.^$*+?()\[\]{}|]")
 # Kubernetes builds pod suffixes from an alphabet without vowels.
 _POD: Final = "(?:-[bcdfghjklmnpqrstvwxz2-9]{8,10})?-[bcdfghjklmnpqrstvwxz2-9]{5}(?![0-9a-zA-Z])"
 _INSTANCE: Final = re.compile(
@@ -51,19 +52,14 @@ def remove_pod_suffix(name: str) -> str:
     return _POD_SUFFIX.sub("-*", name)
 
 
-def escape_name(name: str) -> str:
-    """Return a regular expression that matches the name literally."""
-    return _SPECIAL.sub(r"\\\g<0>", name)
-
-
 @lru_cache(maxsize=4096)
-def build_regex_for_generated_name(name: str) -> str:
+def build_regex_for_generated_name(name: str, convert_rest: Callable[[str], str] = escape_name) -> str:
     """Return an unanchored regular expression for a generated name, or "" if the name is not generated."""
     parts, position = [], 0
     for match in _GENERATED.finditer(name):
-        parts += [escape_name(name[position : match.start()]), _REPLACEMENTS[match.lastgroup or ""]]
+        parts += [convert_rest(name[position : match.start()]), _REPLACEMENTS[match.lastgroup or ""]]
         position = match.end()
-    return "".join([*parts, escape_name(name[position:])]) if parts else ""
+    return "".join([*parts, convert_rest(name[position:])]) if parts else ""
 
 
 @lru_cache(maxsize=4096)

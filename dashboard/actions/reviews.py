@@ -90,7 +90,7 @@ def record_decision_for_entry(actor: Actor, review: Review, entry: Entry, verdic
 
 
 def record_decisions_for_remaining_entries(
-    actor: Actor, review: Review, comment: str, *, use_suggestions: bool, seen: str
+    actor: Actor, review: Review, comment: str, *, use_suggestions: bool, seen: str, include_tentative: bool = False
 ) -> int:
     """Decide all the undecided entries of an access review at once, and return how many there were.
 
@@ -98,12 +98,14 @@ def record_decisions_for_remaining_entries(
     user's current permissions.
     """
     intent = {"decision": "suggested" if use_suggestions else "keep", "comment": comment}
+    if include_tentative:
+        intent["scope"] = "including suggestions with little evidence"
     with (
         _audit_review_action(actor, review, "access.review_decide", Role.OPERATOR, **intent) as done,
         _convert_review_errors(actor.rights, review.broker),
     ):
         count = decisions.record_remaining_decisions(
-            review, actor.who, comment, use_suggestions=use_suggestions, seen=seen
+            review, actor.who, comment, use_suggestions=use_suggestions, seen=seen, include_tentative=include_tentative
         )
         done.sentence = f"Recorded {format_quantity(count, 'decision')}."
     return count

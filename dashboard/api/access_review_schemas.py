@@ -11,7 +11,8 @@ from pydantic import Field
 from brokers.reviews.decisions import MAX_COMMENT
 from brokers.reviews.models import Entry, Review
 from brokers.reviews.snapshot import AccessSnapshot
-from brokers.suggestions.suggest import LIMITS
+from brokers.suggestions.limits import LIMITS
+from brokers.suggestions.reasons import Basis
 from dashboard.api.schemas import Moment, PageQuery, StrictSchema, Text, format_timestamp
 from dashboard.queries.reviews.visible import ReviewProgress
 
@@ -33,7 +34,7 @@ class NewReviewDecision(StrictSchema):
     """A decision to keep, narrow or remove one user's access to a vhost."""
 
     decision: DecisionName
-    comment: Text = Field("", max_length=MAX_COMMENT, description="Required to keep access against a suggestion.")
+    comment: Text = Field("", max_length=MAX_COMMENT, description="Required to reject a recommended suggestion.")
     patterns: dict[PermissionName, Text] = Field({}, description="For `narrow`. Omit to accept the suggestion.")
     version: int | None = Field(None, description="The entry's `version`. If it has changed, the response is 409.")
 
@@ -63,6 +64,15 @@ class EvidenceLimit(Schema):
     text: str
 
 
+class SuggestedPart(Schema):
+    """Alternatives of the suggested patterns, and why they are there."""
+
+    patterns: list[str]
+    permissions: list[PermissionName]
+    basis: Basis = Field(description="`expected` follows from the topology or library. `unverified` can't be observed.")
+    reason: str
+
+
 class AccessSuggestion(Schema):
     """A user's current permissions in a vhost, how the user has used them, and the change that Warren suggests."""
 
@@ -72,6 +82,8 @@ class AccessSuggestion(Schema):
     last_seen_at: Moment | None
     used: list[ObservedUse]
     suggestion: DecisionName
+    recommended: bool = Field(description="False if there is no change, or too little evidence to apply it.")
+    parts: list[SuggestedPart]
     suggested_patterns: dict[str, str] = Field(description="Only the permissions that would change.")
     observed_only_patterns: dict[str, str] = Field(
         description="Stricter patterns that the evidence can't verify. Check them against the application first."
@@ -123,6 +135,8 @@ def serialize_suggestion(user: str, vhost: str, snapshot: AccessSnapshot) -> dic
         "last_seen_at": format_timestamp(snapshot.last_seen_ms),
         "used": snapshot.used,
         "suggestion": suggestion.action,
+        "recommended": suggestion.is_recommended,
+        "parts": suggestion.parts,
         "suggested_patterns": suggestion.patterns,
         "observed_only_patterns": suggestion.observed_only,
         "limits": [{"code": code, "text": LIMITS[code]} for code in suggestion.limits],

@@ -69,7 +69,7 @@ class DecisionForm(Form):
         if decision != Decision.NARROW:
             for name in PERMISSIONS:
                 del self.fields[name]
-        if decision == Decision.KEEP and snapshot.suggestion.action != "keep":
+        if decision == Decision.KEEP and snapshot.suggestion.is_recommended:
             self.fields["comment"].help_text = "Required. The report lists this decision as an accepted risk."
 
     @property
@@ -85,7 +85,11 @@ class RemainingDecisionsForm(Form):
     decision = Choice(
         "Decision",
         required=True,
-        choices=[("suggested", "Accept Warren’s suggestions"), ("keep", "Keep current permissions")],
+        choices=[
+            ("suggested", "Accept recommended suggestions"),
+            ("all", "Accept all suggestions, to run a trial"),
+            ("keep", "Keep current permissions"),
+        ],
     )
     comment = Text(
         "Comment", required=True, max_length=MAX_COMMENT, attrs=PROSE, error_messages={"required": "Enter a comment."}

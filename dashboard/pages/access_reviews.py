@@ -36,6 +36,7 @@ from dashboard.queries.reviews.report_tables import TABLES
 from dashboard.queries.reviews.rows import (
     build_permission_rows,
     count_suggestion_risks,
+    describe_missing_evidence,
     describe_usage_data_limitations,
     summarize_suggested_permissions,
 )
@@ -152,6 +153,7 @@ def record_decision_for_entry(request: HttpRequest, broker_id: int, review_id: i
         "entry": entry,
         "lines": lines,
         "fields": fields,
+        "doubt": describe_missing_evidence(entry.snapshot),
         "limits": describe_usage_data_limitations(entry.snapshot),
     }
     return _render_form(request, "decide", form, broker=review.broker, review=review, **context)
@@ -166,13 +168,14 @@ def record_remaining_decisions(request: HttpRequest, broker_id: int, review_id: 
     require_role(rights, Role.OPERATOR, review.broker, review.vhost)
     form = RemainingDecisionsForm(_get_post_data(request))
     if form.is_valid():
-        comment, use_suggestions = form.cleaned_data["comment"], form.cleaned_data["decision"] == "suggested"
+        comment, use_suggestions = form.cleaned_data["comment"], form.cleaned_data["decision"] != "keep"
         try:
             count = acting.record_decisions_for_remaining_entries(
                 get_request_actor(request),
                 review,
                 comment,
                 use_suggestions=use_suggestions,
+                include_tentative=form.cleaned_data["decision"] == "all",
                 seen=request.POST.get("seen", ""),
             )
         except ReviewRefusedError as error:
@@ -181,10 +184,17 @@ def record_remaining_decisions(request: HttpRequest, broker_id: int, review_id: 
             messages.success(request, f"Recorded {format_quantity(count, 'decision')}.")
             return redirect(_build_review_url(review))
     entries = list(review.entries.filter(decision=""))
-    suggested = Counter(entry.snapshot.suggestion.action for entry in entries)
+    suggested = Counter(
+        entry.snapshot.suggestion.action for entry in entries if not entry.snapshot.suggestion.is_tentative
+    )
     counts = [(label, suggested[value]) for value, label in Decision.choices]  # type: ignore[index]
     risks = count_suggestion_risks(entry.snapshot for entry in entries)
-    context = {"counts": counts, "risks": risks, "seen": hash_entries(entries)}
+    context = {
+        "counts": counts,
+        "tentative": len(entries) - suggested.total(),
+        "risks": risks,
+        "seen": hash_entries(entries),
+    }
     return _render_form(request, "remaining", form, broker=review.broker, review=review, **context)
 
 

@@ -16,7 +16,11 @@ from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.actions import reviews as acting
 from dashboard.actions.reviews import ReviewRefusedError
 from dashboard.forms.reviews import DEFAULT_DAYS
-from dashboard.queries.reviews.rows import build_permission_rows, describe_usage_data_limitations
+from dashboard.queries.reviews.rows import (
+    build_permission_rows,
+    describe_missing_evidence,
+    describe_usage_data_limitations,
+)
 from dashboard.queries.reviews.visible import (
     get_reviewable_broker,
 )
@@ -47,6 +51,7 @@ def show_permission_suggestion(request: HttpRequest, broker_id: int) -> HttpResp
         "events": reading.coverage.sources["events"],
         "coverage": formats.format_percent(min(reading.coverage.sources["events"].share, 1)),
         "lines": build_permission_rows(snapshot),
+        "doubt": describe_missing_evidence(snapshot),
         "limits": describe_usage_data_limitations(snapshot),
     }
     if rights.has_role(Role.ADMINISTRATOR, broker_id) and snapshot.suggestion.action != "keep":

@@ -42,7 +42,8 @@ def shop(any_place: BrokerSandbox) -> Shop:
             coverage.mark_data_source_running(place.broker.pk, source, at_ms, continuous=True)
     for user, queue in ((shop.worker, "orders"), (shop.reports, "exports")):
         place.real.api("PUT", f"queues/{vhost}/{queue}", {"durable": True})
-        shop.observe(user, "connect", name=AMQP_091)
+        for at_ms in (now_ms() - 60 * DAY_MS, now_ms()):
+            shop.observe(user, "connect", name=AMQP_091, at_ms=at_ms)
         shop.observe(user, "consume", "queue", queue)
     for user in (shop.worker, shop.reports, shop.legacy):
         place.permit(user, vhost, **EVERYTHING)

@@ -76,7 +76,7 @@ def test_user_can_complete_and_print_a_review(page: Page, place, shop_dashboard,
 
     choose(worker, "Narrow")
     expect(dialog.get_by_label("Configure", exact=True)).to_have_value(".*")
-    dialog.get_by_role("button", name="Observed names only for configure").click()
+    dialog.get_by_role("button", name="Strict pattern for configure").click()
     violations += find_axe_violations(page)
     save("The worker declares only its own queue.", 1)
     choose(reports, "Keep")

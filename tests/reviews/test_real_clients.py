@@ -72,7 +72,7 @@ class Applications:
             mailer.queue_declare("mail", durable=True)
             billing.basic_publish("", "mail", b"invoice")
             assert next(mailer.consume("mail", auto_ack=True, inactivity_timeout=30))[2] == b"invoice"
-            self._run_cron_jobs()
+            self.run_cron_jobs()
             assert next(billing.consume("invoices", auto_ack=True, inactivity_timeout=30))[2] == b"order"
             command = [sys.executable, "-m", "tests.reviews.celery_app"]
             client = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=200, check=False)
@@ -80,7 +80,7 @@ class Applications:
             yield
         assert "ACCESS_REFUSED" not in self.log.read_text()
 
-    def _run_cron_jobs(self):
+    def run_cron_jobs(self):
         """These leave no event that names their objects: they redeclare, publish and poll within milliseconds."""
         with self.connect("checkout") as connection:
             channel = connection.channel()
@@ -137,9 +137,18 @@ def test_clients_keep_working_with_the_suggested_permissions(rabbit, tmp_path, m
             wait_until(
                 lambda: len(read_user_activity(broker, apps.users["celery"], vhost, 0).uses) > 10, 60, "Celery's usage"
             )
+
+        def are_cron_jobs_sampled():
+            apps.run_cron_jobs()
+            usages = [read_user_activity(broker, apps.users[name], vhost, 0) for name in ("export", "checkout")]
+            return all(usage.uses for usage in usages)
+
+        wait_until(are_cron_jobs_sampled, 60, "the cron jobs' usage")
         review = lifecycle.start_review(broker, NewReview("Review", vhost, "", None, 30), "ana")
         seen = decisions.hash_entries(review.entries.filter(decision=""))
-        decisions.record_remaining_decisions(review, "ana", "Accepted.", use_suggestions=True, seen=seen)
+        decisions.record_remaining_decisions(
+            review, "ana", "Accepted.", use_suggestions=True, seen=seen, include_tentative=True
+        )
         entries = {name: review.entries.get(user=user) for name, user in apps.users.items()}
         print(*(f"{name}: {entry.snapshot.suggestion}" for name, entry in entries.items()), sep="\n")  # noqa: T201
         assert {entry.decision for entry in entries.values()} == {Decision.NARROW}
@@ -151,11 +160,9 @@ def test_clients_keep_working_with_the_suggested_permissions(rabbit, tmp_path, m
         with apps.running():
             assert read_refused_operations(broker) == []
 
-        for name, entry in entries.items():
+        for name in entries:
             readable = apps.allowed_queues(name, lambda channel, queue: channel.basic_consume(queue, print))
-            # RabbitMQ doesn't report who polled `exports`, so users with unsampled channels keep that queue.
-            unattributed = {"exports"} if "channels" in entry.snapshot.suggestion.limits else set()
-            assert readable == {OWN_QUEUES.get(name)} - {None} | unattributed, name
+            assert readable == {OWN_QUEUES.get(name)} - {None}, name
 
         wait_until(
             lambda: len({one.user for one in read_refused_operations(broker)}) == len(entries), 60, "the refusals"

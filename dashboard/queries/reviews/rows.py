@@ -9,7 +9,7 @@ from typing import Final
 
 from brokers.rabbitmq.permissions.expression import Engine
 from brokers.reviews.snapshot import AccessSnapshot, Coverage, OperationUsage
-from brokers.suggestions.suggest import LIMITS, RISKS
+from brokers.suggestions.limits import LIMITS, RECOMMENDED_AFTER_DAYS, RISKS, TENTATIVE
 from dashboard import formats
 from dashboard.queries.access.levels import PERMISSIONS, MatchLevel, classify_permission_regex
 from dashboard.queries.wording import format_quantity, format_truncated_list
@@ -96,7 +96,21 @@ def build_permission_rows(snapshot: AccessSnapshot, decided: dict[str, str] | No
 
 def describe_usage_data_limitations(snapshot: AccessSnapshot) -> list[str]:
     """Return caveats about the usage data on which the suggested permissions are based."""
-    return [LIMITS[code] for code in snapshot.suggestion.limits]
+    suggestion = snapshot.suggestion
+    return [LIMITS[code] for code in suggestion.limits if not (suggestion.is_tentative and code in TENTATIVE)]
+
+
+def describe_missing_evidence(snapshot: AccessSnapshot) -> str:
+    """Return why Warren doesn't recommend its suggestion, or ""."""
+    suggestion = snapshot.suggestion
+    if not suggestion.is_tentative:
+        return ""
+    observed = formats.format_duration(suggestion.observed_ms / 1000)
+    texts = {
+        "little_evidence": f"Observed for only {observed} of the required {RECOMMENDED_AFTER_DAYS} days.",
+        "startup": "Warren hasn’t seen this user’s clients restart.",
+    }
+    return " ".join(texts[code] for code in TENTATIVE if code in suggestion.limits)
 
 
 def count_suggestion_risks(snapshots: Iterable[AccessSnapshot]) -> list[tuple[str, int]]:
@@ -110,6 +124,8 @@ def summarize_suggested_permissions(snapshot: AccessSnapshot) -> str:
     suggestion = snapshot.suggestion
     if suggestion.action == "remove":
         return "No connections were seen in the usage period."
+    if suggestion.is_tentative:
+        return f"Not recommended yet. {describe_missing_evidence(snapshot)}"
     if suggestion.lost_queues:
         return f"Narrowing removes read access to {format_quantity(suggestion.lost_queues, 'queue')}."
     return "" if suggestion.action == "narrow" else next(iter(describe_usage_data_limitations(snapshot)), "")

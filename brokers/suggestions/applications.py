@@ -1,0 +1,70 @@
+"""Works out which application uses which of a vhost's objects. An application is a RabbitMQ user."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Mapping
+from functools import cached_property
+
+from brokers.libraries.access import ClientTraits, LibraryNeed
+from brokers.libraries.base import Library
+from brokers.libraries.catalog import LIBRARIES
+from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE
+from brokers.suggestions.evidence import ObservedActivity
+from brokers.suggestions.vhost_objects import VhostObjects
+from brokers.usage.owners import QueueOwners
+
+
+class Applications:
+    """The applications of one vhost. `activity` is keyed by user, and must not include Warren's own users."""
+
+    def __init__(self, objects: VhostObjects, activity: Mapping[str, ObservedActivity]) -> None:
+        self.objects, self.activity = objects, activity
+        uses = [(user, use) for user, seen in activity.items() for use in seen.uses]
+        owners = QueueOwners((user, use.operation, use.name) for user, use in uses if use.kind == "queue")
+        # Who reads each queue, or the queue that an object is named after.
+        self.readers = {name: owners.find_readers(name) for name in objects.names}
+        self.publishers: dict[str, set[str]] = {}
+        for user, use in uses:
+            if use.operation == "publish":
+                self.publishers.setdefault(use.name, set()).add(user)
+        self.libraries = {user: _find_libraries(seen, objects) for user, seen in activity.items()}
+
+    @cached_property
+    def names_by_reader(self) -> Mapping[str, set[str]]:
+        """The lasting queues and exchanges that belong to each user."""
+        names = defaultdict[str, set[str]](set)
+        for name in self.objects.non_temporary_object_names:
+            for user in self.readers[name]:
+                names[user].add(name)
+        return names
+
+    @cached_property
+    def unclaimed(self) -> frozenset[str]:
+        """The lasting queues and exchanges that no application reads, publishes to or needs for its library."""
+        patterns = {need.pattern for found in self.libraries.values() for needs in found.values() for need in needs}
+        is_reserved = re.compile("|".join([r"warren\..*", r"amq\.(default|rabbitmq\..*)", *patterns])).fullmatch
+        dead_letter_exchanges = {name for (_, queue), name in self.objects.fallbacks.items() if self.readers.get(queue)}
+        names = self.objects.non_temporary_object_names - self.publishers.keys() - dead_letter_exchanges
+        return frozenset(
+            name
+            for name in names
+            if not self.readers[name]
+            and not is_reserved(name)
+            and (not name.startswith("amq.") or name in self.objects.destinations)
+        )
+
+    @cached_property
+    def idle_entry_exchanges(self) -> frozenset[str]:
+        """The exchanges without a known publisher that have the name of a queue, unless a library created the pair."""
+        names = (self.objects.exchanges & self.objects.queues) - self.publishers.keys() - self.objects.temporary
+        return frozenset(name for name in names if not any(self.libraries[user] for user in self.readers[name]))
+
+
+def _find_libraries(seen: ObservedActivity, objects: VhostObjects) -> dict[Library, list[LibraryNeed]]:
+    queues, exchanges = ({use.name for use in seen.uses if use.kind == kind} for kind in ("queue", "exchange"))
+    direct = {source for queue in queues for source in objects.sources.get(("queue", queue), ())}
+    indirect = {source for name in direct for source in objects.sources.get(("exchange", name), ())}
+    traits = ClientTraits(seen.products, seen.consumed, queues, (exchanges | direct | indirect) - {DEFAULT_EXCHANGE})
+    return {one: needs for one in LIBRARIES if one.list_needs and (needs := list(one.list_needs(traits)))}
