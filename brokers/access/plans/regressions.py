@@ -19,7 +19,7 @@ from brokers.access.records import Key, RecordKind
 from brokers.clock import DAY_MS
 from brokers.rabbitmq.permissions.expression import Engine
 from brokers.registry.models import Broker
-from brokers.suggestions.observed import find_generated_name_pattern
+from brokers.suggestions.observed import build_observed_operation
 from brokers.suggestions.vhost_objects import VhostObjects
 from brokers.usage.evidence import (
     RecordedOperation,
@@ -189,7 +189,7 @@ def _find_client_inactive_since_step(
 
 def _has_other_instance(step: PlanStep, use: RecordedOperation, active: Sequence[str]) -> bool:
     """Return whether a queue is named after one instance of a client, and another instance is still consuming."""
-    family = find_generated_name_pattern(use, VhostObjects())
-    if family is None or is_permission_revoked(step.before or {}, step.after or {}, "read", use.name, Engine()):
+    pattern = build_observed_operation(use, VhostObjects()).pattern
+    if not pattern or is_permission_revoked(step.before or {}, step.after or {}, "read", use.name, Engine()):
         return False
-    return any(map(re.compile(family.pattern).fullmatch, active))
+    return any(map(re.compile(pattern).fullmatch, active))
