@@ -159,6 +159,10 @@ class ApiToken(models.Model):
     assistants_act = models.BooleanField(default=False, db_default=False)
 
     @property
+    def has_expired(self) -> bool:
+        return self.expires_at is not None and self.expires_at <= clock.now()
+
+    @property
     def restrictions_label(self) -> str:
         """A description of the token's restrictions, such as `read-only on shop`. Empty if it has none."""
         most = {Role.VIEWER.value: "read-only", Role.OPERATOR.value: "up to operator"}.get(self.role, "")

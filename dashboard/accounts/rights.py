@@ -25,7 +25,7 @@ from django.contrib.auth.models import AnonymousUser
 from django.db.models import F
 from django.http import HttpRequest
 
-from dashboard.accounts.models import Grant, Power, RightsEpoch, Role, User
+from dashboard.accounts.models import ApiToken, Grant, Power, RightsEpoch, Role, User
 
 __all__ = [
     "NOBODY",
@@ -33,6 +33,7 @@ __all__ = [
     "Rights",
     "Role",
     "Scope",
+    "build_rights",
     "get_request_rights",
     "get_rights_epoch",
     "increment_epoch",
@@ -215,12 +216,14 @@ def load_rights(user: User | AnonymousUser) -> Rights:
     """
     if not isinstance(user, User) or not user.is_active or user.pk is None or user.has_access_expired:
         return NOBODY
-    scopes = frozenset(
-        Scope(Role(grant.role), grant.broker_id, grant.vhost_pattern, grant.powers)
-        for grant in Grant.objects.filter(user_id=user.pk)
-    )
+    return build_rights(user, Grant.objects.filter(user_id=user.pk), user.token)
+
+
+def build_rights(user: User, grants: Iterable[Grant], token: ApiToken | None) -> Rights:
+    """Return the permissions that grants give to a user, within the limits of `token`."""
+    scopes = frozenset(Scope(Role(grant.role), grant.broker_id, grant.vhost_pattern, grant.powers) for grant in grants)
     rights = Rights(user_id=user.pk, username=user.username, scopes=scopes)
-    return rights if user.token is None else rights.restrict_to_role(Role(user.token.role), user.token.broker_id)
+    return rights if token is None else rights.restrict_to_role(Role(token.role), token.broker_id)
 
 
 def get_request_rights(request: HttpRequest) -> Rights:

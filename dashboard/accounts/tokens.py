@@ -79,7 +79,7 @@ def authenticate_token(text: str) -> User | None:
         return None
     now = clock.now()
     row = ApiToken.objects.select_related("user").filter(digest=hash_token(text), user__is_active=True).first()
-    if row is None or row.user.has_access_expired or (row.expires_at is not None and row.expires_at <= now):
+    if row is None or row.user.has_access_expired or row.has_expired:
         return None
     due = now - USE_NOTED_EVERY
     if row.last_used_at is None or row.last_used_at < due:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from html import unescape
 from typing import Any, Literal
 
 from django.http import HttpRequest
+from django.utils.html import strip_tags
 from ninja import Query, Router, Schema
 from pydantic import Field
 
@@ -27,7 +29,7 @@ from dashboard.api.schemas import (
 )
 from dashboard.queries.access.findings import filter_findings, split_open_and_accepted_findings
 from dashboard.queries.access.findings_cache import wait_for_findings
-from dashboard.queries.access.permission_check import decide_access_with_external_auth
+from dashboard.queries.access.permission_check import decide_access_with_external_auth, run_permission_check
 from dashboard.queries.access.visible_permissions import (
     PermissionsUnavailableError,
     VisibleAccess,
@@ -85,6 +87,38 @@ class Answers(Schema):
     answers: list[AnswerItem]
 
 
+class WhoQuery(Schema):
+    """An operation and the objects that it applies to."""
+
+    vhost: Text = Field(min_length=1)
+    operation: Text = Field(description=f"One of {', '.join(OPERATIONS)}.")
+    queue: Text | None = None
+    exchange: Text | None = Field(None, description="Empty for the default exchange.")
+    destination: Text | None = None
+    source: Text | None = None
+    routing_key: Text | None = None
+
+
+class WhoItem(Schema):
+    """A RabbitMQ user, or a Warren account or token, that can perform an operation."""
+
+    type: Literal["rabbitmq_user", "member", "service_account", "token"]
+    name: str = Field(description="For a token, the name of its owner.")
+    token: str | None = Field(None, description="The token's name.")
+    certain: bool = Field(description="False if access depends on something that Warren can't check.")
+    why: str
+
+
+class WhoAnswer(Schema):
+    """Everyone who can perform an operation."""
+
+    at: Moment = Field(description="When the permissions were read.")
+    allowed: list[WhoItem]
+    can_grant_themselves: list[str] = Field(description="Other RabbitMQ users with the administrator tag.")
+    complete: bool = Field(description="False if you can't list members, or the broker has an external auth backend.")
+    note: str
+
+
 class FindingsQuery(PageQuery):
     """Filters for the list of permission problems."""
 
@@ -132,6 +166,46 @@ def check_permissions(request: HttpRequest, broker_id: int, body: QuestionsGiven
             raise ProblemError(422, errors={f"questions.{number}": str(error)}) from error
         answers.append(AnswerItem(allowed=answer.allowed, why=" ".join(answer.why)))
     return Answers(at=format_timestamp(access.at_ms) or "", answers=answers)
+
+
+@router.get(
+    "/brokers/{id:broker_id}/access/who",
+    operation_id="list_who_can",
+    response=WhoAnswer,
+    summary="List who can perform an operation",
+    openapi_extra=MAY_FAIL,
+)
+def list_who_can(request: HttpRequest, broker_id: int, query: Query[WhoQuery]) -> WhoAnswer:
+    """List the RabbitMQ users and Warren's members, service accounts and tokens that can perform an operation.
+
+    Requires the operator role in the vhost. Only an administrator of all brokers gets Warren's accounts and tokens.
+    """
+    reject_unknown_params(request, WhoQuery)
+    access, fields = _load_permissions_visible_to_user(request, broker_id), query.model_dump(exclude_none=True)
+    try:
+        parse_access_question({"user": "", **fields})
+    except QuestionError as error:
+        raise ProblemError(422, errors={"operation": str(error)}) from error
+    result = run_permission_check(access, fields)
+    if result is None or result.warren is None:
+        raise ProblemError(404, "This vhost doesn’t exist, or you don’t have access to it.")
+    allowed = [
+        WhoItem(
+            type="rabbitmq_user", name=one.user.name, token=None, certain=one.sure, why=unescape(strip_tags(one.why))
+        )
+        for one in result.people or ()
+    ]
+    allowed += [
+        WhoItem(type=one.kind, name=one.account, token=one.token or None, certain=one.is_certain, why=one.why)
+        for one in result.warren.principals or ()
+    ]
+    return WhoAnswer(
+        at=format_timestamp(access.at_ms) or "",
+        allowed=allowed,
+        can_grant_themselves=[user.name for user in result.administrators],
+        complete=access.sees_members and not access.external,
+        note=f"{result.warren.note} {result.note}".strip(),
+    )
 
 
 @router.get(

@@ -236,8 +236,9 @@ def _is_delivery_limit_affected_by_peek(plan: PeekPlan) -> bool:
 
 
 def who_may(operation: str, name: str, user: str = "") -> str:
-    """List the RabbitMQ users that can run an operation on a queue or exchange, on every broker, and explain why.
+    """List who can run an operation on a queue or exchange, on every broker, and explain why.
 
+    Covers RabbitMQ users and Warren's members, service accounts and tokens. `user` selects one RabbitMQ user.
     `operation` is one of queue.purge, basic.consume, queue.delete, basic.publish, exchange.delete.
     """
     if operation not in OBJECT_OPERATIONS:
@@ -251,9 +252,12 @@ def who_may(operation: str, name: str, user: str = "") -> str:
     lines = [f"Found in {answer.objects} vhost{'' if answer.objects == 1 else 's'}."]
     for line in answer.lines[:_MOST]:
         why = unescape(strip_tags(line.why or ""))
-        lines.append(f"- {line.user.name}, {line.vhost} on {line.broker.name}: {line.result_label}. {why}")
+        who = f"{line.kind_label} {line.user.name}".lstrip()
+        lines.append(f"- {who}, {line.vhost} on {line.broker.name}: {line.result_label}. {why}")
     if len(answer.lines) > _MOST:
         lines.append(f"{len(answer.lines) - _MOST} more are not shown.")
+    if answer.note:
+        lines.append(answer.note)
     if not _has_role_in_every_granted_scope(asker.rights, Role.OPERATOR):
         lines.append("Only vhosts in which you have the operator role were searched.")
     lines += [f"- Unknown on {row.name}: {why}" for row, why in answer.unread]

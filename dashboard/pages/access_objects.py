@@ -21,7 +21,7 @@ from dashboard.queries.access.csv_export import (
     build_permitted_objects_table,
 )
 from dashboard.queries.access.existence import check_whether_object_exists
-from dashboard.queries.access.queue_or_exchange import compute_user_access_to_object
+from dashboard.queries.access.queue_or_exchange import compute_user_access_to_object, compute_warren_access_to_object
 from dashboard.queries.access.usage import get_user_activity
 from dashboard.queries.access.user_in_vhost import find_permitted_objects
 from dashboard.queries.access.user_or_vhost import build_user_permission_table, build_vhost_permission_table
@@ -111,9 +111,11 @@ def queue_or_exchange_access_page(request: HttpRequest, broker_id: int) -> HttpR
     kind = "exchange" if "exchange" in request.GET else "queue"
     name = request.GET.get(kind, "")
     users = compute_user_access_to_object(access.index, vhost, kind, name)
+    warren = compute_warren_access_to_object(access, vhost, kind, name)
     if request.GET.get("format") == "csv":
-        return build_csv_download(access, build_object_access_table(vhost, kind, name, users), kind)
+        return build_csv_download(access, build_object_access_table(vhost, kind, name, users, warren), kind)
     context = {"broker": access.broker, "seen": access, "vhost": vhost, "kind": kind, "name": name, "who": users}
+    context["warren"] = warren
     context["there"] = check_whether_object_exists(access, vhost, kind, name)
     if kind == "queue" and (queue := find_queue(get_request_rights(request), broker_id, vhost, name, clock.now_ms())):
         context |= build_header_context(request, queue, "access")

@@ -70,6 +70,7 @@ def test_vhost_page_lists_users_who_can_connect(operator: Client, shop: Broker) 
 
 def test_queue_page_lists_allowed_operations_per_user(operator: Client, shop: Broker) -> None:
     found = rows(page(operator, shop, "/object", vhost="shop", queue="old-orders", format="csv"))
+    assert found.pop()["type"] == "note"
     may = {one["user"]: (one["read_and_purge"], one["publish"], one["declare_and_delete"]) for one in found}
     assert may == {"deploy": ("yes", "yes", "yes"), "shipping": ("yes", "no", "no")}
     said = words(page(operator, shop, "/object", vhost="shop", queue="orders.new"))

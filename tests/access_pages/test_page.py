@@ -46,7 +46,7 @@ def test_allowed_routing_keys_are_shown_if_none_is_given(operator: Client, shop:
     assert "Only with some routing keys. billing can publish to exchange orders in vhost shop." in said
     assert r"Only with routing keys that match ^eu\.." in said
     said = words(page(operator, shop, **asked))
-    assert "2 users can publish to exchange orders" in said
+    assert "2 RabbitMQ users can publish to exchange orders" in said
     assert r"Only with routing keys that match ^eu\.." in said
 
 
@@ -79,9 +79,9 @@ def test_incomplete_check_explains_the_problem(
 def test_all_users_are_checked_if_none_is_given(operator: Client, shop: Broker) -> None:
     # Only one vhost has the queue, so the vhost can be omitted.
     said = words(page(operator, shop, operation="queue.purge", queue="old-orders"))
-    assert "2 users can purge queue old-orders in vhost shop." in said
+    assert "2 RabbitMQ users can purge queue old-orders in vhost shop." in said
     assert "read orders matches queue old-orders (substring orders)." in said
-    assert "Nobody can" in words(
+    assert "No RabbitMQ users can" in words(
         page(operator, shop, operation="basic.publish", exchange="amq.rabbitmq.trace", vhost="shop")
     )
     assert "There is no queue old-order yet." in words(

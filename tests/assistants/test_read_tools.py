@@ -202,6 +202,11 @@ def test_tools_report_changes_and_permissions(
     who = assistant.ask("who_may", operation="queue.purge", name=name)
     assert f"Found in 1 vhost.\n- {any_broker.username}, {vhost} on shop: Yes. " in who
     assert ".*" in who
+    assert "- Warren member " in who
+    operator = make_assistant(make_user("olga", Role.OPERATOR))
+    hidden = operator.ask("who_may", operation="queue.purge", name=name)
+    assert "This list is incomplete" in hidden
+    assert "- Warren member " not in hidden
     viewer = make_assistant(make_user("vera", Role.VIEWER))
     assert "requires the operator role" in viewer.refusal("who_may", operation="queue.purge", name=name)
     assert "`operation` must be one of queue.purge" in assistant.refusal("who_may", operation="queue.eat", name=name)

@@ -18,6 +18,7 @@ from brokers.rabbitmq.permissions.decision import decide_access
 from brokers.rabbitmq.permissions.model import PermissionRow, User
 from brokers.rabbitmq.permissions.question import OPERATIONS, Question
 from brokers.registry.models import Broker
+from dashboard.accounts.principals import Principal, load_principals
 from dashboard.accounts.rights import Rights
 from dashboard.charts.series_csv import escape_spreadsheet_formula, format_iso_timestamp
 from dashboard.queries.access.allowed_users import (
@@ -26,7 +27,8 @@ from dashboard.queries.access.allowed_users import (
     list_allowed_users,
 )
 from dashboard.queries.access.index import natural_sort_key
-from dashboard.queries.access.markup import render_quoted_text_as_code
+from dashboard.queries.access.markup import join_html, render_quoted_text_as_code
+from dashboard.queries.access.through_warren import KIND_LABELS, MEMBERS_HIDDEN, check_access_through_warren
 from dashboard.queries.access.user_or_vhost import build_user_permission_table
 from dashboard.queries.access.visible_permissions import (
     PermissionsUnavailableError,
@@ -56,6 +58,7 @@ class AccessResultRow:
     - `may`: whether the user may perform the operation. Empty if the check named no operation.
     - `why`: the explanation for `may`.
     - `expressions`: the user's configure, write and read regexes.
+    - `kind`: whether `user` names a RabbitMQ user, or one of Warren's accounts or tokens.
     """
 
     broker: Broker
@@ -65,6 +68,12 @@ class AccessResultRow:
     why: SafeString | None = None
     expressions: Sequence[SafeString] = ()
     row: PermissionRow | None = None
+    kind: str = "rabbitmq_user"
+
+    @property
+    def kind_label(self) -> str:
+        """The type of Warren account or token. It is empty for a RabbitMQ user."""
+        return KIND_LABELS.get(self.kind, "")
 
     @property
     def result_label(self) -> str:
@@ -86,6 +95,7 @@ class AllBrokersAccessResult:
 
     - `unread`: the brokers that couldn't be checked, each with the reason.
     - `objects`: the number of vhosts in which the queue or exchange was found.
+    - `note`: a warning if Warren's members are hidden from the viewer.
     """
 
     read: tuple[VisibleAccess, ...]
@@ -94,6 +104,7 @@ class AllBrokersAccessResult:
     problem: str = ""
     objects: int | None = None
     similar: tuple[SimilarName, ...] = ()
+    note: str = ""
 
     @property
     def displayed_rows(self) -> tuple[AccessResultRow, ...]:
@@ -155,8 +166,18 @@ def check_access_on_all_brokers(rights: Rights, params: Mapping[str, str]) -> Al
         for visible, vhost in places
         for line in _check_who_can_perform_operation(visible, vhost, user, operation, name)
     )
+    if rights.is_global_admin and not user:
+        principals = {pk: load_principals(pk) for pk in {visible.broker.pk for visible, _ in places}}
+        lines += tuple(
+            line
+            for visible, vhost in places
+            for line in _list_warren_rows(
+                visible, _build_question("", vhost, operation, name), principals[visible.broker.pk]
+            )
+        )
+    note = MEMBERS_HIDDEN if places and not user and not rights.is_global_admin else ""
     similar = () if places else tuple(_suggest_similar_names(read, user, operation, name, only))
-    return AllBrokersAccessResult(tuple(read), tuple(unread), lines, objects=len(places), similar=similar)
+    return AllBrokersAccessResult(tuple(read), tuple(unread), lines, objects=len(places), similar=similar, note=note)
 
 
 def generate_csv_rows(answer: AllBrokersAccessResult) -> Iterator[Sequence[str]]:
@@ -173,15 +194,18 @@ def generate_csv_rows(answer: AllBrokersAccessResult) -> Iterator[Sequence[str]]
         for visible in answer.read
     }
     of_everything = answer.objects is None
-    headings = ("configure", "write", "read") if of_everything else ("may", "why")
+    headings = ("configure", "write", "read") if of_everything else ("may", "why", "type")
     yield ("read_at", "broker", "rabbitmq", "vhost", "user", "tags", *headings)
     for line in answer.lines:
         row = line.row
         rights = (
             (row.configure, row.write, row.read) if row else (line.result_label, unescape(strip_tags(line.why or "")))
         )
+        kind = () if of_everything else (line.kind,)
         where = (line.vhost, line.user.name, " ".join(line.user.tag_list))
-        yield (*origins[line.broker.pk], *map(escape_spreadsheet_formula, (*where, *rights)))
+        yield (*origins[line.broker.pk], *map(escape_spreadsheet_formula, (*where, *rights)), *kind)
+    if answer.note:
+        yield (*[""] * 7, answer.note, "note")
 
 
 def _list_user_permissions(visible: VisibleAccess, user: str) -> Iterator[AccessResultRow]:
@@ -199,8 +223,7 @@ def _check_who_can_perform_operation(
     visible: VisibleAccess, vhost: str, user: str, operation: str, name: str
 ) -> Iterator[AccessResultRow]:
     access = visible.index.access
-    question = Question(user=user, vhost=vhost, operation=operation)
-    question = msgspec.structs.replace(question, **{_get_object_kind(operation): name})
+    question = _build_question(user, vhost, operation, name)
     people = [person for person in list_allowed_users(visible.index, question) if user in {"", person.user.name}]
     for person in people:
         yield AccessResultRow(visible.broker, vhost, person.user, "yes" if person.sure else "undecidable", person.why)
@@ -212,6 +235,20 @@ def _check_who_can_perform_operation(
     if user in access.users and not people and not able:
         why = render_quoted_text_as_code(" ".join(decide_access(access, question).why))
         yield AccessResultRow(visible.broker, vhost, access.users[user], "no", why)
+
+
+def _list_warren_rows(
+    visible: VisibleAccess, question: Question, principals: Sequence[Principal]
+) -> Iterator[AccessResultRow]:
+    verb = question.operation.partition(".")[2]
+    warren = check_access_through_warren(visible, {verb: question}, principals=principals)
+    for one in warren.principals or ():
+        may, why = "yes" if one.is_certain else "undecidable", join_html((one.why, " ", warren.note))
+        yield AccessResultRow(visible.broker, question.vhost, User(one.name), may, why, kind=one.kind)
+
+
+def _build_question(user: str, vhost: str, operation: str, name: str) -> Question:
+    return msgspec.structs.replace(Question(user, vhost, operation), **{_get_object_kind(operation): name})
 
 
 def _suggest_similar_names(

@@ -5,13 +5,14 @@ Each row includes the broker, its RabbitMQ version and the time at which the per
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.rabbitmq.permissions.model import PermissionRow, TopicRow
 from dashboard.charts.series_csv import escape_spreadsheet_formula, format_csv_line, format_iso_timestamp
 from dashboard.queries.access.findings import WHY
-from dashboard.queries.access.queue_or_exchange import ObjectAccess
+from dashboard.queries.access.queue_or_exchange import WARREN_ACTIONS, ObjectAccess
+from dashboard.queries.access.through_warren import AllowedPrincipal, WarrenAccess
 from dashboard.queries.access.user_in_vhost import PermittedObjects
 from dashboard.queries.access.visible_permissions import VisibleAccess
 
@@ -52,15 +53,29 @@ def build_permissions_table(
     return ("user", "tags", "vhost", "topic_exchange", "configure", "write", "read"), generate_rows()
 
 
-def build_object_access_table(vhost: str, kind: str, name: str, who: ObjectAccess) -> Table:
+def build_object_access_table(vhost: str, kind: str, name: str, who: ObjectAccess, warren: WarrenAccess) -> Table:
     """Return a table of each user's access to a queue or exchange, with the reasons."""
     names = [heading.lower().replace(" ", "_") for heading in who.headings]
     headings = [heading for name in names for heading in (name, f"{name}_why")]
-    rows = (
-        [vhost, name, person.user.name, *(text for answer in person.may for text in (answer.mark, answer.why))]
+    rows = [
+        [person.user.name, *(text for answer in person.may for text in (answer.mark, answer.why)), "rabbitmq_user"]
         for person in who.people
-    )
-    return ("vhost", kind, "user", *headings), rows
+    ]
+    rows += [
+        [one.name, *(text for labels in WARREN_ACTIONS[kind] for text in _build_cells(one, labels)), one.kind]
+        for one in warren.principals or ()
+    ]
+    if warren.principals is None:
+        rows.append(["", *["open", warren.note] * len(names), "note"])
+    return ("vhost", kind, "user", *headings, "type"), ([vhost, name, *row] for row in rows)
+
+
+def _build_cells(principal: AllowedPrincipal, labels: Collection[str]) -> tuple[str, str]:
+    allowed = [label for label in labels if label in principal.can]
+    if not allowed:
+        return "no", ""
+    mark = "yes" if len(allowed) == len(labels) else "some"
+    return mark if principal.is_certain else "open", f"Can {' and '.join(allowed)} through Warren. {principal.why}"
 
 
 def build_permitted_objects_table(objects: PermittedObjects) -> Table:

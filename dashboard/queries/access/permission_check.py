@@ -22,6 +22,7 @@ from dashboard.queries.access.allowed_users import (
 from dashboard.queries.access.existence import Existence, check_whether_object_exists
 from dashboard.queries.access.markup import join_html, render_code, render_quoted_text_as_code
 from dashboard.queries.access.routing_keys import check_routing_key_restriction
+from dashboard.queries.access.through_warren import WarrenAccess, check_access_through_warren
 from dashboard.queries.access.visible_permissions import VisibleAccess
 
 
@@ -123,6 +124,7 @@ class PermissionCheckResult:
     - `problem`: an error message if the form is incomplete or invalid.
     - `people`: all users who may perform the operation, if the form named no user.
     - `administrators`: the administrators who lack the permission but could grant it to themselves.
+    - `warren`: who can perform the operation through Warren, if the form named no user.
     - `absent`: a warning if the queue or exchange doesn't exist.
     - `vhosts`: the vhosts to choose from, if several contain the queue or exchange.
     """
@@ -134,6 +136,7 @@ class PermissionCheckResult:
     note: str = ""
     people: tuple[AllowedUser, ...] | None = None
     administrators: tuple[User, ...] = ()
+    warren: WarrenAccess | None = None
     absent: SafeString | None = None
     vhosts: tuple[str, ...] = ()
 
@@ -218,6 +221,7 @@ def run_permission_check(visible: VisibleAccess, params: Mapping[str, str]) -> P
             question,
             people=list_allowed_users(visible.index, question),
             administrators=able,
+            warren=check_access_through_warren(visible, {question.operation.rpartition(".")[2]: question}),
             note=_describe_external_backends(visible),
         )
     return replace(reply, absent=_describe_missing_object(visible, question))

@@ -9,9 +9,15 @@ from typing import Any, Final
 from brokers.rabbitmq.permissions.decision import AccessDecision, decide_access
 from brokers.rabbitmq.permissions.expression import match_expression
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, User
-from brokers.rabbitmq.permissions.question import parse_access_question
+from brokers.rabbitmq.permissions.question import Question, parse_access_question
 from dashboard.queries.access.index import PermissionIndex, natural_sort_key
 from dashboard.queries.access.levels import MatchLevel, classify_permission_regex
+from dashboard.queries.access.through_warren import (
+    WarrenAccess,
+    check_access_through_warren,
+    decide_for_any_routing_key,
+)
+from dashboard.queries.access.visible_permissions import VisibleAccess
 
 _MARKS: Final = {True: "yes", False: "no", None: "open"}
 _BINDS: Final = "queue.bind"
@@ -27,6 +33,15 @@ _HEADINGS: Final[Mapping[str, Sequence[tuple[str, Mapping[str, Any]]]]] = {
         ("Bind queues", {"operation": _BINDS}),
         ("Declare and delete", {"operation": "exchange.delete"}),
     ),
+}
+# Warren's actions for each of those columns. Unlike RabbitMQ, Warren has separate permissions to read and to purge.
+WARREN_ACTIONS: Final[Mapping[str, Sequence[Mapping[str, str]]]] = {
+    "queue": (
+        {"read": "basic.consume", "purge": "queue.purge"},
+        {"publish": "basic.publish"},
+        {"delete": "queue.delete"},
+    ),
+    "exchange": ({"publish": "basic.publish"}, {"bind queues": _BINDS}, {"delete": "exchange.delete"}),
 }
 
 
@@ -78,6 +93,23 @@ def compute_user_access_to_object(index: PermissionIndex, vhost: str, kind: str,
     others = (account for account in index.access.users.values() if account.name not in listed)
     able = [account for account in others if "administrator" in account.tag_list]
     return ObjectAccess([heading for heading, _ in _HEADINGS[kind]], people, len(users) - len(people), able)
+
+
+def compute_warren_access_to_object(visible: VisibleAccess, vhost: str, kind: str, name: str) -> WarrenAccess:
+    """Return the members, service accounts and tokens that can use a queue or exchange through Warren."""
+    queue, exchange = (name, "") if kind == "queue" else ("", name)
+    questions = {
+        label: Question("", vhost, operation, queue=queue, exchange=exchange)
+        for column in WARREN_ACTIONS[kind]
+        for label, operation in column.items()
+    }
+    return check_access_through_warren(visible, questions, _decide_for_management_user)
+
+
+def _decide_for_management_user(index: PermissionIndex, question: Question) -> bool | None:
+    if question.operation == _BINDS and (question.user, question.vhost) in index.access.rows:
+        return _check_read_permission_on_exchange(index, question.user, question.vhost, question.exchange).allowed
+    return decide_for_any_routing_key(index, question)
 
 
 def _decide_access_for_operation(index: PermissionIndex, fields: Mapping[str, Any]) -> OperationAccess:

@@ -27,13 +27,15 @@ _BACKENDS = {
 class VisibleAccess:
     """The part of a broker's permissions that one member may see.
 
-    `external` lists the enabled external auth backends.
+    `external` lists the enabled external auth backends. `sees_members` is whether the member may list Warren's
+    members and tokens.
     """
 
     broker: Broker
     index: PermissionIndex
     at_ms: int
     external: tuple[str, ...] = ()
+    sees_members: bool = False
 
     @property
     def visible_vhosts(self) -> frozenset[str] | None:
@@ -86,7 +88,7 @@ def load_visible_permissions(rights: Rights, broker: Broker) -> VisibleAccess:
         if sees_all_vhosts
         else restrict_to_vhosts(cached.value, rights.build_vhost_predicate_for_role(broker.pk, Role.OPERATOR))
     )
-    return VisibleAccess(broker, index, cached.ended_ms, list_external_auth_backends(broker.pk))
+    return VisibleAccess(broker, index, cached.ended_ms, list_external_auth_backends(broker.pk), rights.is_global_admin)
 
 
 def list_external_auth_backends(broker_id: int) -> tuple[str, ...]:
