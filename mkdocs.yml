@@ -63,6 +63,7 @@ nav:
       - usage.md
       - permission-suggestions.md
       - access-reviews.md
+      - permission-trials.md
   - Deploy:
       - running.md
       - Containers: repository/docker/README.md

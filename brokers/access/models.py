@@ -11,7 +11,11 @@ from django.db import models
 
 from brokers.access.records import RecordKind
 from brokers.jobs.models import Job
+from brokers.rabbitmq.permissions.expression import Engine, get_regex_engine
 from brokers.registry.models import Broker
+
+# The fingerprint of a plan whose review decisions have changed.
+OUTDATED = "outdated"
 
 
 class PlanState(models.TextChoices):
@@ -48,6 +52,21 @@ class Plan(models.Model):
     sentence = models.TextField(blank=True, default="")
     claim = models.CharField(max_length=16, blank=True, default="")
     claimed_until_ms = models.BigIntegerField(default=0)
+
+
+class Trial(models.Model):
+    """Compares a plan with the usage since `started_ms`, until the plan is applied. Results are not stored."""
+
+    plan = models.OneToOneField(Plan, on_delete=models.CASCADE, related_name="trial")
+    started_ms = models.BigIntegerField()
+    started_by = models.CharField(max_length=150)
+    # The broker's versions at the start.
+    rabbitmq = models.TextField()
+    erlang = models.TextField()
+
+    @property
+    def engine(self) -> Engine:
+        return get_regex_engine(self.rabbitmq, self.erlang)
 
 
 class StepOutcome(models.TextChoices):

@@ -26,6 +26,8 @@ def tidy() -> int:
     """Delete old changes, old plans and expired accepted risks, and return the number deleted."""
     now = clock.now_ms()
     old = Q(made_ms__lt=now - KEEPS_MS) | Q(made_ms__lt=now - KEEPS_UNAPPLIED_MS, applied_ms=None)
+    # The plan of a trial ages only once it is applied.
+    old &= Q(trial=None) | Q(applied_ms__lt=now - KEEPS_MS)
     count = delete_in_batches(Plan.objects.filter(old, claimed_until_ms__lte=now), _PLANS_AT_ONCE)
     count += delete_in_batches(AcceptedRisk.objects.filter(until__lte=clock.now()))
     for broker_id in AccessSeen.objects.values_list("broker_id", flat=True):

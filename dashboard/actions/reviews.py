@@ -14,10 +14,11 @@ from brokers import clock
 from brokers.access import definitions
 from brokers.access.models import Plan
 from brokers.access.plans.edits import EditError
+from brokers.access.plans.plan_runner import PlanError
 from brokers.clock import DAY_MS
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
-from brokers.reviews import decisions, lifecycle
+from brokers.reviews import decisions, lifecycle, trials
 from brokers.reviews.decisions import DecisionInput
 from brokers.reviews.lifecycle import NewReview
 from brokers.reviews.models import Entry, Review
@@ -124,7 +125,7 @@ def create_plan_from_decisions(actor: Actor, review: Review) -> Plan:
     """Turn an access review's unapplied decisions into a plan of permission changes."""
     require_role(actor.rights, Role.ADMINISTRATOR, review.broker)
     with _convert_review_errors(actor.rights, review.broker):
-        return decisions.create_plan_from_decisions(review, actor.who)
+        return trials.create_plan_and_continue_trial(review, actor.who)
 
 
 def close_review(actor: Actor, review: Review) -> None:
@@ -173,6 +174,8 @@ def _convert_review_errors(rights: Rights, broker: Broker) -> Iterator[None]:
         yield
     except ReviewError as error:
         raise ReviewRefusedError(str(error), error.field) from error
+    except PlanError as error:
+        raise ReviewRefusedError(str(error)) from error
     except EditError as error:
         raise ReviewRefusedError(error.sentence) from error
     except BrokerError as error:

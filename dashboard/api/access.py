@@ -57,7 +57,9 @@ def plan_access(request: HttpRequest, response: HttpResponse, broker_id: int, bo
 def get_access_plan(request: HttpRequest, broker_id: int, plan_id: int) -> PlanItem:
     """Return a plan of permission changes, with its effects and outcome. Requires the operator role on the broker."""
     reject_unknown_params(request)
-    return serialize_plan(_get_plan_or_404(request, broker_id, plan_id, Role.OPERATOR))
+    return serialize_plan(
+        _get_plan_or_404(request, broker_id, plan_id, Role.OPERATOR), member=get_api_actor(request).who
+    )
 
 
 @router.post(

@@ -14,6 +14,7 @@ from brokers.access.plans.plan_storage import MOST_EFFECTS, load_plan_preview
 from dashboard.actions.access_confirmation import get_name_required_to_confirm
 from dashboard.api.confirmation import Confirmable
 from dashboard.api.schemas import Moment, StrictSchema, Text, format_timestamp
+from dashboard.queries.access_edits.refusal_watch import check_refusal_watch
 
 RecordKind = Literal["vhost", "user", "vhost_limits", "user_limits", "permissions", "topic_permissions"]
 StepOutcome = Literal["done", "failed"] | None
@@ -135,13 +136,17 @@ class PlanItem(Schema):
     connections: list[ConnectionsItem]
     connections_unknown: str | None = Field(description="Why the connections are unknown.")
     warnings: list[WarningItem]
+    notification_warnings: list[str] = Field(
+        description="Why you might not learn of a refusal after applying the plan."
+    )
     solved: list[str] = Field(description="Findings that the plan resolves.")
     passwords: dict[str, str] | None = Field(
         None, description="New passwords by user. Returned only once; Warren does not store them."
     )
 
 
-def serialize_plan(plan: Plan, passwords: dict[str, str] | None = None) -> PlanItem:
+def serialize_plan(plan: Plan, passwords: dict[str, str] | None = None, *, member: str = "") -> PlanItem:
+    """Serialize a plan for `member`, by default the member who created it."""
     preview = load_plan_preview(plan)
     rows = plan.steps.order_by("number")
     return PlanItem(
@@ -194,6 +199,7 @@ def serialize_plan(plan: Plan, passwords: dict[str, str] | None = None) -> PlanI
             WarningItem(code=warning.code, severity=warning.severity.value, says=warning.says)
             for warning in preview.warnings
         ],
+        notification_warnings=list(check_refusal_watch(plan, member or plan.made_by).warnings),
         solved=list(preview.solved),
         passwords=passwords or None,
     )

@@ -19,6 +19,7 @@ from brokers.access.plans.edits import OPERATIONS, EditError
 from brokers.access.plans.plan_runner import get_plan_state
 from brokers.access.plans.plan_storage import load_plan_edits, load_planned_change
 from brokers.access.records import Key, RecordKind
+from brokers.access.trials.lifecycle import can_run_as_trial, select_running_trials
 from brokers.rabbitmq.errors import BrokerError
 from brokers.reviews.models import Review
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
@@ -33,6 +34,8 @@ from dashboard.pages.confirmation import create_confirmation_prompt, parse_poste
 from dashboard.queries.access_edits.descriptions import describe_change
 from dashboard.queries.access_edits.history import build_history_page
 from dashboard.queries.access_edits.plan import build_plan_page
+from dashboard.queries.access_edits.refusal_watch import check_refusal_watch
+from dashboard.queries.access_edits.trial import summarize_trial
 
 
 @never_cache
@@ -79,7 +82,9 @@ def edit_users_and_permissions(request: HttpRequest, broker_id: int) -> HttpResp
 def change_plan_detail(request: HttpRequest, broker_id: int, plan_id: int) -> HttpResponse:
     """Show a planned set of permission changes and, once it is applied, the outcome."""
     broker = get_broker_and_require_role(get_request_rights(request), broker_id, Role.OPERATOR)
-    return _render_plan(request, get_plan_or_404(broker, plan_id))
+    if trial := select_running_trials().filter(plan__broker=broker, plan=plan_id).first():
+        return redirect("pages:access_trial", broker.pk, trial.pk)
+    return render_plan(request, get_plan_or_404(broker, plan_id))
 
 
 @never_cache
@@ -94,11 +99,11 @@ def apply_change_plan(request: HttpRequest, broker_id: int, plan_id: int) -> Htt
             get_request_actor(request), plan, parse_posted_confirmation(request), password=password
         )
     except ConfirmationRequiredError as error:
-        return _render_plan(request, plan, rejected=error)
+        return render_plan(request, plan, rejected=error)
     except ActionRefusedError as error:
-        return _render_plan(request, get_plan_or_404(broker, plan_id), problem=str(error))
+        return render_plan(request, get_plan_or_404(broker, plan_id), problem=str(error))
     if applied.passwords:
-        return _render_plan(request, get_plan_or_404(broker, plan_id), passwords=applied.passwords)
+        return render_plan(request, get_plan_or_404(broker, plan_id), passwords=applied.passwords)
     return redirect("pages:access_plan", broker.pk, plan.pk)
 
 
@@ -171,7 +176,7 @@ def _find_review_for_plan(plan: Plan) -> Review | None:
     return Review.objects.filter(entries__plan=plan).defer("report").first()
 
 
-def _render_plan(
+def render_plan(
     request: HttpRequest,
     plan: Plan,
     *,
@@ -186,8 +191,12 @@ def _render_plan(
             prompt = create_confirmation_prompt(request, rejected or preview) if preview.needs_confirmation else None
         except ActionRefusedError as error:
             problem = problem or str(error)
+    trial = select_running_trials().filter(plan=plan).first()
     context = {
         "broker": plan.broker,
+        "tried": summarize_trial(trial) if trial else None,
+        "can_start_trial": trial is None and can_run_as_trial(plan),
+        "watch": check_refusal_watch(plan, get_request_actor(request).who),
         "page": build_plan_page(plan),
         "review": _find_review_for_plan(plan),
         "prompt": prompt,

@@ -19,7 +19,7 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 
 from brokers.registry.models import BrokerObject
 from brokers.reviews.decisions import hash_entries
-from brokers.reviews.lifecycle import explain_why_not_closable
+from brokers.reviews.lifecycle import explain_why_not_closable, find_running_trial
 from brokers.reviews.models import Decision, Review
 from dashboard import formats
 from dashboard.accounts.audit import Actor, get_request_actor
@@ -116,6 +116,7 @@ def review_detail(request: HttpRequest, broker_id: int, review_id: int) -> HttpR
             for one in page
         ],
         "decisions": Decision.choices,
+        "trial": find_running_trial(review),
         "events": review.coverage.sources["events"],
         "coverage": formats.format_percent(min(review.coverage.sources["events"].share, 1)),
         "backends": list_external_auth_backends(broker_id),

@@ -233,6 +233,7 @@ SECTIONS = (
             Page("Findings", "", "access_findings", allowed=can_view_permissions),
             Page("Usage", "", "access_usage", ("access_usage_*",), _is_broker_operator, manual="usage.html"),
             Page("Reviews", "", "access_reviews", allowed=can_view_permissions, manual="access-reviews.html"),
+            Page("Trials", "", "access_trials", allowed=_is_broker_operator, manual="permission-trials.html"),
             Page("History", "", "access_history", allowed=_is_broker_operator),
         ),
         own_tabs=True,

@@ -11,7 +11,7 @@ from django.db.models import Q
 
 from brokers import clock, leases
 from brokers.access import history
-from brokers.access.models import AccessChange, Plan, PlanState, PlanStep, StepOutcome
+from brokers.access.models import OUTDATED, AccessChange, Plan, PlanState, PlanStep, StepOutcome
 from brokers.access.plans.calls import execute_step, generate_password
 from brokers.access.plans.drafts import hash_contents_of_vhosts_to_delete
 from brokers.access.plans.plan_storage import (
@@ -86,7 +86,7 @@ def claim_plan(plan: Plan, by_whom: str) -> Lease:
     if state is PlanState.APPLIED:
         raise PlanError("This plan has already been applied.")
     if state is PlanState.PLANNED:
-        _require_up_to_date_plan(plan)
+        require_up_to_date_plan(plan)
     elif state is PlanState.STOPPED:
         _raise_if_objects_to_delete_changed(plan)
     lease = None
@@ -94,7 +94,9 @@ def claim_plan(plan: Plan, by_whom: str) -> Lease:
         rows = Plan.objects.filter(pk=plan.pk)
         changes = {"state": PlanState.APPLYING, "applied_by": by_whom[:150], "ended_ms": None, "sentence": ""}
         first = {"applied_ms": clock.now_ms()} if plan.applied_ms is None else {}
-        lease = leases.acquire_lease(rows, LEASE_MS, where=Q(state=plan.state), **changes, **first)
+        lease = leases.acquire_lease(
+            rows, LEASE_MS, where=Q(state=plan.state, fingerprint=plan.fingerprint), **changes, **first
+        )
     if lease is None:
         raise PlanError("This plan is being applied.")
     plan.refresh_from_db()
@@ -111,7 +113,10 @@ def take_over_plan(plan: Plan) -> Lease:
     return lease
 
 
-def _require_up_to_date_plan(plan: Plan) -> None:
+def require_up_to_date_plan(plan: Plan) -> None:
+    """Raise StalePlanError if the plan no longer matches the broker or its review. Raises BrokerError."""
+    if plan.fingerprint == OUTDATED:
+        raise StalePlanError("The review’s decisions have changed since this plan was created. Refresh the plan.")
     try:
         now = fetch_current_plan_fingerprint(plan.broker, load_plan_edits(plan))
     except BrokerError:
@@ -123,9 +128,8 @@ def _require_up_to_date_plan(plan: Plan) -> None:
             f"The broker has changed since this plan was created. {error.sentence} Create a new plan."
         ) from error
     if now != plan.fingerprint:
-        raise StalePlanError(
-            "The broker has changed since this plan was created, so nothing was applied. Create a new plan."
-        )
+        remedy = "Refresh the plan." if hasattr(plan, "trial") else "Create a new plan."
+        raise StalePlanError(f"The broker has changed since this plan was created, so nothing was applied. {remedy}")
 
 
 def _raise_if_objects_to_delete_changed(plan: Plan) -> None:
