@@ -57,16 +57,13 @@ def find_pinned_patterns(user: str, applications: Applications) -> set[str]:
 
 def find_binding_needs(destinations: Iterable[Resource], objects: VhostObjects, reason: Reason) -> Iterator[Need]:
     """Yield what a client needs to declare objects with their bindings, including those between upstream exchanges."""
-    visited = set(destinations)
-    pending = list(visited)
+    pending, visited = set(destinations), set[str]()
     while pending:
-        resource = pending.pop()
-        sources = objects.sources.get(resource, frozenset())
-        yield Need(PUBLISH if sources else (CONFIGURE,), reason, resource[1])
+        yield from (Need(PUBLISH if one in objects.sources else (CONFIGURE,), reason, one[1]) for one in pending)
+        sources = {name for one in pending for name in objects.sources.get(one, ())} - visited
         yield from list_name_needs((CONFIGURE, READ), reason, sources)
-        upstream = {("exchange", name) for name in sources} - visited
-        visited |= upstream
-        pending += upstream
+        visited |= sources
+        pending = {("exchange", name) for name in sources}
 
 
 def _build_observed_need(use: ObservedOperation, objects: VhostObjects) -> Need:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from brokers.rabbitmq.permissions.expression import EVERY_NAME, LONGEST, Engine, match_expression
@@ -20,9 +20,9 @@ from brokers.suggestions.patterns import (
     matches_all_names_with_prefix,
 )
 from brokers.suggestions.reasons import Need, Reason
+from brokers.usage.names import SEPARATOR
 
-# More patterns than this never fit in one permission.
-_MAX_PATTERNS: Final = 300
+_FIRST_SEGMENT: Final = re.compile(rf".?.*?(?={SEPARATOR}|\Z)", re.DOTALL)
 
 
 def build_parts(
@@ -32,6 +32,8 @@ def build_parts(
 
     Return None if there is no such regex within the broker's length limit. `existing` lists the vhost's names, sorted.
     """
+    if _is_too_long(needs, current, engine):
+        return None
     parts: dict[str, Reason] = {}
     names: dict[str, Reason] = {}
     for need in _remove_covered_patterns(need for need in needs if need.pattern):
@@ -43,9 +45,22 @@ def build_parts(
         else:
             parts |= dict.fromkeys(overlap[0], need.reason)
             names |= dict.fromkeys(overlap[1], need.reason)
-        if len(parts) > _MAX_PATTERNS:
+        if sum(map(len, parts)) > LONGEST:
             return None
     return _add_names(parts, names, needs, existing, current, engine)
+
+
+def _is_too_long(needs: Iterable[Need], current: str, engine: Engine) -> bool:
+    """Give up early on thousands of unrelated names: a regex must spell out the first segment of each."""
+    segments, length = set[str](), 0
+    for need in needs:
+        match = _FIRST_SEGMENT.match(need.name)
+        if match and match[0] not in segments and match[0].isalpha():
+            segments.add(match[0])
+            length += len(match[0]) if match_expression(current, need.name, engine).matches else 0
+            if length > LONGEST:
+                return True
+    return False
 
 
 def _add_names(
@@ -74,12 +89,19 @@ def _add_names(
     return parts if len(join_alternatives(parts).encode(errors="surrogatepass")) <= LONGEST else None
 
 
-def _remove_covered_patterns(needs: Iterable[Need]) -> list[Need]:
+def _remove_covered_patterns(needs: Iterable[Need]) -> Iterator[Need]:
     distinct: dict[str, Need] = {}
     for need in needs:
         distinct.setdefault(need.pattern, need)
-    broad = [need for need in distinct.values() if need.reason != reasons.GENERATED][:_MAX_PATTERNS]
-    return [need for need in distinct.values() if not any(_covers(one, need) for one in broad if one is not need)]
+    broad = defaultdict[str, list[Need]](list)
+    for need in distinct.values():
+        if need.reason != reasons.GENERATED:
+            broad[get_literal_prefix(need.pattern)].append(need)
+    for need in distinct.values():
+        prefix = get_literal_prefix(need.pattern)
+        candidates = (one for end in range(len(prefix) + 1) for one in broad.get(prefix[:end], ()))
+        if not any(_covers(one, need) for one in candidates if one is not need):
+            yield need
 
 
 def _covers(outer: Need, inner: Need) -> bool:

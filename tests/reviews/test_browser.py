@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
@@ -25,7 +26,8 @@ for source in ("events", "channels"):
 batch = store.ActivityBatch()
 for user, operation, kind, name in {uses!r}:
     client = user.rpartition("-")[0]
-    batch.add(store.ActivityKey(user, {vhost!r}, "connect", name="AMQP 0-9-1", client=client), now_ms(), count=1)
+    for at_ms in (period["from_ms"], now_ms()):
+        batch.add(store.ActivityKey(user, {vhost!r}, "connect", name="AMQP 0-9-1", client=client), at_ms, count=1)
     batch.add(store.ActivityKey(user, {vhost!r}, operation, kind, name), now_ms(), count=1)
 store.save_batch(1, batch)
 """
@@ -46,7 +48,7 @@ def place(any_broker, shop_dashboard):
 def test_user_can_complete_and_print_a_review(page: Page, place, shop_dashboard, complaints, tmp_path: Path):
     vhost = place.vhost("shop")
     users = worker, reports, legacy, checkout = [*map(place.user, ("capture", "reports", "legacy-import", "checkout"))]
-    for exchange in ("orders", "payments", "payments.dlx"):
+    for exchange in ("orders", "payments", "payments.dlx", "unused"):
         place.real.api("PUT", f"exchanges/{vhost}/{exchange}", {"type": "topic", "durable": True})
     for queue, arguments in (("payments.capture", {"x-dead-letter-exchange": "payments.dlx"}), ("orders.export", {})):
         place.real.api("PUT", f"queues/{vhost}/{queue}", {"durable": True, "arguments": arguments})
@@ -75,7 +77,8 @@ def test_user_can_complete_and_print_a_review(page: Page, place, shop_dashboard,
     expect(page.get_by_text("0 of 5 users reviewed")).to_be_visible(timeout=60_000)
 
     choose(worker, "Narrow")
-    expect(dialog.get_by_label("Configure", exact=True)).to_have_value(".*")
+    expect(dialog.get_by_label("Configure", exact=True)).to_have_value(re.compile("unused"))
+    expect(dialog.get_by_role("row", name="Unverified")).to_contain_text("No application was seen using")
     dialog.get_by_role("button", name="Strict pattern for configure").click()
     violations += find_axe_violations(page)
     save("The worker declares only its own queue.", 1)
@@ -99,8 +102,9 @@ def test_user_can_complete_and_print_a_review(page: Page, place, shop_dashboard,
     assert place.row(worker, vhost) == EVERYTHING
     page.get_by_role("button", name="Apply 2 changes").click()
     expect(page.locator("h1 .badge")).to_have_text("Applied", timeout=60_000)
-    both = r"^(payments\.capture|payments\.dlx)$"
-    assert place.row(worker, vhost) == {"configure": both, "write": r"^payments\.dlx$", "read": r"^payments\.capture$"}
+    own = r"payments\.capture([._:/-].*)?"
+    write = rf"^(amq\.default|{own}|payments\.dlx|unused)$"
+    assert place.row(worker, vhost) == {"configure": rf"^({own}|payments\.dlx)$", "write": write, "read": f"^{own}$"}
     assert place.row(legacy, vhost) is None
 
     page.get_by_role("link", name="Back to review").click()

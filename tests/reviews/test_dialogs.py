@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from brokers.clock import DAY_MS, now_ms
+from brokers.reviews.reading import fetch_permissions_and_usage
+from brokers.usage.models import CoveredPeriod
 from dashboard.accounts.models import Role
 from dashboard.templatetags.names import wrap_pattern
 from tests.reviews.test_workflow import Reviewer
@@ -40,6 +43,23 @@ def test_deciding_remaining_entries_is_refused_if_an_entry_was_added(shop):
     assert ana.entries()[newcomer]["decision"] is None
     client.post(url, form | {"seen": refused.context["seen"]})
     assert ana.entries()[newcomer]["decision"] == "keep"
+
+
+def test_suggestions_with_little_evidence_are_accepted_only_on_request(shop):
+    CoveredPeriod.objects.update(from_ms=now_ms() - 720_000)
+    ana = Reviewer(shop)
+    client, url = signed_in(ana.user), f"{ana.path}/remaining"
+    assert "Not recommended yet. Observed for only 12 min" in client.get(ana.path).content.decode()
+    for choice, decision in (("suggested", None), ("all", "narrow")):
+        client.post(url, {"decision": choice, "comment": "Checked.", "seen": client.get(url).context["seen"]})
+        entry = ana.entries()[shop.worker]
+        assert (entry["recommended"], entry["decision"]) == (False, decision)
+
+
+def test_bindings_from_before_the_usage_period_are_kept(shop):
+    shop.observe(shop.worker, "bind_to", "queue", "exports", at_ms=now_ms() - 50 * DAY_MS)
+    reading = fetch_permissions_and_usage(shop.place.broker, shop.vhost, now_ms() - 30 * DAY_MS, shop.worker)
+    assert "exports" in reading.snapshots[shop.worker, shop.vhost].suggestion.patterns["configure"]
 
 
 def test_long_patterns_are_wrapped_and_escaped():

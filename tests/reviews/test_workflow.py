@@ -28,6 +28,9 @@ from tests.support.pages import signed_in
 
 MINUTE_MS = 60_000
 
+OWN = "orders([._:/-].*)?"
+SUGGESTED = {"configure": f"^{OWN}$", "write": rf"^(amq\.default|{OWN})$", "read": f"^{OWN}$"}
+
 
 class Reviewer:
     """An administrator who starts a review of the shop's vhost."""
@@ -76,7 +79,7 @@ def test_a_closed_review_has_an_immutable_report(shop):
     suggested = [entries[user]["suggestion"] for user in (shop.worker, shop.legacy, own_user)]
     assert suggested == ["narrow", "remove", "keep"]
     [alone] = ana.api.get(f"{ana.access}/suggestions?vhost={shop.vhost}&user={shop.worker}")["items"]
-    assert alone["suggested_patterns"] == {"write": "^$", "read": "^orders$"}
+    assert alone["suggested_patterns"] == SUGGESTED
     assert "comment" in ana.decide(shop.reports, "keep").json()["errors"]
     assert "patterns.read" in ana.decide(shop.worker, "narrow", patterns={"read": "("}).json()["errors"]
     ana.decide(shop.reports, "keep", comment="=Reads any queue at year end.")
@@ -88,7 +91,7 @@ def test_a_closed_review_has_an_immutable_report(shop):
     plan = ana.post("plan")
     assert place.row(shop.worker, shop.vhost) == EVERYTHING
     assert ana.apply(plan) == 200
-    assert place.row(shop.worker, shop.vhost) == {"configure": ".*", "write": "^$", "read": "^orders$"}
+    assert place.row(shop.worker, shop.vhost) == SUGGESTED
     assert place.row(shop.legacy, shop.vhost) is None
     assert ana.post("close").json()["state"] == "closed"
 
@@ -105,7 +108,7 @@ def test_a_closed_review_has_an_immutable_report(shop):
         return {row["user"]: row for row in csv.DictReader(io.StringIO(text))}
 
     assert table("decisions")[shop.worker]["applied_by"] == "ana"
-    assert table("permissions")[shop.worker]["read"] == "^orders$"
+    assert table("permissions")[shop.worker]["read"] == SUGGESTED["read"]
     assert shop.legacy not in table("permissions")
     assert table("accepted-risks")[f"'{shop.reports}"]["reason"] == "'=Reads any queue at year end."
     assert f"'{shop.reports}" in table("findings")
