@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterator, Mapping
+from functools import partial
 from typing import Any
 
 import pika
@@ -20,6 +21,14 @@ KEYS = ("eu.created", "us.created", "eu", "", "orders")
 QUEUES = ("orders", "old-orders", "app-1", "mails", "b")
 EXCHANGES = {"shop-x": "direct", "shop-topic": "topic", "orders": "fanout", "dlx": "direct"}
 NAMES = (*QUEUES, "app-new", "amq.mine")
+# The configure, write and read patterns, and the topic pattern.
+_FIXED_PERMISSIONS = (
+    (("", "", ""), None),
+    ((".*", "", ""), None),
+    (("", ".*", ""), None),
+    (("", "", ".*"), None),
+    ((".*", ".*", ".*"), "^{username}$"),
+)
 
 
 class PermissionOracle:
@@ -38,21 +47,57 @@ class PermissionOracle:
         self.session.put(f"{self.management}/api/{path}", json=body, timeout=60).raise_for_status()
 
     def fill(self, users: int) -> None:
-        """Declare the queues and exchanges, and create users with random permissions."""
+        """Declare the queues and exchanges, and create users with fixed and then with random permissions."""
         vhost, pick = self.vhost, self.chance.choice
         for name in QUEUES:
-            self.put(f"queues/{vhost}/{name}", {"durable": True, "arguments": {}})
-        for name, kind in EXCHANGES.items():
-            self.put(f"exchanges/{vhost}/{name}", {"type": kind, "durable": True})
-        for number in range(users):
-            name = f"{vhost}-{number}"
+            self._reset("queue", name)
+        for name in EXCHANGES:
+            self._reset("exchange", name)
+        rows = [
+            *_FIXED_PERMISSIONS,
+            *((self.chance.choices(EXPRESSIONS, k=3), pick(EXPRESSIONS) if n % 2 else None) for n in range(users)),
+        ]
+        for number, (patterns, topic) in enumerate(rows):
+            # The dot shows whether the broker escapes {username}.
+            name = f"{vhost}.{number}"
             self.put(f"users/{name}", {"password": "pw", "tags": ""})
-            row = {permission: pick(EXPRESSIONS) for permission in ("configure", "write", "read")}
-            self.put(f"permissions/{vhost}/{name}", row)
-            if number % 2:
-                topic = {"exchange": "shop-topic", "write": pick(EXPRESSIONS), "read": pick(EXPRESSIONS)}
-                self.put(f"topic-permissions/{vhost}/{name}", topic)
+            self.put(f"permissions/{vhost}/{name}", dict(zip(("configure", "write", "read"), patterns, strict=True)))
+            if topic is not None:
+                row = {"exchange": "shop-topic", "write": topic, "read": pick((topic, pick(EXPRESSIONS)))}
+                self.put(f"topic-permissions/{vhost}/{name}", row)
             self.users.append(name)
+
+    def generate_edge_cases(self) -> Iterator[Question]:
+        """Yield the checks that depend on the version or that are too rare to come up by chance."""
+        reply_address = self._fetch_reply_address(self.users[len(_FIXED_PERMISSIONS) - 1])
+        for user in self.users[: len(_FIXED_PERMISSIONS)]:
+            ask = partial(Question, user, self.vhost)
+            for name in ("orders", "missing", "amq.mine"):
+                yield ask("queue.declare", queue=name, passive=True)
+                yield ask("queue.delete", queue=name)
+            for name in ("orders", "missing", "", "amq.default", "amq.topic", "amq.mine"):
+                yield ask("exchange.declare", exchange=name, passive=True)
+                yield ask("exchange.declare", exchange=name)
+                yield ask("exchange.delete", exchange=name)
+            for name in ("orders", "missing"):
+                yield ask("queue.declare", queue=name, arguments={"x-dead-letter-exchange": "dlx"})
+                yield ask("exchange.declare", exchange=name, arguments={"alternate-exchange": "dlx"})
+            for passive in (False, True):
+                yield ask("queue.declare", queue="amq.rabbitmq.reply-to", passive=passive)
+                yield ask("queue.declare", queue=reply_address, passive=passive)
+            for key in (user, user.replace(".", "x"), "eu"):
+                yield ask("basic.publish", exchange="shop-topic", routing_key=key)
+                for header in ("CC", "BCC"):
+                    yield ask("basic.publish", exchange="shop-topic", routing_key=user, headers={header: [key]})
+            yield ask("basic.publish", exchange="amq.rabbitmq.trace")
+
+    def _fetch_reply_address(self, user: str) -> str:
+        """Return a real Direct Reply-To address. Declaring a malformed one closes the connection."""
+        channel = self.channel(user)
+        channel.confirm_delivery()
+        channel.basic_consume("amq.rabbitmq.reply-to", lambda *_: None, auto_ack=True)
+        channel.basic_publish("", "mails", b"", pika.BasicProperties(reply_to="amq.rabbitmq.reply-to"))
+        return channel.basic_get("mails", auto_ack=True)[1].reply_to
 
     def generate_questions(self, count: int) -> Iterator[Question]:
         """Yield random permission checks."""
@@ -60,6 +105,8 @@ class PermissionOracle:
         for _ in range(count):
             operation = pick(_OPERATIONS)
             exchange = pick((*EXCHANGES, "", "amq.topic", "amq.direct"))
+            if operation == "exchange.delete" and exchange == "shop-topic":
+                exchange = "shop-missing"  # RabbitMQ 4.3 would delete the topic permissions too.
             fields = {
                 "queue": pick(NAMES),
                 "exchange": exchange,
@@ -67,9 +114,13 @@ class PermissionOracle:
                 "destination": pick((*EXCHANGES, "amq.fanout")),
                 "routing_key": pick(KEYS),
             }
-            if operation == "queue.declare" and pick((True, False)):
-                fields["arguments"] = {"x-dead-letter-exchange": pick((*EXCHANGES, ""))}
-                fields["queue"] = f"new-{pick(NAMES)}"
+            kind, _, verb = operation.partition(".")
+            if verb == "declare":
+                fields["passive"] = pick((True, False))
+                if pick((True, False)):
+                    argument = "x-dead-letter-exchange" if kind == "queue" else "alternate-exchange"
+                    fields["arguments"] = {argument: pick((*EXCHANGES, ""))}
+                    fields[kind] = f"new-{pick(NAMES)}"
             yield parse_access_question(
                 {"user": pick(self.users), "vhost": self.vhost, "operation": operation, **fields}
             )
@@ -86,9 +137,20 @@ class PermissionOracle:
             raise
         if channel.is_open:
             channel.close()
-        if question.operation == "queue.declare" and question.queue not in {*QUEUES, ""}:
-            self.session.delete(f"{self.management}/api/queues/{self.vhost}/{question.queue}", timeout=60)
+        kind, _, verb = question.operation.partition(".")
+        if verb in {"declare", "delete"} and not question.passive:
+            self._reset(kind, getattr(question, kind))
         return True
+
+    def _reset(self, kind: str, name: str) -> None:
+        """Declare a queue or exchange if it belongs in the vhost, and delete it otherwise."""
+        path = f"{kind}s/{self.vhost}/{name}"
+        if kind == "queue" and name in QUEUES:
+            self.put(path, {"durable": True, "arguments": {}})
+        elif kind == "exchange" and name in EXCHANGES:
+            self.put(path, {"type": EXCHANGES[name], "durable": True})
+        elif name and not name.startswith("amq."):
+            self.session.delete(f"{self.management}/api/{path}", timeout=60)
 
     def channel(self, user: str) -> Any:
         """Open a channel as a user."""
@@ -111,7 +173,9 @@ class PermissionOracle:
 
 def _publish(channel: Any, question: Question) -> None:
     channel.confirm_delivery()
-    channel.basic_publish(question.exchange, question.routing_key, b"")
+    channel.basic_publish(
+        question.exchange, question.routing_key, b"", pika.BasicProperties(headers=question.headers or None)
+    )
 
 
 def _consume(channel: Any, question: Question) -> None:
@@ -119,7 +183,12 @@ def _consume(channel: Any, question: Question) -> None:
 
 
 _ACTS = {
-    "queue.declare": lambda c, q: c.queue_declare(q.queue, durable=True, arguments=q.arguments or None),
+    "queue.declare": lambda c, q: c.queue_declare(q.queue, q.passive, durable=True, arguments=q.arguments or None),
+    "queue.delete": lambda c, q: c.queue_delete(q.queue),
+    "exchange.declare": lambda c, q: c.exchange_declare(
+        q.exchange, EXCHANGES.get(q.exchange, "direct"), q.passive, durable=True, arguments=q.arguments or None
+    ),
+    "exchange.delete": lambda c, q: c.exchange_delete(q.exchange),
     "queue.bind": lambda c, q: c.queue_bind(q.queue, q.exchange, q.routing_key),
     "queue.unbind": lambda c, q: c.queue_unbind(q.queue, q.exchange, q.routing_key),
     "queue.purge": lambda c, q: c.queue_purge(q.queue),

@@ -27,6 +27,7 @@ def test_access_check_handles_generated_queue_names_and_empty_keys(broker: TestB
         for fields, allowed in (
             ({"operation": "queue.declare", "queue": ""}, True),
             ({"operation": "queue.declare", "queue": own}, False),
+            ({"operation": "exchange.declare", "exchange": "", "passive": True}, False),
             ({"operation": "basic.consume", "queue": "amq.rabbitmq.reply-to"}, True),
             ({"operation": "basic.publish", "exchange": "amq.topic", "routing_key": ""}, True),
             ({"operation": "basic.publish", "exchange": "amq.topic", "routing_key": "a"}, False),

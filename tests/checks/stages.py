@@ -202,6 +202,17 @@ RELEASE = (
     ),
     *(
         Stage(
+            f"permissions-{version}",
+            "Permission answers against real operations and the broker's regex engine",
+            _pytest("access/test_decision.py", "soak/test_access_oracle.py", workers=0),
+            (version,),
+        )
+        for version in VERSIONS
+        # The gate and the `soak` stage run these tests on the other versions.
+        if version not in {OLDEST, NEWEST}
+    ),
+    *(
+        Stage(
             f"requeue-{version}",
             "What a requeue costs, and scans of default quorum queues",
             _pytest("messages/test_requeue_contract.py", "scans/test_default_quorum_queues.py", workers=2),

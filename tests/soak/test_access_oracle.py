@@ -96,14 +96,16 @@ def test_access_decisions_match_a_real_broker(broker: TestBroker, vhost: str) ->
     try:
         oracle.fill(users=choose_size(12, full=200))
         access = _fetch_access(broker)
-        for question in oracle.generate_questions(DECISIONS):
+        questions = [*oracle.generate_edge_cases(), *oracle.generate_questions(DECISIONS)]
+        for question in questions:
             answer = decide_access(access, question)
             undecided += answer.allowed is None
             if answer.allowed is not None and answer.allowed != oracle.allows(question):
                 wrong.append((question, answer))
     finally:
         oracle.end()
-    print(f"{DECISIONS:,} decisions: {len(wrong)} wrong, {undecided} undecidable")
+    tried = f"{len(questions):,} decisions ({sum(one.passive for one in questions)} passive declares)"
+    print(f"{access.rabbitmq}: {tried}: {len(wrong)} wrong, {undecided} undecidable", *wrong, sep="\n")
     assert not wrong, wrong[:5]
     assert undecided < DECISIONS / 100
 

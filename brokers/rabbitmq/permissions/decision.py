@@ -1,6 +1,6 @@
 """Decides whether a user may perform an operation, and explains which permission allows or denies it.
 
-The rules were verified for each operation against RabbitMQ 3.10, 4.0 and 4.3 (see tests/access).
+The rules were verified for each operation against every tested RabbitMQ version (see tests/access).
 """
 
 from __future__ import annotations
@@ -99,6 +99,9 @@ def list_passive_declare_permissions(rabbitmq: str) -> tuple[str, ...]:
 
 
 def _is_direct_reply_to(question: Question) -> bool:
+    if question.queue.startswith(f"{_REPLY_TO}."):
+        # An RPC server declares a reply address to check whether the client is still there.
+        return question.operation == "queue.declare"
     return question.queue == _REPLY_TO and question.operation in {"basic.consume", "queue.declare"}
 
 
@@ -142,6 +145,8 @@ def _iter_checks_for_declaration(
     access: AccessIndex, question: Question, area: str, name: str
 ) -> Iterator[PermissionCheck]:
     if question.passive:
+        if not name:
+            raise _DeniedError("Nobody can declare the default exchange, not even passively.")
         if permissions := list_passive_declare_permissions(access.rabbitmq):
             yield PermissionCheck(permissions, area, name)
         return
