@@ -116,6 +116,11 @@ class AccessEditForm(Form):
         return next(f"pages:{name}" for name, titles in _TABS.items() if self.operation in titles)
 
     @property
+    def lists_matches(self) -> bool:
+        """Whether the value fields are patterns for queue and exchange names."""
+        return self.operation == "set_permissions"
+
+    @property
     def can_load_current_values(self) -> bool:
         """Whether the user has selected which object to edit, so that its current values can be loaded."""
         return self.loads and all(value for name, value in self.keys.items() if name != "exchange")

@@ -7,7 +7,7 @@ from itertools import chain
 
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
-from django.urls import path, reverse
+from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
@@ -56,9 +56,7 @@ def permissions_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         )
     findings = get_security_findings_if_ready(access, params.get("vhost", ""))
     context = build_tab_context(request, access, findings)
-    context["matrix"] = build_permission_matrix(
-        index, params, reverse("pages:access_user", args=[broker_id]), findings or ()
-    )
+    context["matrix"] = build_permission_matrix(index, params, broker_id, findings or ())
     if target == "access-matrix":
         return render(request, "access/matrix.html", context)
     context |= {

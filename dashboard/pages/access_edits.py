@@ -54,7 +54,8 @@ def edit_users_and_permissions(request: HttpRequest, broker_id: int) -> HttpResp
     if request.headers.get("HX-Target") == "edit-values":
         if not form.can_load_current_values:
             return HttpResponse(status=HTTPStatus.NO_CONTENT)
-        return render(request, "access_edits/values.html", {"form": AccessEditForm(records, operation, form.keys)})
+        current = AccessEditForm(records, operation, form.keys)
+        return render(request, "access_edits/values.html", {"broker": broker, "form": current})
     problem = ""
     if form.is_valid():
         try:

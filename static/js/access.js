@@ -10,5 +10,6 @@ document.addEventListener("htmx:beforeSwap", (event) => {
     const loaded = response.getElementById(field.id);
     if (!loaded || (field.type !== "hidden" && field.value !== field.defaultValue)) continue;
     field.defaultValue = field.value = loaded.value;
+    field.dispatchEvent(new Event("input", { bubbles: true }));
   }
 });

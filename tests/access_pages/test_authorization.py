@@ -15,7 +15,8 @@ from tests.support.builders import make_broker, make_user
 RISK = "code=unanchored&user=shipping&vhost=shop&permission=read&expression=orders"
 PAGES = (
     *("", "/names?field=user", "/user?name=shipping", "/vhost?name=shop", "/object?vhost=shop&queue=orders.paid"),
-    *("/users", "/vhosts", "/totals"),
+    *("/users", "/vhosts", "/totals", "?vhost=shop"),
+    *("/matches?vhost=shop&permission=read", "/match-counts?user=billing&vhost=shop&permission=read"),
     *("/user?name=shipping&vhost=shop", "/user?name=shipping&vhost=shop&format=csv"),
     *("/object?vhost=shop&exchange=orders", "/findings", "?format=csv", "/findings?format=csv"),
     *("/user?name=shipping&format=csv", "/vhost?name=shop&format=csv", "/object?vhost=shop&queue=a&format=csv"),
@@ -43,6 +44,6 @@ def test_every_page_passes_accessibility_checks(shop: Broker) -> None:
     client = Client()
     client.force_login(make_user("mara", (Role.ADMINISTRATOR, shop)))
     asked = "?user=billing&operation=queue.purge&queue=orders.paid&vhost=shop"
-    pages = [path for path in (*PAGES, *FOR_ADMINISTRATORS, asked) if not re.search("csv|names|totals", path)]
+    pages = [path for path in (*PAGES, *FOR_ADMINISTRATORS, asked) if not re.search("csv|names|totals|match", path)]
     found = {path: faults(client.get(f"/brokers/{shop.pk}/access{path}").content.decode()) for path in pages}
     assert {path: said for path, said in found.items() if said} == {}

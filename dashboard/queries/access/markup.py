@@ -12,6 +12,7 @@ from django.utils.safestring import SafeString
 
 from dashboard import formats
 
+_SHORT_PATTERN: Final = 30
 # An apostrophe inside a word, as in `can't`, is not a quote.
 _QUOTED: Final = re.compile(r"""(?<![^\s(])('(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*")(?=[\s.,:;)]|$)""")
 
@@ -33,6 +34,15 @@ def _unquote_literal(part: str) -> str:
 def render_code(text: str) -> SafeString:
     """Render a name or expression as a code element. An empty string is shown as quotation marks."""
     return format_html('<code class="q"><bdi>{}</bdi></code>', formats.escape_bidi_controls(text) or "“”")
+
+
+def render_pattern(text: str) -> SafeString:
+    """Render a permission pattern as a code element. A long pattern wraps between its alternatives."""
+    if len(text) <= _SHORT_PATTERN:
+        return render_code(text)
+    parts = re.split(r"(?<=\|)", formats.escape_bidi_controls(text))
+    alternatives = format_html_join("", "<span>{}</span>", ((part,) for part in parts))
+    return format_html('<code class="q q--long" dir="ltr">{}</code>', alternatives)
 
 
 def join_html(parts: Iterable[str | SafeString]) -> SafeString:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final
 from urllib.parse import urlencode
 
+from django.urls import reverse
 from django.utils.html import format_html, format_html_join
 from django.utils.safestring import SafeString
 
@@ -16,10 +18,14 @@ from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.rabbitmq.permissions.model import PermissionRow, User
 from dashboard.queries.access.index import PermissionIndex
 from dashboard.queries.access.levels import PERMISSIONS, WORDS, classify_permission_regex
+from dashboard.queries.access.markup import render_pattern
+from dashboard.queries.access.user_or_vhost import render_pattern_with_counts
 
 _OTHER_THAN_MEANT: Final = frozenset({"unanchored", "glob", "half_anchored"})
 USERS_A_PAGE: Final = 50
 VHOSTS_A_PAGE: Final = 30
+# After this time, the remaining patterns load their match counts when they scroll into view.
+_COUNTING_S: Final = 0.3
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +53,10 @@ class MatrixRow:
 
 @dataclass(frozen=True, slots=True)
 class Matrix:
-    """The visible part of the permission matrix, after filtering and pagination."""
+    """The visible part of the permission matrix, after filtering and pagination.
+
+    If `only_vhost` is set, a row's cells are the user's three patterns in that vhost, or empty without access.
+    """
 
     vhosts: Sequence[str]
     lines: Sequence[MatrixRow]
@@ -55,12 +64,14 @@ class Matrix:
     vhosts_part: AxisPagination
     user: str = ""
     vhost: str = ""
+    only_vhost: str = ""
 
 
 def build_permission_matrix(
-    index: PermissionIndex, params: Mapping[str, str], user_url: str, findings: Sequence[AccessFinding]
+    index: PermissionIndex, params: Mapping[str, str], broker_id: int, findings: Sequence[AccessFinding]
 ) -> Matrix:
-    """Return the requested page of the permission matrix. `user_url` is the user page's URL without a query string."""
+    """Return the requested page of the permission matrix."""
+    user_url = reverse("pages:access_user", args=[broker_id])
     wanted_user, wanted_vhost = params.get("find_user", ""), params.get("find_vhost", "")
     users, vhosts = _filter_users_and_vhosts(index, params)
     kept = {"vhost": params.get("vhost", ""), "find_user": wanted_user, "find_vhost": wanted_vhost}
@@ -72,14 +83,19 @@ def build_permission_matrix(
     of_user: dict[str, list[AccessFinding]] = {}
     for finding in findings:
         of_user.setdefault(finding.user, []).append(finding)
+    only_vhost = vhosts[0] if vhosts and (params.get("vhost") or len(index.by_vhost) == 1) else ""
+    deadline = time.perf_counter() + _COUNTING_S
     lines = []
     for name in users[max(users_part.first - 1, 0) : users_part.last]:
         rows = index.permissions_by_user[name]
         concerning = of_user.get(name, ())
-        wide = {(finding.vhost, finding.permission) for finding in concerning if finding.code in _OTHER_THAN_MEANT}
-        cells = [_render_cell(rows.get(vhost), engine, user_url, wide) for vhost in page_vhosts]
+        if only_vhost:
+            cells = list(_render_patterns(index, rows[only_vhost], broker_id, deadline)) if only_vhost in rows else []
+        else:
+            wide = {(finding.vhost, finding.permission) for finding in concerning if finding.code in _OTHER_THAN_MEANT}
+            cells = [_render_cell(rows.get(vhost), engine, user_url, wide) for vhost in page_vhosts]
         lines.append(MatrixRow(index.access.users.get(name) or User(name), cells, len(concerning)))
-    return Matrix(page_vhosts, lines, users_part, vhosts_part, wanted_user, wanted_vhost)
+    return Matrix(page_vhosts, lines, users_part, vhosts_part, wanted_user, wanted_vhost, only_vhost)
 
 
 def filter_permission_rows(index: PermissionIndex, params: Mapping[str, str]) -> Iterator[PermissionRow]:
@@ -129,6 +145,25 @@ def _paginate_rows_or_columns(total: int, size: int, name: str, params: Mapping[
         before=build_page_url(page - 1) if page > 1 else "",
         after=build_page_url(page + 1) if page < pages else "",
     )
+
+
+def _render_patterns(
+    index: PermissionIndex, row: PermissionRow, broker_id: int, deadline: float
+) -> Iterator[SafeString]:
+    for permission in PERMISSIONS:
+        pattern = getattr(row, permission)
+        if not pattern or time.perf_counter() < deadline:
+            yield render_pattern_with_counts(index, row, permission, reverse("pages:access_user", args=[broker_id]))
+        else:
+            # Parallel requests would slow each other down and hit the time limit for matching.
+            yield format_html(
+                '{}<span class="sub" hx-get="{}?{}" hx-trigger="intersect once" hx-target="closest td" '
+                'hx-sync="closest table:queue all">{}</span>',
+                render_pattern(pattern),
+                reverse("pages:access_match_counts", args=[broker_id]),
+                urlencode({"user": row.user, "vhost": row.vhost, "permission": permission}),
+                "Counting…",
+            )
 
 
 _NO_ROW: Final = format_html('<span class="t3" aria-label="{}">·</span>', "no access")

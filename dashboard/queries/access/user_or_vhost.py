@@ -20,7 +20,7 @@ from dashboard.queries.access.levels import (
     classify_permission_regex,
     list_matching_built_in_exchanges,
 )
-from dashboard.queries.access.markup import render_code
+from dashboard.queries.access.markup import render_pattern
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,24 +62,23 @@ def build_vhost_permission_table(index: PermissionIndex, vhost: str, user_url: s
 
 
 def _build_user_permission_row(index: PermissionIndex, row: PermissionRow, user_url: str) -> UserPermissionRow:
-    address = f"{user_url}?{urlencode({'name': row.user, 'vhost': row.vhost})}"
-    expressions = []
-    for permission in PERMISSIONS:
-        text = getattr(row, permission)
-        how = classify_permission_regex(text, index.access.engine)
-        opens = ", ".join(_describe_regex_matches(index, row.vhost, permission, text, how)) or "nothing declared yet"
-        expressions.append(
-            _render_permission_regex(text, opens, "" if how in {MatchLevel.NONE, MatchLevel.UNKNOWN} else address)
-        )
+    expressions = [render_pattern_with_counts(index, row, permission, user_url) for permission in PERMISSIONS]
     return UserPermissionRow(index.access.users.get(row.user) or User(row.user), row.vhost, expressions)
 
 
-def _render_permission_regex(text: str, opens: str, address: str) -> SafeString:
+def render_pattern_with_counts(
+    index: PermissionIndex, row: PermissionRow, permission: str, user_url: str
+) -> SafeString:
+    """Render one of a user's patterns, and how many queues and exchanges it matches."""
+    text = getattr(row, permission)
     if not text:
         return _NOTHING
-    if address:
-        return format_html('{}<a class="sub sub--wrap" href="{}">{}</a>', render_code(text), address, opens)
-    return format_html('{}<span class="sub sub--wrap">{}</span>', render_code(text), opens)
+    how = classify_permission_regex(text, index.access.engine)
+    counts = ", ".join(_describe_regex_matches(index, row.vhost, permission, text, how)) or "nothing declared yet"
+    if how in {MatchLevel.NONE, MatchLevel.UNKNOWN}:
+        return format_html('{}<span class="sub sub--wrap">{}</span>', render_pattern(text), counts)
+    url = f"{user_url}?{urlencode({'name': row.user, 'vhost': row.vhost})}"
+    return format_html('{}<a class="sub sub--wrap" href="{}">{}</a>', render_pattern(text), url, counts)
 
 
 def _describe_regex_matches(
