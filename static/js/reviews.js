@@ -9,5 +9,6 @@ document.addEventListener("click", ({ target }) => {
   }
   const input = document.getElementById(button.dataset.fill);
   input.value = button.dataset.value;
+  input.dispatchEvent(new Event("input", { bubbles: true }));
   input.focus();
 });

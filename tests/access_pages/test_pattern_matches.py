@@ -50,6 +50,7 @@ def test_preview_lists_matches_gains_and_losses(operator, shop):
     assert "gained" not in preview(operator, shop, r"^orders\.")
     assert "0 gained, 2 lost" in preview(operator, shop, "")
     assert "1 gained, 0 lost" in preview(operator, shop, "paid", user="unused")
+    assert "queue shipping.eu exchange amq.default 5 more" in preview(operator, shop, "", user="deploy")
     assert "routes to every queue" in preview(operator, shop, "default", permission="write")
     assert preview(operator, shop, "(orders").startswith("Invalid expression.")
 

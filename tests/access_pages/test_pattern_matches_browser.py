@@ -9,6 +9,7 @@ from playwright.sync_api import expect
 from brokers.access.change_detection import detect_access_changes
 from dashboard.accounts.rights import Role
 from tests.reviews.conftest import any_place, shop
+from tests.reviews.test_workflow import Reviewer
 from tests.shell.test_accessibility_browser import find_axe_violations
 from tests.support.builders import make_user
 
@@ -55,3 +56,17 @@ def test_editor_lists_matches_while_typing(page, client, live_server, shop, monk
     expect(dialog.get_by_label("Write matches")).to_contain_text("Matches 1 of 2 queues")
     dialog.get_by_label("Permissions to change").select_option("write")
     expect(matches).to_be_hidden()
+
+
+def test_operator_sees_matches_in_the_narrow_dialog(page, client, live_server, shop, tmp_path):
+    cookie = settings.SESSION_COOKIE_NAME
+    client.force_login(make_user("olga", (Role.OPERATOR, shop.place.broker, shop.vhost)))
+    page.context.add_cookies([{"name": cookie, "value": client.cookies[cookie].value, "url": live_server.url}])
+    page.goto(live_server.url + Reviewer(shop).path)
+    page.get_by_role("group", name=f"Decision for {shop.worker}").get_by_role("link", name="Narrow").click()
+    expect(page.get_by_label("Read matches")).to_contain_text("Matches 1 of 2 queues")
+    page.get_by_label("Configure", exact=True).fill("(")
+    expect(page.get_by_label("Configure matches")).to_contain_text("Invalid expression")
+    page.locator("[data-fill=f-configure]").first.click()
+    expect(page.get_by_label("Configure matches")).to_contain_text("of 2 queues")
+    page.screenshot(path=tmp_path / "narrow.png")

@@ -70,15 +70,15 @@ class PatternPreview:
         return Counter("built_in" if name in BUILT_IN else kind for kind, name in self.matches)
 
     def iter_groups(self) -> Iterator[NameGroup]:
-        """Yield the lists that have names, the most important first."""
-        for label, names, shows_kind in (
+        """Yield the lists that have names, the most important first. Built-in exchanges come last in a list."""
+        for label, resources, shows_kind in (
             ("Lost, in use", self.lost_in_use, True),
             ("Lost", self.lost, True),
             ("Gained", self.gained, True),
             ("Queues", [one for one in self.matches if one.kind == "queue"], False),
             ("Exchanges", [one for one in self.matches if one.kind == "exchange"], False),
         ):
-            if names:
+            if names := sorted(resources, key=lambda one: one.name in BUILT_IN):
                 omitted = max(len(names) - _LISTED_NAMES, 0)
                 yield NameGroup(label, names[:_VISIBLE_NAMES], names[_VISIBLE_NAMES:_LISTED_NAMES], omitted, shows_kind)
 
