@@ -43,6 +43,8 @@ class Review(models.Model):
     closed_ms = models.BigIntegerField(null=True)
     # The final report. It is JSON text, because PostgreSQL's JSON type would not preserve the bytes of its checksum.
     report = models.TextField(blank=True, default="")
+    # Who had access through Warren at closing, as JSON text. Fewer roles may read this than the report.
+    members = models.TextField(blank=True, default="", db_default="")
 
     @property
     def is_closed(self) -> bool:
@@ -96,3 +98,8 @@ class Entry(models.Model):
     def target(self) -> dict[str, str] | None:
         """The permissions that the user will have once the decision is applied, or None if access is removed."""
         return None if self.decision == Decision.REMOVE else {**self.snapshot.permissions, **self.patterns}
+
+    @property
+    def effective_permissions(self) -> dict[str, str] | None:
+        """The permissions that the user has now, or None if access was removed."""
+        return self.target if self.applied_ms else self.snapshot.permissions

@@ -59,3 +59,7 @@ class Coverage(msgspec.Struct, frozen=True):
 
     rabbitmq: str
     sources: dict[str, DataSourceCoverage]
+
+    def compute_observed_ms(self, source: str, period_ms: int) -> int:
+        """Return how long a source recorded usage, without gaps. `period_ms` is the length of the review period."""
+        return round(min(self.sources[source].share, 1) * period_ms)

@@ -30,6 +30,7 @@ from dashboard.queries.access.all_findings import compute_all_security_findings,
 from dashboard.queries.access.index import PermissionIndex
 from dashboard.queries.access.visible_permissions import list_external_auth_backends
 from dashboard.queries.reviews.report import build_report, compute_report_checksum, encode_report
+from dashboard.queries.reviews.report_members import encode_current_members
 from dashboard.queries.wording import format_quantity
 
 
@@ -141,9 +142,13 @@ def close_review(actor: Actor, review: Review) -> None:
             merge_usage_findings(index, compute_all_security_findings(index)),
             list_external_auth_backends(broker.pk),
         )
-        lifecycle.close_review(
-            review, actor.who, lambda closed: encode_report(build_report(closed, findings, backends))
-        )
+
+        def freeze(closed: Review) -> str:
+            closed.members = encode_current_members(closed)
+            closed.save(update_fields=["members"])
+            return encode_report(build_report(closed, index, findings, backends))
+
+        lifecycle.close_review(review, actor.who, freeze)
         done.sentence = f"Closed. The report’s SHA-256 is {compute_report_checksum(review)}."
 
 

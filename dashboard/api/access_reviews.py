@@ -32,7 +32,7 @@ from dashboard.api.problems import ProblemError
 from dashboard.api.schemas import Page, PageQuery, build_page, reject_unknown_params
 from dashboard.base_path import API_ROOT
 from dashboard.queries.access.levels import PERMISSIONS
-from dashboard.queries.reviews.current_report import read_report
+from dashboard.queries.reviews.current_report import export_review_members, read_report
 from dashboard.queries.reviews.report import encode_report
 from dashboard.queries.reviews.visible import (
     compute_review_progress,
@@ -221,6 +221,22 @@ def get_review_report(request: HttpRequest, broker_id: int, review_id: int) -> H
     review = _get_review_or_404(request, broker_id, review_id)
     report = read_report(get_api_rights(request), review)
     return HttpResponse(review.report or encode_report(report), content_type="application/json; charset=utf-8")
+
+
+@router.get(
+    f"{_REVIEW}/members",
+    response=dict[str, Any],
+    summary="Export a review's Warren members and tokens",
+    operation_id="get_access_review_members",
+)
+def get_review_members(request: HttpRequest, broker_id: int, review_id: int) -> HttpResponse:
+    """List the members, service accounts and tokens that have access to a review's vhosts through Warren.
+
+    For a closed review, the SHA-256 of the response body is the report's `members_sha256`. Requires the administrator
+    role on all brokers.
+    """
+    members = export_review_members(get_api_rights(request), _get_review_or_404(request, broker_id, review_id))
+    return HttpResponse(members, content_type="application/json; charset=utf-8")
 
 
 def _get_review_or_404(request: HttpRequest, broker_id: int, review_id: int) -> Review:

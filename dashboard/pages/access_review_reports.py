@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
-
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path
@@ -16,7 +14,9 @@ from dashboard.pages.responses import CSV, build_download_response
 from dashboard.queries.access.markup import render_quoted_text_as_code
 from dashboard.queries.reviews.current_report import read_report
 from dashboard.queries.reviews.report import compute_report_checksum, encode_report
-from dashboard.queries.reviews.report_tables import TABLES, iter_csv_lines
+from dashboard.queries.reviews.report_members import read_review_members
+from dashboard.queries.reviews.report_summary import summarize_report
+from dashboard.queries.reviews.report_tables import TABLES, iter_csv_lines, iter_member_rows
 from dashboard.queries.reviews.rows import (
     build_permission_rows,
     describe_usage_data_limitations,
@@ -35,13 +35,16 @@ def show_report(request: HttpRequest, broker_id: int, review_id: int) -> HttpRes
     rights = get_request_rights(request)
     review = get_review_or_404(rights, broker_id, review_id)
     report, name = read_report(rights, review), f"access-review-{review.pk}"
+    members = read_review_members(rights, review)
     match request.GET.get("format"):
         case "json":
             return build_download_response(review.report or encode_report(report), "application/json", f"{name}.json")
         case "csv":
-            if (table := request.GET.get("table", "decisions")) not in TABLES:
-                raise Http404(f"Choose one of these tables: {', '.join(TABLES)}.")
-            return build_download_response(iter_csv_lines(report, table), CSV, f"{name}-{table}.csv")
+            tables = {key: iter_rows(report) for key, (_, iter_rows) in TABLES.items()}
+            tables["members"] = iter_member_rows(members)
+            if (table := request.GET.get("table", "decisions")) not in tables:
+                raise Http404(f"Choose one of these tables: {', '.join(tables)}.")
+            return build_download_response(iter_csv_lines(report, tables[table]), CSV, f"{name}-{table}.csv")
     notes: dict[str, int] = {}
     rows = [
         (
@@ -51,13 +54,14 @@ def show_report(request: HttpRequest, broker_id: int, review_id: int) -> HttpRes
         )
         for entry in report.entries
     ]
-    decisions = Counter(entry.decision for entry in report.entries)
     context = {
         "broker": review.broker,
         "report": report,
         "rows": rows,
         "notes": list(notes),
-        "counts": {name or "undecided": decisions[name] for name in ("keep", "narrow", "remove", "")},
+        "summary": summarize_report(report, members),
+        "warren": members,
+        "has_abilities": any(entry.abilities for entry in report.entries),
         "findings": [(finding, render_quoted_text_as_code(finding.text)) for finding in report.findings or ()],
         "sources": summarize_usage_data_coverage(report.coverage),
         "checksum": compute_report_checksum(review) if review.is_closed else "",

@@ -32,6 +32,8 @@ from dashboard.forms.reviews import DecisionForm, RemainingDecisionsForm, StartR
 from dashboard.in_place import get_dialog_parent_url
 from dashboard.queries.access.visible_permissions import list_external_auth_backends
 from dashboard.queries.reviews.report import list_refusals_after_changes
+from dashboard.queries.reviews.report_members import read_review_members
+from dashboard.queries.reviews.report_summary import describe_observed_time
 from dashboard.queries.reviews.report_tables import TABLES
 from dashboard.queries.reviews.rows import (
     build_permission_rows,
@@ -119,6 +121,8 @@ def review_detail(request: HttpRequest, broker_id: int, review_id: int) -> HttpR
         "trial": find_running_trial(review),
         "events": review.coverage.sources["events"],
         "coverage": formats.format_percent(min(review.coverage.sources["events"].share, 1)),
+        "observed": describe_observed_time(review.coverage, review.read_ms - review.since_ms),
+        "warren": read_review_members(rights, review),
         "backends": list_external_auth_backends(broker_id),
         "tables": [(name, label) for name, (label, _) in TABLES.items()],
         "today": timezone.localdate(),

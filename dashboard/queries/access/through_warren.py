@@ -5,7 +5,7 @@ Two checks must pass: Warren's check of the member's role, and RabbitMQ's check 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Literal
 
@@ -72,7 +72,7 @@ class AllowedPrincipal(msgspec.Struct, frozen=True):
 
 
 class WarrenAccess(msgspec.Struct, frozen=True):
-    """Who has access through Warren. `principals` is None if the viewer isn't allowed to list members."""
+    """Who has access through Warren. `principals` is None if the list is hidden or wasn't recorded."""
 
     principals: tuple[AllowedPrincipal, ...] | None
     note: str
@@ -97,19 +97,19 @@ def check_access_through_warren(
         return WarrenAccess(None, MEMBERS_HIDDEN)
     broker, actions = visible.broker, []
     for label, question in questions.items():
-        user = find_management_user(broker, visible.index, question.operation)
+        user = find_management_user(broker, visible.index.access.users, question.operation)
         allowed = decide(visible.index, msgspec.structs.replace(question, user=user)) if user else None
         vhosts = () if allowed is False else (question.vhost,)
         actions.append(Action(label, question.operation, vhosts, allowed is not None))
     return build_warren_access(broker, actions, load_principals(broker.pk) if principals is None else principals)
 
 
-def find_management_user(broker: Broker, index: PermissionIndex, operation: str) -> str | None:
+def find_management_user(broker: Broker, internal_users: Container[str], operation: str) -> str | None:
     """Return the RabbitMQ user as which Warren runs an operation, or None if that user's permissions are unknown."""
     if broker.amqp_external and operation in _MESSAGE_POWERS:
         return None  # RabbitMQ derives the user from the client certificate.
     user = broker.acting_username or broker.username
-    return user if user in index.access.users else None
+    return user if user in internal_users else None
 
 
 def build_warren_access(broker: Broker, actions: Sequence[Action], principals: Iterable[Principal]) -> WarrenAccess:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from django.http import Http404
+
 from brokers.reviews.models import Review
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Rights, Role
@@ -14,6 +16,7 @@ from dashboard.queries.access.visible_permissions import (
     load_visible_permissions,
 )
 from dashboard.queries.reviews.report import Report, build_report, decode_stored_report
+from dashboard.queries.reviews.report_members import NOT_RECORDED, encode_current_members
 
 _PATIENCE_S: Final = 60
 
@@ -28,7 +31,16 @@ def read_report(rights: Rights, review: Review) -> Report:
     if review.is_closed:
         return decode_stored_report(review)
     try:
-        findings = wait_for_findings(load_visible_permissions(rights, review.broker).index, _PATIENCE_S)
+        index = load_visible_permissions(rights, review.broker).index
     except PermissionsUnavailableError:
-        findings = None  # The draft shows the findings as unknown.
-    return build_report(review, findings, list_external_auth_backends(review.broker_id))
+        index = None  # The draft shows the findings as unknown.
+    findings = wait_for_findings(index, _PATIENCE_S) if index else None
+    return build_report(review, index, findings, list_external_auth_backends(review.broker_id))
+
+
+def export_review_members(rights: Rights, review: Review) -> str:
+    """Return the JSON list of Warren's members and tokens. This requires the administrator role on all brokers."""
+    require_role(rights, Role.ADMINISTRATOR)
+    if review.is_closed and not review.members:
+        raise Http404(NOT_RECORDED)
+    return review.members or encode_current_members(review)

@@ -17,21 +17,30 @@ from brokers import clock
 from brokers.access.history import get_record_key
 from brokers.access.models import AccessChange, AccessSeen
 from brokers.access.plans.regressions import find_clients_broken_by_steps, find_recent_steps_that_reduced_access
+from brokers.access.queue_facts import load_queue_facts
 from brokers.access.records import Change
 from brokers.rabbitmq.permissions.findings import AccessFinding
-from brokers.reviews.models import Review
+from brokers.reviews.models import Entry, Review
 from brokers.reviews.snapshot import AccessSnapshot, Coverage
-from dashboard.queries.access.findings import TITLES, get_finding_vhosts, split_open_and_accepted_findings
+from brokers.suggestions.limits import RECOMMENDED_AFTER_DAYS
+from dashboard.queries.access.findings import TITLES, WHY, get_finding_vhosts, split_open_and_accepted_findings
+from dashboard.queries.access.index import PermissionIndex
 from dashboard.queries.access_edits.descriptions import describe_change
 from dashboard.queries.access_edits.history import OUTSIDE
+from dashboard.queries.reviews.report_abilities import VhostAbilities
 
 MAX_CHANGES: Final = 20_000
+# With any of these limits, Warren saw too little of a user to suggest a change.
+_UNOBSERVED: Final = frozenset(
+    {"polling", "management", "protocol", "truncated", "counters", "too_early", "new_access"}
+)
 
 
 class ReportEntry(msgspec.Struct, frozen=True):
     """One RabbitMQ user's permissions in an access review, and the reviewer's decision.
 
-    `final` holds the resulting permissions, or None if the user is left without access.
+    `final` holds the resulting permissions, or None if the user is left without access. `abilities` describes them in
+    words. `has_little_evidence` is about an applied change. Both are None if they weren't recorded.
     """
 
     user: str
@@ -46,16 +55,23 @@ class ReportEntry(msgspec.Struct, frozen=True):
     applied_ms: int | None
     plan: int | None
     final: dict[str, str] | None
+    abilities: tuple[str, ...] | None = None
+    has_little_evidence: bool | None = None
 
 
 class ReportFinding(msgspec.Struct, frozen=True):
-    """A permission problem that is still open in an access review: nobody has fixed it or accepted the risk."""
+    """A permission problem that is still open in an access review: nobody has fixed it or accepted the risk.
+
+    If `text` quotes a pattern, `summary` describes the problem without the pattern.
+    """
 
     severity: str
     title: str
     user: str
     vhost: str
     text: str
+    code: str = ""
+    summary: str = ""
 
 
 class ReportRisk(msgspec.Struct, frozen=True):
@@ -99,7 +115,8 @@ class Report(msgspec.Struct, frozen=True):
     """The complete report of an access review.
 
     `findings` lists the open permission problems. It is None in a draft if the broker's permissions were unavailable.
-    `refusals` is None in a report that was saved without checking for them.
+    `refusals` is None in a report that was saved without checking for them. `members_sha256` is the checksum of the
+    separately stored list of Warren's members and tokens.
     """
 
     review: int
@@ -123,20 +140,31 @@ class Report(msgspec.Struct, frozen=True):
     changes: list[ReportChange]
     omitted_changes: int
     refusals: list[ReportRefusal] | None = None
+    members_sha256: str = ""
 
 
-def build_report(review: Review, findings: Sequence[AccessFinding] | None, backends: tuple[str, ...]) -> Report:
+def build_report(
+    review: Review, index: PermissionIndex | None, findings: Sequence[AccessFinding] | None, backends: tuple[str, ...]
+) -> Report:
     """Build an access review's report from the decisions made so far.
 
-    `findings` are the permission problems found on the broker.
+    `findings` are the permission problems found on the broker. `index` is None if the broker couldn't be read.
     """
+    rows, abilities = list(review.entries.order_by("vhost", "user")), {}
+    if index is not None:
+        non_durable = load_queue_facts(review.broker, clock.now_ms()).non_durable
+        abilities = {
+            name: VhostAbilities(index, name, non_durable.get(name, ())) for name in {row.vhost for row in rows}
+        }
     entries = [
         ReportEntry(
             *(entry.user, entry.vhost, entry.snapshot, entry.decision, entry.patterns, entry.comment),
             *(entry.decided_by, entry.decided_ms, entry.applied_by, entry.applied_ms, entry.plan_id),
-            final=entry.target if entry.applied_ms else entry.snapshot.permissions,
+            final=entry.effective_permissions,
+            abilities=abilities[entry.vhost].describe(entry.user, entry.effective_permissions) if abilities else None,
+            has_little_evidence=_was_applied_on_little_evidence(entry),
         )
-        for entry in review.entries.order_by("vhost", "user")
+        for entry in rows
     ]
     users = {entry.user for entry in entries}
     in_scope = [finding for finding in findings or () if _is_finding_in_review_scope(finding, review.vhost, users)]
@@ -152,7 +180,7 @@ def build_report(review: Review, findings: Sequence[AccessFinding] | None, backe
     risks += [
         ReportRisk("Unused access kept", one.user, one.vhost, one.comment, one.decided_by, one.decided_ms, None)
         for one in entries
-        if one.decision == "keep" and one.reviewed.suggestion.action != "keep"
+        if one.decision == "keep" and one.reviewed.suggestion.is_recommended
     ]
     changes, omitted = _load_access_changes(review)
     return Report(
@@ -177,6 +205,7 @@ def build_report(review: Review, findings: Sequence[AccessFinding] | None, backe
         changes=changes,
         omitted_changes=omitted,
         refusals=list_refusals_after_changes(review),
+        members_sha256=hashlib.sha256(review.members.encode()).hexdigest() if review.members else "",
     )
 
 
@@ -207,6 +236,17 @@ def compute_report_checksum(review: Review) -> str:
     return hashlib.sha256(review.report.encode()).hexdigest()
 
 
+def _was_applied_on_little_evidence(entry: Entry) -> bool:
+    """Judge by the evidence that the reviewer saw, which can be much less than there is at closing."""
+    if not entry.applied_ms:
+        return False
+    review, suggestion = entry.review, entry.snapshot.suggestion
+    events_ms = review.coverage.compute_observed_ms("events", review.read_ms - review.since_ms)
+    until_applied_ms = entry.applied_ms - (review.coverage.sources["events"].first_ms or entry.applied_ms)
+    is_brief = min(events_ms, until_applied_ms) < RECOMMENDED_AFTER_DAYS * clock.DAY_MS
+    return is_brief or suggestion.is_tentative or not _UNOBSERVED.isdisjoint(suggestion.limits)
+
+
 def _is_finding_in_review_scope(finding: AccessFinding, vhost: str, users: set[str]) -> bool:
     vhosts = get_finding_vhosts(finding)
     return not vhost or (vhost in vhosts if vhosts else bool(users & {finding.user, *finding.names}))
@@ -214,7 +254,12 @@ def _is_finding_in_review_scope(finding: AccessFinding, vhost: str, users: set[s
 
 def _build_finding(finding: AccessFinding) -> ReportFinding:
     title = TITLES.get(finding.code, finding.code)
-    return ReportFinding(finding.severity.value, title, finding.user, finding.vhost, finding.says)
+    summary = ""
+    if finding.expression and any(text in finding.says for text in (finding.expression, repr(finding.expression))):
+        summary = f"The {finding.permission} pattern of {finding.user} in {finding.vhost}. {WHY.get(finding.code, '')}"
+    return ReportFinding(
+        finding.severity.value, title, finding.user, finding.vhost, finding.says, finding.code, summary.strip()
+    )
 
 
 def _load_access_changes(review: Review) -> tuple[list[ReportChange], int]:

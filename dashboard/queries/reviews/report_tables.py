@@ -7,19 +7,27 @@ from typing import Final
 
 from dashboard.charts.series_csv import escape_spreadsheet_formula, format_csv_line, format_iso_timestamp
 from dashboard.queries.access.levels import PERMISSIONS
+from dashboard.queries.access.through_warren import WarrenAccess
 from dashboard.queries.reviews.report import Report
 from dashboard.queries.reviews.rows import build_permission_rows, describe_usage_data_limitations
 
 Rows = Iterator[Sequence[str]]
 
 
-def iter_csv_lines(report: Report, table: str) -> Iterator[str]:
+def iter_csv_lines(report: Report, rows: Rows) -> Iterator[str]:
     """Yield the CSV lines of one report table, starting with the byte-order mark that Excel needs."""
-    rows = TABLES[table][1](report)
     origin = (report.name, report.broker, "closed" if report.closed_ms else "draft")
     yield "\ufeff" + format_csv_line(["review", "broker", "status", *next(rows)])
     for row in rows:
         yield format_csv_line(map(escape_spreadsheet_formula, [*origin, *row]))
+
+
+def iter_member_rows(members: WarrenAccess) -> Rows:
+    """Yield the table of Warren's members and tokens, which is stored outside the report."""
+    yield "type", "account", "token", "can", "certain", "why"
+    for one in members.principals or ():
+        yield one.kind, one.account, one.token, "; ".join(one.can), "yes" if one.is_certain else "no", one.why
+    yield "note", "", "", "", "", members.note
 
 
 def _format_time(at_ms: int | None) -> str:

@@ -67,7 +67,7 @@ def list_visible_review_entries(rights: Rights, broker: Broker) -> QuerySet[Entr
 
 def list_visible_reviews(rights: Rights, broker: Broker, vhost: str = "") -> QuerySet[Review]:
     """Return reviews, newest first. With a `vhost`, return only the reviews that include it."""
-    reviews = Review.objects.filter(broker=broker).select_related("broker").defer("report").order_by("-pk")
+    reviews = Review.objects.filter(broker=broker).select_related("broker").defer("report", "members").order_by("-pk")
     entries = list_visible_review_entries(rights, broker)
     if vhost:
         return reviews.filter(pk__in=entries.filter(vhost=vhost).values("review"))
