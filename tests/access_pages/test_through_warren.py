@@ -111,10 +111,10 @@ def test_every_answer_names_members_only_to_global_administrators(shop, clients)
         text = clients["root", None].get(url).text
         for expected in ("purger", "vhosts sho*", "single sign-on group sre", "Token scope: up to operator"):
             assert expected in text, url
-        assert "incomplete" not in text
+        assert "may also have access" not in text
         for viewer in ("tenant", "peeker"):
             text = clients[viewer, None].get(url).text
-            assert "This list is incomplete" in text, url
+            assert "may also have access" in text, url
             assert "purger" not in text
     assert clients["root", "operator"].get(url).json()["complete"] is False
 

@@ -205,7 +205,7 @@ def test_tools_report_changes_and_permissions(
     assert "- Warren member " in who
     operator = make_assistant(make_user("olga", Role.OPERATOR))
     hidden = operator.ask("who_may", operation="queue.purge", name=name)
-    assert "This list is incomplete" in hidden
+    assert "may also have access" in hidden
     assert "- Warren member " not in hidden
     viewer = make_assistant(make_user("vera", Role.VIEWER))
     assert "requires the operator role" in viewer.refusal("who_may", operation="queue.purge", name=name)

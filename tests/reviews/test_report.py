@@ -108,7 +108,7 @@ def test_closing_freezes_abilities_and_members_and_hides_members_from_operators(
         assert "nightly" in admin.get(url).text
         hidden = operator.get(url).text
         assert "nightly" not in hidden
-        assert "This list is incomplete" in hidden
+        assert "may also have access" in hidden
 
 
 def close_review_of_14_users(shop):

@@ -26,8 +26,8 @@ from dashboard.queries.access.visible_permissions import VisibleAccess
 from dashboard.queries.wording import join_as_english_list
 
 MEMBERS_HIDDEN: Final = (
-    "This list is incomplete: Warren’s members, service accounts and API tokens may also have access. "
-    "Only an administrator of all brokers can list them."
+    "Warren’s members, service accounts and API tokens may also have access, but aren’t listed. "
+    "Only an administrator of all brokers can see them."
 )
 EDIT_PERMISSIONS: Final = "permissions.edit"
 KIND_LABELS: Final = {"member": "Warren member", "service_account": "Service account", "token": "API token"}

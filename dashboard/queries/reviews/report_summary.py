@@ -136,7 +136,7 @@ def _describe_members(members: WarrenAccess) -> Statement:
     kinds = Counter(one.kind for one in members.principals if {"purge", "delete"}.intersection(one.can))
     nouns = {"member": "member", "service_account": "service account", "token": "API token"}
     who = join_as_english_list([format_quantity(count, nouns[kind]) for kind, count in sorted(kinds.items())])
-    return Statement("Access through Warren.", f"{who or 'Nobody'} can purge or delete queues.")
+    return Statement("Access through Warren.", f"{who or 'Nobody'} can purge or delete queues. See appendix E.")
 
 
 def _count_users(users: Iterable[str]) -> str:
