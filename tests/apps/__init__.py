@@ -2,4 +2,6 @@
 
 Each connects to `APP_BROKER` and publishes five orders to two subscribers. `billing` always succeeds. `shipping` fails
 until the file `FIXED` exists in `APP_DIRECTORY`. Each handler call adds a line to the file `calls` there.
+
+To share a vhost, set `APP_OBJECTS` to other names for the exchange and the two queues: "orders shipping billing".
 """

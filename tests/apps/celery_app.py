@@ -8,15 +8,15 @@ import sys
 from celery import Celery
 from kombu import Exchange, Queue
 
-from tests.apps.handlers import NAMES, handle
+from tests.apps.handlers import BILLING, EXCHANGE, NAMES, QUEUES, SHIPPING, handle
 
 app = Celery(broker=os.environ["APP_BROKER"])
-orders = Exchange("orders", "topic")
-dead_letters = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "shipping.dlq"}
-queues = [Queue("shipping", orders, "#", queue_arguments=dead_letters), Queue("billing", orders, "#")]
+orders = Exchange(EXCHANGE, "topic")
+dead_letters = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": f"{SHIPPING}.dlq"}
+queues = [Queue(SHIPPING, orders, "#", queue_arguments=dead_letters), Queue(BILLING, orders, "#")]
 # By default, Celery acks a failed task, so nothing is dead-lettered.
 app.conf.update(
-    task_queues=queues, task_default_queue="shipping", task_acks_late=True, task_acks_on_failure_or_timeout=False
+    task_queues=queues, task_default_queue=SHIPPING, task_acks_late=True, task_acks_on_failure_or_timeout=False
 )
 
 
@@ -24,7 +24,7 @@ app.conf.update(
 @app.task(
     name="shop.process",
     autoretry_for=(Exception,),
-    retry_kwargs={"countdown": 0, "queue": Queue("shipping", no_declare=True)},
+    retry_kwargs={"countdown": 0, "queue": Queue(SHIPPING, no_declare=True)},
 )
 def process(order: int, customer: str) -> None:
     handle(sys.argv[1], order, customer)
@@ -34,6 +34,8 @@ if __name__ == "__main__":
     if sys.argv[1] == "shipping":
         for order, customer in enumerate(NAMES):
             process.apply_async(
-                (order, customer), exchange="orders", routing_key="created", declare=[*queues, Queue("shipping.dlq")]
+                (order, customer), exchange=EXCHANGE, routing_key="created", declare=[*queues, Queue(f"{SHIPPING}.dlq")]
             )
-    app.worker_main(["worker", "--concurrency=1", "--queues", sys.argv[1], "--hostname", sys.argv[1]])
+    queue = QUEUES[sys.argv[1]]
+    node = f"{queue}@{os.environ['APP_HOSTNAME']}" if "APP_HOSTNAME" in os.environ else queue
+    app.worker_main(["worker", "--concurrency=1", "--queues", queue, "--hostname", node])

@@ -20,6 +20,14 @@ ROOT = Path(__file__).parents[2]
 _SYMFONY = "messenger amqp-messenger dependency-injection error-handler event-dispatcher property-access serializer"
 
 
+def install_libraries(program: str) -> None:
+    if program == "node":
+        install_npm_packages(ROOT / "tests/apps/rascal")
+    if program == "php":
+        packages = ["php-cli", "php-amqp", *(f"php-symfony-{name}" for name in _SYMFONY.split())]
+        subprocess.run(["bash", ".ci/install-packages", *packages], cwd=ROOT, check=True)
+
+
 @pytest.fixture
 def start_app(broker: TestBroker, vhost: str, tmp_path: Path) -> Iterator[Callable[..., None]]:
     processes: list[subprocess.Popen[bytes]] = []
@@ -30,11 +38,7 @@ def start_app(broker: TestBroker, vhost: str, tmp_path: Path) -> Iterator[Callab
     (tmp_path / "calls").touch()
 
     def start(*command: str) -> None:
-        if command[0] == "node":
-            install_npm_packages(ROOT / "tests/apps/rascal")
-        if command[0] == "php":
-            packages = ["php-cli", "php-amqp", *(f"php-symfony-{name}" for name in _SYMFONY.split())]
-            subprocess.run(["bash", ".ci/install-packages", *packages], cwd=ROOT, check=True)
+        install_libraries(command[0])
         processes.append(subprocess.Popen(command, env=environment, cwd=ROOT, start_new_session=True))
 
     yield start

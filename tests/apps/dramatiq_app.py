@@ -12,14 +12,14 @@ import threading
 import dramatiq
 from dramatiq.brokers.rabbitmq import RabbitmqBroker
 
-from tests.apps.handlers import NAMES, handle
+from tests.apps.handlers import NAMES, QUEUES, handle
 
 if __name__ == "__main__":
     broker = RabbitmqBroker(url=os.environ["APP_BROKER"])
     dramatiq.set_broker(broker)
     # Dramatiq has no exchanges, so the publisher sends each order to both actors.
-    for name in ("shipping", "billing"):
-        actor = dramatiq.actor(handle, actor_name=name, queue_name=name, max_retries=2, min_backoff=10, max_backoff=20)
+    for name, queue in QUEUES.items():
+        actor = dramatiq.actor(handle, actor_name=name, queue_name=queue, max_retries=2, min_backoff=10, max_backoff=20)
         for order in map(int, sys.argv[1:]) if sys.argv[1:] else range(len(NAMES)):
             actor.send(name, order, NAMES[order])
     dramatiq.Worker(broker).start()

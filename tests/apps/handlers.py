@@ -8,6 +8,8 @@ from pathlib import Path
 import pydantic
 
 NAMES = ("Ada Lovelace", "Zoë O'Neil", "Grace", "Alan Turing", "Edsger")
+EXCHANGE, SHIPPING, BILLING = os.environ.get("APP_OBJECTS", "orders shipping billing").split()
+QUEUES = {"shipping": SHIPPING, "billing": BILLING}
 
 
 class CustomerError(Exception):

@@ -51,10 +51,11 @@ $connect = function (string $exchange, string $queue) use ($serializer) {
     return $transport;
 };
 
+[$orders, $shipping, $billing] = explode(' ', getenv('APP_OBJECTS') ?: 'orders shipping billing');
 $failed = $connect('failed', 'failed');
 $transports = $handlers = [];
-foreach (['shipping', 'billing'] as $name) {
-    $transports["async_$name"] = $connect('orders', $name);
+foreach (['shipping' => $shipping, 'billing' => $billing] as $name => $queue) {
+    $transports["async_$name"] = $connect($orders, $queue);
     $options = ['from_transport' => "async_$name", 'alias' => $name];
     $handlers[] = new Messenger\Handler\HandlerDescriptor(fn (Order $order) => handle($name, $order), $options);
 }

@@ -91,7 +91,7 @@ _REMAINING = "slow or any_broker"
 # Drawing charts keeps a core busy, whereas other slow tests mostly wait. The applications install Debian packages,
 # which only one process can do at a time.
 _WORKERS = {"charts": 2, "apps": 0}
-_WITHOUT_SCORECARD = "--ignore=tests/apps/scorecard"
+_WITHOUT_OWN_STAGES = ("--ignore=tests/apps/scorecard", "--ignore=tests/apps/permissions")
 _ALL_EXAMPLES = {"WARREN_TEST_ALL_EXAMPLES": "1"}
 # The tests that depend most on the broker's behavior.
 _CONTRACT = (
@@ -118,7 +118,7 @@ RELEASE = (
         Stage(
             name,
             f"Slow tests in {', '.join(folders.split())}",
-            (*_pytest(*folders.split(), markers=_REMAINING, workers=_WORKERS.get(name, 3)), _WITHOUT_SCORECARD),
+            (*_pytest(*folders.split(), markers=_REMAINING, workers=_WORKERS.get(name, 3)), *_WITHOUT_OWN_STAGES),
             (OLDEST, NEWEST),
             _ALL_EXAMPLES,
         )
@@ -144,6 +144,12 @@ RELEASE = (
             (version,),
         )
         for version in (OLDEST, NEWEST)
+    ),
+    Stage(
+        "permissions",
+        "Real applications on their error paths, under the suggested permissions",
+        (*_pytest("apps/permissions", workers=0), "--capture=no"),
+        (OLDEST, "4.2", NEWEST),
     ),
     Stage(
         "properties",

@@ -3,14 +3,15 @@ const fs = require("node:fs");
 const rascal = require("rascal");
 
 const directory = process.env.APP_DIRECTORY;
-const deadLetters = { "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "shipping.dlq" };
+const [orders, shipping, billing] = (process.env.APP_OBJECTS ?? "orders shipping billing").split(" ");
+const deadLetters = { "x-dead-letter-exchange": "", "x-dead-letter-routing-key": `${shipping}.dlq` };
 const shop = {
   connection: { url: process.env.APP_BROKER },
-  exchanges: ["orders"],
-  queues: { shipping: { options: { arguments: deadLetters } }, billing: {}, "shipping.dlq": {} },
-  bindings: ["orders[order.#] -> shipping", "orders[order.#] -> billing"],
-  publications: { created: { exchange: "orders", routingKey: "order.created" } },
-  subscriptions: { shipping: { queue: "shipping" }, billing: { queue: "billing" } },
+  exchanges: [orders],
+  queues: { [shipping]: { options: { arguments: deadLetters } }, [billing]: {}, [`${shipping}.dlq`]: {} },
+  bindings: [`${orders}[order.#] -> ${shipping}`, `${orders}[order.#] -> ${billing}`],
+  publications: { created: { exchange: orders, routingKey: "order.created" } },
+  subscriptions: { shipping: { queue: shipping }, billing: { queue: billing } },
 };
 const recovery = [
   { strategy: "republish", attempts: 2 },

@@ -1,0 +1,1 @@
+"""Clients that work continuously, and take their error paths once the file `FAIL` exists in `APP_DIRECTORY`."""
