@@ -4,12 +4,21 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from typing import Any, Final
 
 import msgspec
 
-from brokers.rabbitmq.permissions.findings import PERMISSIONS, AccessFinding, FindingSeverity, format_name_list
+from brokers.rabbitmq.permissions.expression import Engine
+from brokers.rabbitmq.permissions.findings import (
+    PERMISSIONS,
+    AccessFinding,
+    FindingSeverity,
+    format_name_list,
+    offer_fix,
+)
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, PermissionRow, Queue, TopicRow, User, Vhost
+from brokers.rabbitmq.permissions.reach import NameSet
 from brokers.text_encoding import read_json
 
 _TAGS: Final = frozenset({"administrator", "monitoring", "policymaker", "management", "impersonator", "protected"})
@@ -85,18 +94,23 @@ def _check_topic_permissions(rows: Iterable[TopicRow]) -> Iterator[AccessFinding
 
 def _check_for_overly_broad_patterns(file: _DefinitionsFile) -> Iterator[AccessFinding]:
     """Find permission patterns such as `^merchant1.*`, which also matches `merchant10` by accident."""
-    names = sorted({*(user.name for user in file.users), *(queue.name for queue in file.queues)})
+    # Applications often declare their queues at run time and name them after their user.
+    users = [user.name for user in file.users]
+    by_vhost = {vhost: list(users) for vhost in {row.vhost for row in file.permissions}}
+    for queue in file.queues:
+        by_vhost.setdefault(queue.vhost, []).append(queue.name)
+    names = {vhost: NameSet(found, Engine()) for vhost, found in by_vhost.items()}
     for row in file.permissions:
         for permission in PERMISSIONS:
             text = getattr(row, permission)
-            number = _OPEN_NUMBER.fullmatch(text)
-            others = [name for name in names if number and re.match(re.escape(number[1]) + r"\d", name)]
-            if number and others:
-                fix = f"^{number[1]}([^0-9].*)?$"
-                says = (
-                    f"{row.user} in {row.vhost}: {permission} {text!r} also matches names with the same prefix, "
-                    f"such as {format_name_list(others)}. Use {fix!r}."
+            if number := _OPEN_NUMBER.fullmatch(text):
+                finding = AccessFinding(
+                    "open_number", FindingSeverity.WARNING, "", row.user, row.vhost, permission, text
                 )
-                yield AccessFinding(
-                    "open_number", FindingSeverity.WARNING, says, row.user, row.vhost, permission, text, fix
-                )
+                finding = offer_fix(finding, f"^{number[1]}([^0-9].*)?$", names[row.vhost])
+                if finding.excess:
+                    says = (
+                        f"{row.user} in {row.vhost}: {permission} {text!r} also matches names with the same prefix, "
+                        f"such as {format_name_list(finding.excess)}. Use {finding.fix!r}."
+                    )
+                    yield replace(finding, says=says)

@@ -15,7 +15,13 @@ from brokers.access.models import AccessChange
 from brokers.access.records import RecordKind
 from brokers.clock import DAY_MS
 from brokers.rabbitmq.permissions.expression import match_expression
-from brokers.rabbitmq.permissions.findings import AccessFinding, FindingSeverity, format_name_list
+from brokers.rabbitmq.permissions.findings import (
+    AccessFinding,
+    FindingSeverity,
+    build_name_sets,
+    format_name_list,
+    offer_fix,
+)
 from brokers.rabbitmq.permissions.model import AccessIndex
 from brokers.registry.models import Broker
 from brokers.usage.coverage import read_coverage
@@ -145,14 +151,15 @@ def _find_unused_users_and_permissions(broker: Broker, access: AccessIndex, now_
 def _find_unused_read_or_write_permissions(
     access: AccessIndex, usages: Mapping[_Pair, Usage], candidates: Mapping[_Pair, list[str]], period: str
 ) -> Iterator[AccessFinding]:
+    names = build_name_sets(access)
     for key, usage in usages.items():
         for permission in candidates[key]:
             if not usage.get_monitoring_limitations(permission):
                 text = getattr(access.rows[key], permission)
-                # Redeclaring a queue with a dead-letter exchange requires read and write, and leaves no trace.
-                fix = "^$" if access.rows[key].configure in _NOTHING else ""
                 says = f"{key[0]} in {key[1]}: no use of {permission} {text!r} was seen {period}."
-                yield AccessFinding("unused_permission", FindingSeverity.NOTICE, says, *key, permission, text, fix)
+                finding = AccessFinding("unused_permission", FindingSeverity.NOTICE, says, *key, permission, text)
+                # Redeclaring a queue with a dead-letter exchange requires read and write, and leaves no trace.
+                yield offer_fix(finding, "^$", names[key[1]]) if access.rows[key].configure in _NOTHING else finding
 
 
 def _load_used_permissions(broker: Broker, now_ms: int) -> dict[tuple[str, str], set[str]]:

@@ -8,6 +8,7 @@ from django.urls import reverse
 
 from brokers.access import definitions
 from brokers.access.accepted_risks import KEY
+from brokers.access.queue_findings import OTHER_QUEUES
 from brokers.problems.faults import ProblemIdentity, build_problem_code_for_permission_issue
 from brokers.problems.models import Occurrence, Source
 from brokers.rabbitmq.permissions.findings import AccessFinding
@@ -17,6 +18,7 @@ from dashboard.queries.access.all_findings import compute_all_security_findings,
 from dashboard.queries.access.findings import (
     build_query_string_for_fix,
     build_query_string_for_suggestion,
+    get_edit_label,
     get_finding_key,
 )
 from dashboard.queries.access.index import PermissionIndex
@@ -49,6 +51,8 @@ def find_permission_problems(broker: Broker, _now_ms: int) -> CheckResult:
     """
     index = PermissionIndex(definitions.fetch_users_and_permissions(broker), broker=broker)
     findings = merge_usage_findings(index, compute_all_security_findings(index))
+    # Only so many problems are stored, and one per user and vhost must not crowd out the others.
+    findings.sort(key=lambda finding: finding.code == OTHER_QUEUES)
     urls = {name: reverse(f"pages:access_{name}", args=[broker.pk]) for name in ("edit", "suggestion", "accept")}
     return CheckResult([_build_problem_record(broker, index, finding, urls) for finding in findings])
 
@@ -59,7 +63,7 @@ def _build_problem_record(
     # PostgreSQL can't store NUL, which RabbitMQ allows in names.
     vhost, user, detail = (text.replace("\0", "\ufffd") for text in (finding.vhost, finding.user, finding.says))
     identity, edit = get_finding_key(finding), build_query_string_for_fix(index, finding)
-    links = [["Fix…", f"{urls['edit']}?{edit}"]] if edit else []
+    links = [[get_edit_label(finding, edit), f"{urls['edit']}?{edit}"]] if edit else []
     if suggestion := build_query_string_for_suggestion(finding):
         links.append(["Suggest permissions…", f"{urls['suggestion']}?{suggestion}"])
     links.append(["Accept risk…", f"{urls['accept']}?{urlencode(dict(zip(KEY, identity, strict=True)))}"])

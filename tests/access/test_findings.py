@@ -27,7 +27,7 @@ FILE = {
     "vhosts": [{"name": "/"}, {"name": "shop"}],
     "permissions": [{"user": "billing", "vhost": "/", "configure": "logs*", "write": "orders", "read": "^a|b$"}],
     "topic_permissions": [{"user": "billing", "vhost": "/", "exchange": "amq.topic", "write": "a/b", "read": ".*"}],
-    "queues": [{"name": "orders", "vhost": "/"}, {"name": "old-orders-x", "vhost": "/"}],
+    "queues": [{"name": name, "vhost": "/"} for name in ("orders", "old-orders-x", "catalog", "old-eu.orders")],
 }
 
 
@@ -51,8 +51,12 @@ def test_overly_broad_expressions_are_reported(encoding: str) -> None:
         ("^a|b|c$", "half_anchored", "^(a|b|c)$"),
         ("eu.orders-*", "glob", r"^eu\.orders-.*$"),
         ("orders", "unanchored", "^orders$"),
-        # No object has these names, so the name alone would open nothing.
-        ("old-orders", "unanchored", "^old-orders-"),
+        # These fixes would change nothing.
+        ("old-orders", None, ""),
+        ("old-", None, ""),
+        ("catalog*", "glob", ""),
+        ("^x|y$", "half_anchored", ""),
+        # No object has this name, so the name alone would open nothing.
         ("old-ord", "unanchored", ""),
     ],
 )
@@ -106,6 +110,21 @@ def test_every_match_all_regex_counts_as_full_permissions(expression: str) -> No
     assert [one.code for one in audit_permissions(parse_access_file(json.dumps(told).encode(), "", ""))] == [
         "everything"
     ]
+
+
+def test_finding_lists_only_names_that_its_fix_removes() -> None:
+    queues = [{"name": name, "vhost": "/"} for name in ("orders", "orders.dlq", "old-orders")]
+    found = audit_permissions(parse_access_file(json.dumps({**FILE, "queues": queues}).encode(), "", ""))
+    assert [one.says for one in found if one.code == "unanchored"] == [
+        r"billing in /: write 'orders' also matches old-orders because it is not anchored. Use '^orders(\.|$)'."
+    ]
+
+
+@all_cases(("expression", "fixes"), [("^a[./]b", []), (r"^a\/b", [r"^a\.b"]), ("^a/[^/]+$", [r"^a\.[^.]+$"])])
+def test_topic_fix_replaces_only_slashes_that_matter(expression: str, fixes: list[str]) -> None:
+    topics = [{"user": "billing", "vhost": "/", "exchange": "amq.topic", "write": expression, "read": ""}]
+    found = audit_permissions(parse_access_file(json.dumps({**FILE, "topic_permissions": topics}).encode(), "", ""))
+    assert [one.fix for one in found if one.code == "topic_slash"] == fixes
 
 
 def test_problems_in_a_definitions_file_are_reported() -> None:

@@ -48,7 +48,7 @@ def build_draft(*edits: dict[str, Any]) -> PlanDraft:
 def test_preview_still_warns_about_a_partly_fixed_problem() -> None:
     preview = build_draft({"operation": "clear_permissions", "user": "app", "vhost": "a"}).preview
     assert preview.solved == ()
-    assert [one.says for one in preview.warnings] == [f"app has full permissions in 2 vhosts: b, c. {CAN}"]
+    assert [one.says for one in preview.warnings] == [f"Remains: app has full permissions in 2 vhosts: b, c. {CAN}"]
     preview = build_draft({"operation": "clear_permissions", "user": "app", "vhost": ["a", "b", "c"]}).preview
     assert preview.solved == (f"app has full permissions in 3 vhosts: a, b, c. {CAN}",)
 
@@ -145,3 +145,7 @@ def test_a_protected_vhost_is_refused_before_anything_changes() -> None:
     edits = parse_edits([{"operation": "delete_vhost", "vhost": ["a", "b"]}])
     with pytest.raises(EditError, match="protected from deletion"):
         compute_target_state(records, edits, state().access, "acting")
+
+
+def test_administrator_tag_does_not_resolve_full_permissions() -> None:
+    assert build_draft({"operation": "set_user_tags", "user": "app", "tags": ["administrator"]}).preview.solved == ()

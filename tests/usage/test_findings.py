@@ -36,7 +36,9 @@ def connection(user, client="", library="pika"):
 def test_unused_permissions_are_reported_only_after_enough_observation():
     broker = make_broker()
     rows = [(user, "shop", "^$", "^a$", "^a$") for user in ("idle", "human", "reader", "cron")]
-    index = index_of(broker, *rows, ("reader", "old", "^a$", "^a$", "^a$"), ("declarer", "shop", "^a$", "^a$", "^$"))
+    index = index_of(
+        broker, *rows, ("reader", "old", "^a$", "^a$", "^a$"), ("declarer", "shop", "^a$", "^a$", "^$"), queues=["a"]
+    )
     observe(broker, connection("reader"), connection("cron"), connection("declarer"))
     observe(
         broker, ActivityKey("reader", "shop", "consume", "queue", "a"), ActivityKey("cron", "shop", "unsampled_channel")
@@ -46,6 +48,7 @@ def test_unused_permissions_are_reported_only_after_enough_observation():
         return {
             (one.code, one.user, one.vhost, one.permission, build_query_string_for_fix(index, one).partition("&")[0])
             for one in findings_of(index)
+            if one.code != "other_queues"
         }
 
     cover(broker, days=31)

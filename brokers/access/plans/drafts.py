@@ -25,11 +25,20 @@ from brokers.access.plans.steps import (
     find_topic_permission_conflict,
 )
 from brokers.access.plans.warnings import PlanWarning, WarrenAccounts, build_plan_warnings
+from brokers.access.queue_facts import QueueFacts
+from brokers.access.queue_findings import OTHER_QUEUES, QueueAudit, drop_covered_findings
 from brokers.access.records import Key, RecordKind, Records, Value
 from brokers.access.state import AccessState
 from brokers.rabbitmq.errors import quote_name
-from brokers.rabbitmq.permissions.findings import PERMISSIONS, AccessFinding, audit_permissions, has_full_permissions
+from brokers.rabbitmq.permissions.findings import (
+    PERMISSIONS,
+    AccessFinding,
+    audit_permissions,
+    format_name_list,
+    has_full_permissions,
+)
 from brokers.rabbitmq.permissions.model import AccessIndex, PermissionRow, TopicRow, User
+from brokers.rabbitmq.permissions.reach import NameSet
 
 # Each changed expression is matched against every name in its vhost. Above this many pairs, findings are skipped.
 _MOST_FOR_FINDINGS = 200_000
@@ -76,13 +85,18 @@ class PlanDraft:
 
 
 def build_plan_draft(
-    state: AccessState, edits: tuple[Edit, ...], watching: str, temporary: Callable[[Collection[str]], Temporary]
+    state: AccessState,
+    edits: tuple[Edit, ...],
+    watching: str,
+    temporary: Callable[[Collection[str]], Temporary],
+    facts: QueueFacts | None = None,
 ) -> PlanDraft:
     """Build an unsaved plan from a list of edits.
 
     - `watching`: the name of the monitoring user.
     - `temporary`: a callback that returns the non-durable queues and exchanges in the given vhosts. The definitions
       export omits these.
+    - `facts`: who owns which queue, if known.
 
     Raises EditError if an edit is invalid or nothing would change.
     """
@@ -91,7 +105,9 @@ def build_plan_draft(
     more = temporary({step.key.vhost for step in planned if step.key.kind in kinds})
     deleted = list_objects_in_vhosts_to_delete(planned, state.access, more)
     warned = build_plan_warnings(planned, after, state.access, WarrenAccounts(watching, state.acting), deleted)
-    solved, new = _find_resolved_and_new_findings(state.access, state.records, after, planned)
+    solved, new = _find_resolved_and_new_findings(
+        state.access, state.records, after, planned, facts or QueueFacts(state.acting)
+    )
     digests = hash_contents_of_vhosts_to_delete(planned, state.access)
     preview = PlanPreview(
         tuple(compute_access_changes_per_user(planned, state.access, more)),
@@ -151,11 +167,11 @@ def _hash_plan(state: AccessState, planned: Sequence[PlannedChange], warned: Ite
 
 
 def _find_resolved_and_new_findings(
-    access: AccessIndex, before: Records, after: Records, planned: Sequence[PlannedChange]
+    access: AccessIndex, before: Records, after: Records, planned: Sequence[PlannedChange], facts: QueueFacts
 ) -> tuple[tuple[str, ...], tuple[PlanWarning, ...]]:
     """Compare the audit findings before and after a plan.
 
-    Return the resolved findings, and a warning for each new finding.
+    Return the resolved findings, and a warning for each finding that is new or remains.
     """
     rows = {(step.key.user, step.key.vhost) for step in planned if step.key.kind is RecordKind.PERMISSIONS}
     names = Counter(vhost for vhost, _ in access.exchanges)
@@ -163,18 +179,62 @@ def _find_resolved_and_new_findings(
     if sum(names[vhost] for _, vhost in rows) > _MOST_FOR_FINDINGS:
         return (), ()
     users = {step.key.user for step in planned if step.key.user}
-    old = {
-        _get_finding_key(finding): finding
-        for finding in audit_permissions(_build_access_index_for_users(access, before, users, rows))
+    old_access, new_access = (_build_access_index_for_users(access, one, users, rows) for one in (before, after))
+    old = _audit_changed_rows(old_access, before, rows, facts)
+    new = _audit_changed_rows(new_access, after, rows, facts)
+    had_access, has_access = (
+        {place for finding in findings.values() for place in _list_overreaching_rows(finding)}
+        for findings in (old, new)
+    )
+    # The administrator tag ends the `everything` finding, but not the access.
+    has_access |= {place for place, row in new_access.rows.items() if has_full_permissions(row, access.engine)}
+    solved, warnings = [], []
+    for key, finding in new.items():
+        places = _list_overreaching_rows(finding)
+        if finding != old.get(key) or (finding.user, finding.vhost) in rows or places & rows:
+            remains = places <= had_access if places else finding == old.get(key)
+            warnings.append(PlanWarning(finding.code, finding.severity, "Remains: " * remains + finding.says))
+    for key, finding in old.items():
+        if key in new or _list_overreaching_rows(finding) & has_access:
+            continue
+        if kept := _list_remaining_excess(finding, new_access):
+            where = f"{finding.user} in {finding.vhost}: {finding.permission}"
+            says = f"Remains: {where} still matches {format_name_list(kept)}."
+            warnings.append(PlanWarning(finding.code, finding.severity, says))
+        else:
+            solved.append(finding.says)
+    return tuple(solved), tuple(warnings)
+
+
+def _audit_changed_rows(
+    access: AccessIndex, records: Records, changed: Set[tuple[str, str]], facts: QueueFacts
+) -> dict[tuple[str, ...], AccessFinding]:
+    """Return the findings of a reduced access index, by key."""
+    findings, vhosts = audit_permissions(access), {vhost for _, vhost in changed}
+    # Who owns a queue can depend on the permissions of the vhost's other users.
+    rows = {
+        (key.user, key.vhost): PermissionRow(key.user, key.vhost, **value)
+        for key, value in records.items()
+        if key.kind is RecordKind.PERMISSIONS and key.vhost in vhosts
     }
-    new = {
-        _get_finding_key(finding): finding
-        for finding in audit_permissions(_build_access_index_for_users(access, after, users, rows))
-    }
-    solved = tuple(finding.says for about, finding in old.items() if about not in new)
-    # An existing finding whose text changed has either grown or been partly resolved.
-    brought = (finding for about, finding in new.items() if finding != old.get(about))
-    return solved, tuple(PlanWarning(finding.code, finding.severity, finding.says) for finding in brought)
+    of_vhosts = QueueAudit(replace(access, rows=rows)).list_findings(facts)
+    findings += drop_covered_findings((one for one in of_vhosts if (one.user, one.vhost) in changed), findings)
+    return {_get_finding_key(finding): finding for finding in findings}
+
+
+def _list_overreaching_rows(finding: AccessFinding) -> set[tuple[str, str]]:
+    """Return the (user, vhost) pairs for which a finding reports access to other queues."""
+    vhosts = {"everything": finding.names, OTHER_QUEUES: (finding.vhost,)}.get(finding.code, ())
+    return {(finding.user, vhost) for vhost in vhosts}
+
+
+def _list_remaining_excess(finding: AccessFinding, access: AccessIndex) -> list[str]:
+    """Return the names that a finding complains about and that the user's new regex doesn't exclude."""
+    row = access.rows.get((finding.user, finding.vhost))
+    if row is None or not finding.excess:
+        return []
+    reach = NameSet(finding.excess, access.engine).find_reach(getattr(row, finding.permission))
+    return sorted(reach.matched | reach.undecided)
 
 
 def _get_finding_key(finding: AccessFinding) -> tuple[str, ...]:

@@ -19,6 +19,7 @@ from brokers.access.plans.effects import Objects
 from brokers.access.plans.in_use import warn_about_revoking_used_permissions
 from brokers.access.plans.steps import PlannedChange
 from brokers.access.plans.warnings import PlanWarning
+from brokers.access.queue_facts import load_queue_facts
 from brokers.access.records import Change
 from brokers.access.state import fetch_access_state
 from brokers.rabbitmq.errors import BrokerError
@@ -59,7 +60,10 @@ def create_access_plan(
     `notes` are extra warnings to show in the plan's preview. Raises BrokerError or EditError.
     """
     state = fetch_access_state(broker)
-    drawn = build_plan_draft(state, edits, broker.username or state.acting, partial(_load_non_durable_objects, broker))
+    facts = load_queue_facts(broker, clock.now_ms())
+    drawn = build_plan_draft(
+        state, edits, broker.username or state.acting, partial(_load_non_durable_objects, broker), facts
+    )
     preview = _add_affected_connections_to_preview(broker, drawn)
     preview = msgspec.structs.replace(
         preview,

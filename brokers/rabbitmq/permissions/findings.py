@@ -13,7 +13,7 @@ from typing import Final
 from brokers import clock
 from brokers.rabbitmq.permissions.expression import Engine, match_expression
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, AccessIndex, PermissionRow
-from brokers.rabbitmq.permissions.reach import matches_every_name
+from brokers.rabbitmq.permissions.reach import TOKEN, NameSet, list_anchored_prefixes, matches_every_name
 
 PERMISSIONS: Final = ("configure", "write", "read")
 _PLAIN: Final = re.compile(r"[\w./:-]+")
@@ -41,7 +41,7 @@ class AccessFinding:
 
     If the problem is in a permission regex, `expression` is that regex and `fix` may suggest a replacement. If it
     affects several users or vhosts, `names` lists them. If it is about a whole permission entry, `patterns` has the
-    entry's three regexes.
+    entry's three regexes. `excess` has the names that `expression` matches by mistake.
     """
 
     code: str
@@ -54,6 +54,7 @@ class AccessFinding:
     fix: str = ""
     names: tuple[str, ...] = ()
     patterns: tuple[str, ...] = ()
+    excess: tuple[str, ...] = ()
 
     @property
     def names_digest(self) -> str:
@@ -65,16 +66,30 @@ class AccessFinding:
 def audit_permissions(access: AccessIndex) -> list[AccessFinding]:
     """Return all findings about a broker's users and permissions, most severe first."""
     problems = [*_audit_users(access), *_audit_slashes_in_topic_permissions(access)]
-    exchanges: dict[str, list[str]] = {}
-    for vhost, name in access.exchanges:
-        exchanges.setdefault(vhost, []).append(name)
-    names: dict[str, list[str]] = {}
+    names = build_name_sets(access)
     for (_, vhost), row in sorted(access.rows.items()):
-        if vhost not in names:
-            names[vhost] = sorted({*access.queues.get(vhost, ()), *exchanges.get(vhost, ()), DEFAULT_EXCHANGE})
         for permission in PERMISSIONS:
             problems += _audit_expression(access, row, permission, names[vhost])
     return sorted(problems, key=_get_severity_sort_key)
+
+
+def build_name_sets(access: AccessIndex) -> dict[str, NameSet]:
+    """Return the queue and exchange names of each vhost that has permissions."""
+    exchanges: dict[str, list[str]] = {}
+    for vhost, name in access.exchanges:
+        exchanges.setdefault(vhost, []).append(name)
+    return {
+        vhost: NameSet((*access.queues.get(vhost, ()), *exchanges.get(vhost, ()), DEFAULT_EXCHANGE), access.engine)
+        for vhost in {vhost for _, vhost in access.rows}
+    }
+
+
+def offer_fix(finding: AccessFinding, fix: str, names: NameSet) -> AccessFinding:
+    """Add a fix and the names that it removes to a finding, unless the fix changes access to none of `names`."""
+    before, after = names.find_reach(finding.expression), names.find_reach(fix)
+    removed = before.matched - after.matched - after.undecided
+    added = after.matched - before.matched - before.undecided
+    return replace(finding, fix=fix, excess=tuple(sorted(removed))) if removed or added else finding
 
 
 def _get_severity_sort_key(finding: AccessFinding) -> tuple[int | str, ...]:
@@ -127,88 +142,67 @@ def _audit_users(access: AccessIndex) -> Iterator[AccessFinding]:
 
 
 def _audit_expression(
-    access: AccessIndex, row: PermissionRow, permission: str, names: Sequence[str]
+    access: AccessIndex, row: PermissionRow, permission: str, names: NameSet
 ) -> Iterator[AccessFinding]:
     text = getattr(row, permission)
     if not text or matches_every_name(text, access.engine):
         return
     where = f"{row.user} in {row.vhost}: {permission} {_quote_regex_for_display(text)}"
     template = AccessFinding("", FindingSeverity.WARNING, "", row.user, row.vhost, permission, text)
-    probe = match_expression(text, "x", access.engine)
-    if probe.invalid:
-        fix = f"^{_escape_dots(text.strip('^$*'))}.*$" if _GLOB.fullmatch(text) else ""
-        yield replace(
-            template, code="invalid", says=f"{where} is not a valid regular expression, so it allows nothing.", fix=fix
-        )
+    glob_fix = f"^{_escape_dots(text.strip('^$*'))}.*$" if _GLOB.fullmatch(text) else ""
+    if match_expression(text, "x", access.engine).invalid:
+        says = f"{where} is not a valid regular expression, so it allows nothing."
+        finding = replace(template, code="invalid", says=says)
+        yield offer_fix(finding, glob_fix, names) if glob_fix else finding
         return
-    if _GLOB.fullmatch(text):
-        fix = f"^{_escape_dots(text.strip('^$*'))}.*$"
-        says = f"{where} is a wildcard, but RabbitMQ expects a regular expression. Use {_quote_regex_for_display(fix)}."
-        yield replace(template, code="glob", says=says, fix=fix)
+    if glob_fix:
+        says = f"{where} is a wildcard, but RabbitMQ expects a regular expression."
+        yield _explain_fix(offer_fix(replace(template, code="glob", says=says), glob_fix, names))
     elif _HALF.fullmatch(text):
-        fix = f"^({text[1:-1]})$"
-        says = (
-            f"{where} anchors only the start of the first alternative and the end of the last. "
-            f"Use {_quote_regex_for_display(fix)}."
-        )
-        yield replace(template, code="half_anchored", says=says, fix=fix)
-    elif _PLAIN.fullmatch(text):
-        more = [name for name in names if name != text and match_expression(text, name, access.engine).matches]
-        if separators := [one for one in _SEPARATORS if any(name.startswith(text + one) for name in more)]:
-            # `orders` usually means orders.created and orders.paid, which `^orders$` would cut off.
-            separator = _escape_dots(separators[0]) if len(separators) == 1 else f"[{''.join(separators)}]"
-            fix = f"^{_escape_dots(text)}({separator}|$)" if text in names else f"^{_escape_dots(text)}{separator}"
-            verb = "also matches" if text in names else "matches"
-            says = (
-                f"{where} {verb} {format_name_list(more)} because it is not anchored. "
-                f"Use {_quote_regex_for_display(fix)}."
-            )
-            yield replace(template, code="unanchored", says=says, fix=fix)
-        elif more and text not in names:
-            # Anchoring the exact name would match nothing, and only the user knows what was intended, so suggest no
-            # fix.
-            says = f"{where} matches {format_name_list(more)} because it is not anchored."
-            yield replace(template, code="unanchored", says=says)
-        elif more:
-            fix = f"^{_escape_dots(text)}$"
-            says = (
-                f"{where} also matches {format_name_list(more)} because it is not anchored. "
-                f"Use {_quote_regex_for_display(fix)}."
-            )
-            yield replace(template, code="unanchored", says=says, fix=fix)
-    elif not text.startswith("^") or "|" in text:
-        yield from _audit_unanchored_expression(access, template, where, names)
-    yield from _audit_erlang_28_compatibility(access, template, where, names)
+        says = f"{where} anchors only the start of the first alternative and the end of the last."
+        yield _explain_fix(offer_fix(replace(template, code="half_anchored", says=says), f"^({text[1:-1]})$", names))
+    elif (not text.startswith("^") or "|" in text) and list_anchored_prefixes(text) is None:
+        yield from _audit_unanchored_expression(access, replace(template, code="unanchored"), where, names)
+    yield from _audit_erlang_28_compatibility(access, template, where, names.names)
+
+
+def _explain_fix(finding: AccessFinding) -> AccessFinding:
+    if not finding.fix:
+        return replace(finding, says=f"{finding.says} No existing queue or exchange is affected.")
+    effect = f" to exclude {format_name_list(finding.excess)}" if finding.excess else ""
+    return replace(finding, says=f"{finding.says} Use {_quote_regex_for_display(finding.fix)}{effect}.")
 
 
 def _audit_unanchored_expression(
-    access: AccessIndex, template: AccessFinding, where: str, names: Sequence[str]
+    access: AccessIndex, template: AccessFinding, where: str, names: NameSet
 ) -> Iterator[AccessFinding]:
-    """Report a regex that matches extra names because it lacks a leading `^`."""
+    """Report a regex that would match fewer names if it were anchored."""
     text = template.expression
-    from_start = f"^(?:{text})"
-    if match_expression(from_start, "x", access.engine).invalid:
+    matched = names.find_reach(text).matched
+    fix = _anchor_expression(text, matched)
+    if not matched or match_expression(fix, "x", access.engine).invalid:
         return
-    meant: list[str] = []
-    more: list[str] = []
-    ends = clock.monotonic() + _PATIENCE_S
-    for name in names:
-        if match_expression(text, name, access.engine).matches:
-            (more if match_expression(from_start, name, access.engine).matches is False else meant).append(name)
-        if clock.monotonic() > ends:
-            break
-    if more and meant:
-        alternatives = "|" in _GROUPS.sub("", text)
-        fix = f"^({text.removeprefix('^')})" if alternatives else f"^{text}"
-        says = (
-            f"{where} also matches {format_name_list(more)} because it is not anchored. "
-            f"Use {_quote_regex_for_display(fix)}."
-        )
-        yield replace(template, code="unanchored", says=says, fix=fix)
-    elif more and not text.endswith("$"):
-        # An expression that ends with $ is meant to match suffixes, such as -dlq$.
-        says = f"{where} matches {format_name_list(more)} because it is not anchored."
-        yield replace(template, code="unanchored", says=says)
+    finding = offer_fix(template, fix, names)
+    if not finding.excess:
+        return
+    problem = f"matches {format_name_list(finding.excess)} because it is not anchored."
+    if len(finding.excess) < len(matched):
+        yield replace(finding, says=f"{where} also {problem} Use {_quote_regex_for_display(fix)}.")
+    elif not text.endswith("$"):
+        # Anchored, the regex would match nothing, so only the user knows what was intended. A regex that ends with $
+        # is meant to match suffixes, such as -dlq$.
+        yield replace(finding, says=f"{where} {problem}", fix="")
+
+
+def _anchor_expression(text: str, matched: frozenset[str]) -> str:
+    if not _PLAIN.fullmatch(text):
+        return f"^({text.removeprefix('^')})" if "|" in _GROUPS.sub("", text) else f"^{text}"
+    # `orders` usually means orders.created and orders.paid, which `^orders$` would cut off.
+    separators = [one for one in _SEPARATORS if any(name.startswith(text + one) for name in matched)]
+    if not separators:
+        return f"^{_escape_dots(text)}" + ("" if text[-1] in _SEPARATORS else "$")
+    separator = _escape_dots(separators[0]) if len(separators) == 1 else f"[{''.join(separators)}]"
+    return f"^{_escape_dots(text)}({separator}|$)" if text in matched else f"^{_escape_dots(text)}{separator}"
 
 
 def _escape_dots(text: str) -> str:
@@ -245,8 +239,8 @@ def _audit_slashes_in_topic_permissions(access: AccessIndex) -> Iterator[AccessF
         for row in rows:
             for permission in ("write", "read"):
                 text = getattr(row, permission)
-                if "/" in text:
-                    fix = text.replace("/", r"\.")
+                fix = "".join(map(_replace_slash, TOKEN.findall(text)))
+                if fix != text:
                     says = (
                         f"{user} in {vhost}: topic {permission} {_quote_regex_for_display(text)} contains a "
                         "slash, but RabbitMQ converts "
@@ -255,6 +249,13 @@ def _audit_slashes_in_topic_permissions(access: AccessIndex) -> Iterator[AccessF
                     yield AccessFinding(
                         "topic_slash", FindingSeverity.WARNING, says, user, vhost, permission, text, fix
                     )
+
+
+def _replace_slash(part: str) -> str:
+    if part.startswith("["):
+        # A class such as [./] already treats dots like slashes.
+        return part if "." in part else part.replace("/", ".")
+    return r"\." if part in {"/", r"\/"} else part
 
 
 def format_name_list(names: Sequence[str]) -> str:

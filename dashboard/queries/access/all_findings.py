@@ -23,6 +23,7 @@ from brokers.rabbitmq.permissions.findings import (
     has_full_permissions,
 )
 from brokers.rabbitmq.permissions.model import AccessIndex, Exchange, PermissionRow
+from brokers.rabbitmq.permissions.reach import list_anchored_prefixes, list_candidate_names
 from dashboard.queries.access.expression_matches import is_simple_regex
 from dashboard.queries.access.index import PermissionIndex
 from dashboard.queries.access.levels import PERMISSIONS
@@ -99,13 +100,19 @@ def _audit_permission_regexes_in_vhost(
 def _build_access_index_for_one_user(index: PermissionIndex, row: PermissionRow, text: str) -> AccessIndex:
     """Return a minimal `AccessIndex` for checking one user's permission regex, `text`, in one vhost.
 
-    To speed up the check, queues and exchanges that don't match are left out if the regex uses only basic syntax.
+    To speed up the check, queues and exchanges that clearly don't match are left out.
     """
     engine, queues, exchanges = index.access.engine, index.queues[row.vhost], index.exchanges[row.vhost]
     simple = is_simple_regex(text)
-    names, others = queues.find_matches(text, engine), exchanges.find_matches(text, engine)
-    if not simple:
+    prefixes = list_anchored_prefixes(text)
+    if simple:
+        names, others = queues.find_matches(text, engine), exchanges.find_matches(text, engine)
+    elif prefixes and "" not in prefixes:
+        names, others = list_candidate_names(text, queues.all), list_candidate_names(text, exchanges.all)
+    else:
         # If matching is too slow, check only the expression itself.
+        for matcher in (queues, exchanges):
+            matcher.count_matches(text, engine)
         slow = text in queues.given_up or text in exchanges.given_up
         names, others = ((), ()) if slow else (queues.all, exchanges.all)
     return AccessIndex(

@@ -22,7 +22,7 @@ from dashboard.queries.access.markup import render_quoted_text_as_code
 WHY: Final[Mapping[str, str]] = {
     "administrators": "Administrators can read and delete everything. Remove the tag from users who rarely need it.",
     "everything": "A bug or a leaked password can destroy any message. Allow only the names that the user needs.",
-    "glob": "Permissions are regular expressions, so “*” repeats the previous character and is not a wildcard.",
+    "glob": "Permissions are regular expressions, so “*” repeats the previous character. For any text, use “.*”.",
     "guest": "RabbitMQ lets guest sign in from localhost only, unless loopback_users was changed.",
     "half_anchored": (
         "This expression can match more names than intended. To match whole names, add parentheses: "
@@ -82,8 +82,8 @@ class FindingRow:
     edit: str
 
     @property
-    def is_fixed_by_deleting_user(self) -> bool:
-        return self.edit.startswith("operation=delete_user")
+    def edit_label(self) -> str:
+        return get_edit_label(self.finding, self.edit)
 
     @property
     def suggestion(self) -> str:
@@ -191,7 +191,7 @@ def find_similar_findings(finding: AccessFinding, findings: Iterable[AccessFindi
 def _get_grouping_key(finding: AccessFinding) -> tuple[str, ...]:
     if finding.expression:
         return finding.code, finding.permission, finding.expression
-    return finding.code, finding.user, finding.vhost
+    return finding.code, finding.user, "" if finding.code == OTHER_QUEUES else finding.vhost
 
 
 def build_findings_page(
@@ -238,6 +238,13 @@ def _build_finding_group(index: PermissionIndex, alike: Sequence[AccessFinding])
         for finding in alike[:ROWS_SHOWN]
     )
     return FindingGroup(first, others, max(0, len(alike) - ROWS_SHOWN), WHY.get(alike[0].code, ""))
+
+
+def get_edit_label(finding: AccessFinding, edit: str) -> str:
+    """Return the label of the link to the edit form. A form that is prefilled with the current regex is no fix."""
+    if edit.startswith("operation=delete_user"):
+        return "Delete…"
+    return "Edit…" if finding.expression and not finding.fix else "Fix…"
 
 
 def build_query_string_for_suggestion(finding: AccessFinding) -> str:
