@@ -28,6 +28,10 @@ class QueueAudit:
             self._rows[row.vhost].append(row)
         self._durable = {vhost: self._build_name_set(access.queues.get(vhost, ())) for vhost in self._rows}
 
+    def reuse_matches(self, other: QueueAudit) -> None:
+        """Share the cached matches of an audit of the same queues."""
+        self._durable |= other._durable
+
     def match_durable_queues(self) -> None:
         """Do the slow part of `list_findings` in advance. This needs no database."""
         for vhost, rows in self._rows.items():

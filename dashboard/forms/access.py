@@ -88,7 +88,7 @@ class AcceptRiskForm(Form):
     def __init__(self, data: Mapping[str, str] | None, alike: int) -> None:
         super().__init__(data)
         if alike > 1:
-            self.fields["alike"].label = f"Accept all {alike:,} findings with this expression"
+            self.fields["alike"].label = f"Accept all {alike:,} similar findings"
         else:
             del self.fields["alike"]
 

@@ -67,7 +67,7 @@ def security_findings_page(request: HttpRequest, broker_id: int) -> HttpResponse
 def accept_risk(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Accept a security finding as a known risk for a limited time.
 
-    Optionally, also accept the other findings about the same permission regex.
+    Optionally, also accept the other findings in its group.
     """
     get_broker_and_require_role(get_request_rights(request), broker_id, Role.ADMINISTRATOR)
     access = get_access_or_error_page(request, broker_id)

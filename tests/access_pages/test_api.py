@@ -83,6 +83,7 @@ def test_findings_are_listed_with_their_fixes(shop: Broker) -> None:
     assert every["total"] == len(every["items"]) > 3
     (glob,) = olga.get(f"{path}?kind=glob")["items"]
     assert (glob["user"], glob["expression"], glob["fix"]) == ("shipping", "welcome*", None)
+    assert [one["fix"] for one in olga.get(f"{path}?kind=unanchored")["items"]] == [r"^orders(\.|$)"]
     assert {one["user"] for one in olga.get(f"{path}?user=guest")["items"]} == {"guest"}
     assert olga.get(f"{path}?page_size=1&page=2")["items"] == [every["items"][1]]
 

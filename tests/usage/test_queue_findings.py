@@ -58,7 +58,8 @@ def test_finding_does_not_depend_on_spelling(observed, configure):
 
 @all_cases("pattern", [".*", "^(.*)$", r"^[\s\S]+", "a|"])
 def test_full_permissions_are_reported_once(observed, pattern):
-    assert [one.code for one in findings_of(build_index(observed, pattern, pattern, pattern))] == ["everything"]
+    (finding,) = findings_of(build_index(observed, pattern, pattern, pattern))
+    assert (finding.code, finding.severity) == ("everything", "warning")
 
 
 def test_finding_outlives_its_usage_data(observed):

@@ -180,8 +180,10 @@ def _find_resolved_and_new_findings(
         return (), ()
     users = {step.key.user for step in planned if step.key.user}
     old_access, new_access = (_build_access_index_for_users(access, one, users, rows) for one in (before, after))
-    old = _audit_changed_rows(old_access, before, rows, facts)
-    new = _audit_changed_rows(new_access, after, rows, facts)
+    old_audit, new_audit = _build_queue_audit(old_access, before, rows), _build_queue_audit(new_access, after, rows)
+    new_audit.reuse_matches(old_audit)
+    old = _audit_changed_rows(old_access, old_audit, rows, facts)
+    new = _audit_changed_rows(new_access, new_audit, rows, facts)
     had_access, has_access = (
         {place for finding in findings.values() for place in _list_overreaching_rows(finding)}
         for findings in (old, new)
@@ -206,18 +208,22 @@ def _find_resolved_and_new_findings(
     return tuple(solved), tuple(warnings)
 
 
-def _audit_changed_rows(
-    access: AccessIndex, records: Records, changed: Set[tuple[str, str]], facts: QueueFacts
-) -> dict[tuple[str, ...], AccessFinding]:
-    """Return the findings of a reduced access index, by key."""
-    findings, vhosts = audit_permissions(access), {vhost for _, vhost in changed}
-    # Who owns a queue can depend on the permissions of the vhost's other users.
+def _build_queue_audit(access: AccessIndex, records: Records, changed: Set[tuple[str, str]]) -> QueueAudit:
+    """Include every user of the changed vhosts, because who owns a queue can depend on their permissions."""
+    vhosts = {vhost for _, vhost in changed}
     rows = {
         (key.user, key.vhost): PermissionRow(key.user, key.vhost, **value)
         for key, value in records.items()
         if key.kind is RecordKind.PERMISSIONS and key.vhost in vhosts
     }
-    of_vhosts = QueueAudit(replace(access, rows=rows)).list_findings(facts)
+    return QueueAudit(replace(access, rows=rows))
+
+
+def _audit_changed_rows(
+    access: AccessIndex, queues: QueueAudit, changed: Set[tuple[str, str]], facts: QueueFacts
+) -> dict[tuple[str, ...], AccessFinding]:
+    """Return the findings of a reduced access index, by key."""
+    findings, of_vhosts = audit_permissions(access), queues.list_findings(facts)
     findings += drop_covered_findings((one for one in of_vhosts if (one.user, one.vhost) in changed), findings)
     return {_get_finding_key(finding): finding for finding in findings}
 

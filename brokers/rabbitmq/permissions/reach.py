@@ -25,6 +25,8 @@ _VARIED_NAMES: Final = (*_ARBITRARY_NAMES, *_PRINTABLE, _PRINTABLE, "amq.default
 # CPU time per regex. The allowance per name is far more than an ordinary regex needs.
 _BASE_LIMIT_S: Final = 0.05
 _LIMIT_PER_NAME_S: Final = 0.0002
+_BATCH: Final = 8
+_MAX_CHARGE_S: Final = 0.04
 
 
 class Reach(NamedTuple):
@@ -52,18 +54,18 @@ class NameSet:
         if expression == ".*":
             return Reach(frozenset(self.names), frozenset())
         candidates = list_candidate_names(expression, self.names)
-        matched, undecided = [], []
-        ends = time.thread_time() + _BASE_LIMIT_S + _LIMIT_PER_NAME_S * len(candidates)
-        for position, name in enumerate(candidates):
-            if position % 8 == 0 and time.thread_time() > ends:
-                undecided += candidates[position:]
+        results: dict[bool | None, list[str]] = {True: [], False: [], None: []}
+        left_s = _BASE_LIMIT_S + _LIMIT_PER_NAME_S * len(candidates)
+        for first in range(0, len(candidates), _BATCH):
+            if left_s < 0:
+                results[None] += candidates[first:]
                 break
-            matches = match_expression(expression, name, self._engine).matches
-            if matches:
-                matched.append(name)
-            elif matches is None:
-                undecided.append(name)
-        return Reach(frozenset(matched), frozenset(undecided))
+            began = time.thread_time()
+            for name in candidates[first : first + _BATCH]:
+                results[match_expression(expression, name, self._engine).matches].append(name)
+            # One garbage collection must not use up the limit.
+            left_s -= min(time.thread_time() - began, _MAX_CHARGE_S)
+        return Reach(frozenset(results[True]), frozenset(results[None]))
 
 
 @lru_cache(maxsize=50_000)

@@ -53,7 +53,16 @@ def merge_overlapping_usage_findings(index: PermissionIndex, findings: list[Acce
     if index.broker is not None:
         facts = load_queue_facts(index.broker, now_ms)
         findings = add_usage_findings(index.broker, index.access, findings, now_ms)
-    return sorted([*findings, *index.queue_audit.list_findings(facts)], key=_get_sort_key)
+    per_vhost = index.queue_audit.list_findings(facts)
+    # Full permissions must not rank below a part of them.
+    severe = {(one.user, one.vhost) for one in per_vhost if one.severity is FindingSeverity.WARNING}
+    findings = [
+        replace(one, severity=FindingSeverity.WARNING)
+        if one.code == "everything" and any((one.user, vhost) in severe for vhost in one.names)
+        else one
+        for one in findings
+    ]
+    return sorted([*findings, *per_vhost], key=_get_sort_key)
 
 
 def _get_sort_key(finding: AccessFinding) -> tuple[int, str, str, str, str]:

@@ -182,8 +182,8 @@ def filter_findings_by_vhost(findings: Sequence[AccessFinding], vhost: str) -> S
 
 
 def find_similar_findings(finding: AccessFinding, findings: Iterable[AccessFinding]) -> list[AccessFinding]:
-    """Return all security findings that report the same problem in the same regex, including `finding` itself."""
-    if not finding.expression:
+    """Return the findings that are displayed in one group with `finding`, including `finding` itself."""
+    if not finding.expression and finding.code != OTHER_QUEUES:
         return [finding]
     return [other for other in findings if _get_grouping_key(other) == _get_grouping_key(finding)]
 
