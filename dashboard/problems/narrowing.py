@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 import msgspec
-from django.db.models import Max
+from django.db.models import Max, Q
 from django.urls import reverse
 
 from brokers.access.models import PlanStep
@@ -29,7 +29,6 @@ _WATCHING_EVERY_MS: Final = 8_000
 # Finding absent clients reads all recorded activity, so without a new refusal or plan step it is done less often.
 _RECHECK_MS: Final = 120_000
 _NEW_MS: Final = 90_000
-_REFUSALS: Final = (UsageOperation.REFUSED, UsageOperation.FAILED_SIGN_IN)
 _NAMED: Final = 3
 _REFUSED_ADVICE: Final = "Undo the change, or add the refused names to the user’s permissions. Then restart the client."
 _ABSENT_ADVICE: Final = "Search the client’s log for ACCESS_REFUSED. If the client can’t start, undo the change."
@@ -46,7 +45,9 @@ def find_access_problems(broker: Broker, now_ms: int) -> CheckResult:
     step_ms = PlanStep.objects.filter(plan__broker=broker).aggregate(at=Max("at_ms"))["at"]
     if step_ms is None or now_ms - step_ms > REFUSAL_WATCH_MS:
         return CheckResult()
-    refusals = Observation.objects.filter(broker=broker, operation__in=_REFUSALS)
+    deleted = PlanStep.objects.filter(plan__broker=broker, follows=True, at_ms__gte=now_ms - REFUSAL_WATCH_MS)
+    failed_sign_in = Q(operation=UsageOperation.FAILED_SIGN_IN, user__in=deleted.values("user"))
+    refusals = Observation.objects.filter(Q(operation=UsageOperation.REFUSED) | failed_sign_in, broker=broker)
     state = _State(now_ms, (step_ms, refusals.aggregate(at=Max("last_ms"))["at"]))
     before = load_check_state(broker, CheckType.NARROWING, _State)
     # The permission history can be stored a moment after a step.
