@@ -215,13 +215,13 @@ def test_a_refusal_is_raised_by_the_next_check_and_shown_when_closing_the_review
 
     assert list_refusal_starts(180) == []
     assert "refused access" not in client.get(f"{ana.path}/close").text
-    shop.observe(shop.worker, "refused", "exchange", "orders.retry", at_ms=(refused_ms := now_ms()))
+    shop.observe(shop.worker, "refused", "exchange", "billing.retry", at_ms=(refused_ms := now_ms()))
     assert list_refusal_starts(15) == list_refusal_starts(15) == [refused_ms]
     assert f"refused access for <bdi>“{shop.worker}”" in client.get(f"{ana.path}/close").text
     assert ana.post("close").json()["state"] == "closed"
-    assert [one["name"] for one in ana.api.get(f"{ana.path}/report")["refusals"]] == ["orders.retry"]
+    assert [one["name"] for one in ana.api.get(f"{ana.path}/report")["refusals"]] == ["billing.retry"]
     for query in ("", "?format=csv&table=findings"):
-        assert "orders.retry" in client.get(f"{ana.path}/report{query}").text
+        assert "billing.retry" in client.get(f"{ana.path}/report{query}").text
 
 
 def test_removing_a_broker_with_reviews_requires_a_confirmation(shop):
