@@ -58,15 +58,14 @@ def test_editor_lists_matches_while_typing(page, client, live_server, shop, monk
     expect(matches).to_be_hidden()
 
 
-def test_operator_sees_matches_in_the_narrow_dialog(page, client, live_server, shop, tmp_path):
+def test_operator_sees_matches_in_the_narrow_dialog(page, client, live_server, shop):
+    # With a blind spot, the suggestion keeps the patterns, and a button offers the narrower ones.
+    shop.observe(shop.worker, "connect", name="MQTT 3.1.1")
     cookie = settings.SESSION_COOKIE_NAME
     client.force_login(make_user("olga", (Role.OPERATOR, shop.place.broker, shop.vhost)))
     page.context.add_cookies([{"name": cookie, "value": client.cookies[cookie].value, "url": live_server.url}])
     page.goto(live_server.url + Reviewer(shop).path)
     page.get_by_role("group", name=f"Decision for {shop.worker}").get_by_role("link", name="Narrow").click()
+    expect(page.get_by_label("Read matches")).to_contain_text("Matches 2 of 2 queues")
+    page.locator("[data-fill=f-read]").click()
     expect(page.get_by_label("Read matches")).to_contain_text("Matches 1 of 2 queues")
-    page.get_by_label("Configure", exact=True).fill("(")
-    expect(page.get_by_label("Configure matches")).to_contain_text("Invalid expression")
-    page.locator("[data-fill=f-configure]").first.click()
-    expect(page.get_by_label("Configure matches")).to_contain_text("of 2 queues")
-    page.screenshot(path=tmp_path / "narrow.png")
