@@ -166,7 +166,8 @@ def find_retried_queue(name: str, arguments: Mapping[str, object]) -> str:
 
 
 def _list_needs(client: ClientTraits) -> Iterator[LibraryNeed]:
-    if not any(product.startswith("php-amqp extension") for product in client.products):
+    # PHP's AMQP extension connects under the name of its C library.
+    if "rabbitmq-c" not in client.products:
         return
     yield LibraryNeed("delays", "delayed retries")
     for exchange in sorted(client.exchanges - {"delays"}) or [""]:

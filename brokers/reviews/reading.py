@@ -69,7 +69,10 @@ def fetch_permissions_and_usage(broker: Broker, vhost: str, since_ms: int, user:
     for (user_name, name), seen in activity.items():
         if user_name not in {broker.username, state.acting}:
             by_vhost[name][user_name] = seen
-    applications = {name: Applications(vhosts[name], by_vhost[name]) for name in vhosts}
+    applications = {
+        name: Applications(vhosts[name], by_vhost[name], (access.rows[one, name] for one in by_vhost[name]))
+        for name in vhosts
+    }
     new = list_recent_grants(broker, now_ms - UNUSED_AFTER_DAYS * DAY_MS)
     snapshots = {}
     for key, row in sorted(rows.items(), key=lambda item: item[1].vhost):

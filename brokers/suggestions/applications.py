@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import cached_property
 
 from brokers.libraries.access import ClientTraits, LibraryNeed
 from brokers.libraries.base import Library
 from brokers.libraries.catalog import LIBRARIES
-from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE
+from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, PermissionRow
 from brokers.suggestions.evidence import ObservedActivity
+from brokers.suggestions.patterns import list_example_names
 from brokers.suggestions.vhost_objects import VhostObjects
 from brokers.usage.owners import QueueOwners
 
@@ -19,7 +20,10 @@ from brokers.usage.owners import QueueOwners
 class Applications:
     """The applications of one vhost. `activity` is keyed by user, and must not include Warren's own users."""
 
-    def __init__(self, objects: VhostObjects, activity: Mapping[str, ObservedActivity]) -> None:
+    def __init__(
+        self, objects: VhostObjects, activity: Mapping[str, ObservedActivity], rows: Iterable[PermissionRow] = ()
+    ) -> None:
+        self._rows = {row.user: row for row in rows}
         self.objects, self.activity = objects, activity
         uses = [(user, use) for user, seen in activity.items() for use in seen.uses]
         owners = QueueOwners((user, use.operation, use.name) for user, use in uses if use.kind == "queue")
@@ -41,25 +45,49 @@ class Applications:
         return names
 
     @cached_property
+    def _reserved(self) -> frozenset[str]:
+        """The objects of RabbitMQ, Warren and the applications' libraries."""
+        patterns = {need.pattern for found in self.libraries.values() for needs in found.values() for need in needs}
+        matches = re.compile("|".join([r"warren\..*", r"amq\.(default|rabbitmq\..*)", *patterns])).fullmatch
+        return frozenset(filter(matches, self.objects.names))
+
+    @cached_property
     def unclaimed(self) -> frozenset[str]:
         """The lasting queues and exchanges that no application reads, publishes to or needs for its library."""
-        patterns = {need.pattern for found in self.libraries.values() for needs in found.values() for need in needs}
-        is_reserved = re.compile("|".join([r"warren\..*", r"amq\.(default|rabbitmq\..*)", *patterns])).fullmatch
         dead_letter_exchanges = {name for (_, queue), name in self.objects.fallbacks.items() if self.readers.get(queue)}
-        names = self.objects.non_temporary_object_names - self.publishers.keys() - dead_letter_exchanges
+        names = (
+            self.objects.non_temporary_object_names - self.publishers.keys() - dead_letter_exchanges - self._reserved
+        )
         return frozenset(
             name
             for name in names
-            if not self.readers[name]
-            and not is_reserved(name)
-            and (not name.startswith("amq.") or name in self.objects.destinations)
+            if not self.readers[name] and (not name.startswith("amq.") or name in self.objects.destinations)
         )
+
+    def find_unclaimed_queues(self, user: str) -> frozenset[str]:
+        """Return the unclaimed queues without bindings, except those that were granted by name to another user only."""
+        row = self._rows.get(user)
+        own = list_example_names(row.configure) if row else frozenset()
+        return self._unbound_queues - (self._granted_queues - own)
+
+    @cached_property
+    def _unbound_queues(self) -> frozenset[str]:
+        return frozenset(
+            one for one in self.unclaimed & self.objects.queues if ("queue", one) not in self.objects.sources
+        )
+
+    @cached_property
+    def _granted_queues(self) -> frozenset[str]:
+        patterns = {row.read for row in self._rows.values()}
+        return self._unbound_queues & {name for pattern in patterns for name in list_example_names(pattern)}
 
     @cached_property
     def idle_entry_exchanges(self) -> frozenset[str]:
         """The exchanges without a known publisher that have the name of a queue, unless a library created the pair."""
         names = (self.objects.exchanges & self.objects.queues) - self.publishers.keys() - self.objects.temporary
-        return frozenset(name for name in names if not any(self.libraries[user] for user in self.readers[name]))
+        return frozenset(
+            name for name in names - self._reserved if not any(self.libraries[user] for user in self.readers[name])
+        )
 
 
 def _find_libraries(seen: ObservedActivity, objects: VhostObjects) -> dict[Library, list[LibraryNeed]]:

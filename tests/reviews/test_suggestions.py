@@ -171,6 +171,13 @@ def test_queue_inside_the_namespace_is_lost_if_another_application_reads_it():
     assert [access(suggestion, name) for name in ("orders", "orders.retry", "orders.audit")] == ["cwr", "cwr", ""]
 
 
+def test_idle_queue_is_lost_if_only_another_users_permissions_name_it():
+    scaler = PermissionRow("scaler", "shop", "", "", "^polled$")
+    for row, remaining in ((EVERYTHING, ""), (PermissionRow("app", "shop", *["^(orders|polled)$"] * 3), "c")):
+        applications = Applications(SHOP, {"app": consumer("orders")}, [row, scaler])
+        assert access(suggest_permissions(row, applications, ENGINE), "polled", row) == remaining
+
+
 def test_common_prefix_is_not_a_namespace():
     assert access(suggest(consumer("prod.q.orders"), with_queues("prod.q.orders")), "prod.q.payments") == ""
 
@@ -181,7 +188,7 @@ def test_common_prefix_is_not_a_namespace():
         ("py-amqp", ["tasks", "celery@a.celery.pidbox"], "tasks", {UUID: "cwr", "w2@b.celery.pidbox": "cwr"}),
         ("py-amqp", [f"rpc.reply-cart-{UUID}"], "nameko-rpc", {"cart.events": "cw", "stock.events": ""}),
         ("py-amqp", ["compute"], "openstack", {"notifications.error": "cw", "openstack": "cwr"}),
-        ("php-amqp extension", ["async"], "messages", {"delays": "cwr", "delay_messages_async_1000_retry": "cwr"}),
+        ("rabbitmq-c", ["async"], "messages", {"delays": "cwr", "delay_messages_async_1000_retry": "cwr"}),
         ("RabbitMQ", ["Shop.Order, Shop_a"], "Shop.Order, Shop", {"EasyNetQ_Default_Error_Queue": "cw"}),
         ("RabbitMQ", ["submit"], "Shop:Order", {"MassTransit:Fault--Shop:Order--": "cwr", "submit_error": "cwr"}),
         ("RabbitMQ", ["sales"], "nsb.v2.delay-delivery", {"nsb.v2.delay-level-03": "cwr", "error": "cwr"}),
