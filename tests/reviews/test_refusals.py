@@ -79,3 +79,16 @@ def test_refusal_of_an_object_that_did_not_exist_when_planning_is_reported(shop)
     shop.place.apply({**edit, "configure": "^(amq|orders|exports)"})
     shop.observe(shop.worker, "refused", "queue", "retry")
     assert "queue “retry”" in find_access_problems(shop.place.broker, now_ms()).found[0].detail
+
+
+def test_allowing_one_refused_name_keeps_watching_the_others(shop):
+    edit = {"operation": "set_permissions", "user": shop.worker, "vhost": shop.vhost}
+    shop.place.apply({**edit, "configure": "^orders$", "write": "^orders$"})
+    shop.observe(shop.worker, "refused", "exchange", "retry")
+    shop.place.apply({**edit, "write": "^(orders|retry)$"})
+    assert find_access_problems(shop.place.broker, now_ms()).found == []
+    shop.observe(shop.worker, "refused", "exchange", "errors")
+    [problem] = find_access_problems(shop.place.broker, now_ms()).found
+    assert "Undo replaces the newer values" in preview_undo(problem).text
+    apply(Plan.objects.latest("pk"))
+    assert shop.place.row(shop.worker, shop.vhost) == EVERYTHING

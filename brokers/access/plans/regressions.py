@@ -11,11 +11,11 @@ from typing import Final
 from django.db.models import Max
 
 from brokers.access import history
-from brokers.access.models import MAY_REDUCE_ACCESS, AccessSeen, Plan, PlanStep, StepOutcome
+from brokers.access.models import MAY_REDUCE_ACCESS, AccessChange, AccessSeen, Plan, PlanStep, StepOutcome
 from brokers.access.plans.effects import find_access_losses
 from brokers.access.plans.in_use import is_permission_revoked
 from brokers.access.plans.plan_storage import load_plan_preview
-from brokers.access.records import Key, RecordKind
+from brokers.access.records import Key, RecordKind, Value
 from brokers.clock import DAY_MS
 from brokers.rabbitmq.permissions.expression import Engine
 from brokers.registry.models import Broker
@@ -44,39 +44,60 @@ class Regression:
     - `refusals`: the client's requests that the broker denied.
     - `last_seen_ms`: when the client was last active.
     - `queues`: the queues that the client stopped consuming from, if it still connects to the broker.
+    - `since_ms`: when the user's permissions last changed.
     """
 
     step: PlanStep
     refusals: Sequence[Refusal] = ()
     last_seen_ms: int | None = None
     queues: Sequence[str] = ()
+    since_ms: int = 0
 
     @property
     def first_refused_ms(self) -> int | None:
         """The time of the first known refusal after the change."""
         times = (at_ms for refusal in self.refusals for at_ms in (refusal.first_ms, refusal.last_ms))
-        return min((at_ms for at_ms in times if at_ms >= (self.step.at_ms or 0)), default=None)
+        return min((at_ms for at_ms in times if at_ms >= self.since_ms), default=None)
 
 
-def find_recent_steps_that_reduced_access(broker: Broker, now_ms: int) -> list[PlanStep]:
-    """Return the recently applied permission changes that may have reduced access and are still in effect."""
+@dataclass(frozen=True, slots=True)
+class WatchedStep:
+    """An applied step, and the permissions as they have been since `since_ms`, which may be after a later edit."""
+
+    step: PlanStep
+    current: Value | None
+    since_ms: int
+
+
+def find_recent_steps_that_reduced_access(broker: Broker, now_ms: int) -> list[WatchedStep]:
+    """Return the recently applied permission changes that may still reduce access, newest first."""
     steps = PlanStep.objects.filter(
         MAY_REDUCE_ACCESS,
         plan__broker=broker,
         outcome=StepOutcome.DONE,
         at_ms__gte=now_ms - REFUSAL_WATCH_MS,
     )
-    latest = {history.get_record_key(step): step for step in steps.order_by("at_ms", "pk")}
-    seen = AccessSeen.objects.filter(broker=broker, at_ms__isnull=False).first() if latest else None
+    newest_first = list(steps.order_by("-at_ms", "-pk"))
+    seen = AccessSeen.objects.filter(broker=broker, at_ms__isnull=False).first() if newest_first else None
     if seen is None:
         return []
     records = history.unpack_records(bytes(seen.records))
-    return [
-        step
-        for key, step in latest.items()
-        # Permissions also disappear with their vhost, which leaves nothing to restore them in.
-        if records.get(key) == step.after and not (step.follows and Key(RecordKind.USER, step.user) in records)
-    ]
+    edits = AccessChange.objects.filter(
+        broker=broker, kind=RecordKind.PERMISSIONS, at_ms__gte=now_ms - REFUSAL_WATCH_MS
+    )
+    edited_ms = {(user, vhost): at for user, vhost, at in edits.values_list("user", "vhost").annotate(at=Max("at_ms"))}
+    watched, newer = [], set[Key]()
+    for step in newest_first:
+        current = records.get(key := history.get_record_key(step))
+        if key not in newer and current == step.after:
+            # Permissions also disappear with their vhost, which leaves nothing to restore them in.
+            if not (step.follows and Key(RecordKind.USER, step.user) in records):
+                watched.append(WatchedStep(step, current, step.at_ms or 0))
+        elif step.kind == RecordKind.PERMISSIONS and step.after and current:
+            # Adding one refused name leaves the rest of the change in effect.
+            watched.append(WatchedStep(step, current, max(step.at_ms or 0, edited_ms.get((step.user, step.vhost), 0))))
+        newer.add(key)
+    return watched
 
 
 def _select_steps_watched_for_absence(steps: Sequence[PlanStep], now_ms: int) -> list[PlanStep]:
@@ -95,13 +116,14 @@ def _select_steps_watched_for_absence(steps: Sequence[PlanStep], now_ms: int) ->
     return [step for step in current if step.plan_id not in losing or (step.user, step.vhost) in losing[step.plan_id]]
 
 
-def find_clients_broken_by_steps(broker: Broker, steps: Sequence[PlanStep], now_ms: int) -> list[Regression]:
+def find_clients_broken_by_steps(broker: Broker, changes: Sequence[WatchedStep], now_ms: int) -> list[Regression]:
     """Return the clients that seem to have stopped working after the given permission changes.
 
-    At most one client is returned for each change.
+    At most one client is returned for each user and vhost.
     """
-    if not steps:
+    if not changes:
         return []
+    steps = [one.step for one in changes if (one.current, one.since_ms) == (one.step.after, one.step.at_ms)]
     refusals = defaultdict[tuple[str, str], list[Refusal]](list)
     for refusal in read_refused_operations(broker, now_ms - REFUSAL_WATCH_MS):
         refusals[refusal.user, refusal.vhost].append(refusal)
@@ -114,16 +136,17 @@ def find_clients_broken_by_steps(broker: Broker, steps: Sequence[PlanStep], now_
     # Absence is measured up to the last poll, so that an outage of Warren isn't blamed on a client.
     polls = CoveredPeriod.objects.filter(broker=broker, source=UsageSource.POLLING)
     polled_ms, intervals = polls.aggregate(last=Max("to_ms"))["last"] or 0, _load_sign_in_intervals(broker)
-    regressions = []
-    for step in steps:
-        key = step.user, step.vhost
-        if caused := [refusal for refusal in refusals[key] if _is_refusal_caused_by_step(step, refusal)]:
-            regressions.append(Regression(step, refusals=caused))
+    refused: dict[tuple[str, str], Regression] = {}
+    absent: dict[tuple[str, str], Regression] = {}
+    for change in changes:
+        step, key = change.step, (change.step.user, change.step.vhost)
+        if caused := [refusal for refusal in refusals[key] if _is_refusal_caused_by_step(change, refusal)]:
+            refused.setdefault(key, Regression(step, refusals=caused, since_ms=change.since_ms))
         elif step in watched and (
             absence := _find_client_inactive_since_step(step, usages[key], intervals.get(key), polled_ms)
         ):
-            regressions.append(absence)
-    return regressions
+            absent[key] = absence
+    return list((absent | refused).values())
 
 
 def _read_failed_sign_ins_of_deleted_users(broker: Broker, steps: Sequence[PlanStep]) -> list[Refusal]:
@@ -140,8 +163,9 @@ def _read_failed_sign_ins_of_deleted_users(broker: Broker, steps: Sequence[PlanS
     ]
 
 
-def _is_refusal_caused_by_step(step: PlanStep, refusal: Refusal) -> bool:
-    if refusal.last_ms < (step.at_ms or 0):
+def _is_refusal_caused_by_step(change: WatchedStep, refusal: Refusal) -> bool:
+    step = change.step
+    if refusal.last_ms < change.since_ms:
         return False
     if step.kind == RecordKind.TOPIC_PERMISSIONS:
         # Routing keys aren't stored, so a refusal that began under the old patterns can't be blamed on the new ones.
@@ -149,12 +173,15 @@ def _is_refusal_caused_by_step(step: PlanStep, refusal: Refusal) -> bool:
         return is_new and (refusal.kind, refusal.name) == ("topic", step.exchange)
     if step.after is None:
         return True
-    return refusal.kind in {"queue", "exchange"} and _has_lost_permission(step, refusal.name)
+    return refusal.kind in {"queue", "exchange"} and _has_lost_permission(change, refusal.name)
 
 
-def _has_lost_permission(step: PlanStep, name: str) -> bool:
-    before, after = step.before or {}, step.after or {}
-    return any(is_permission_revoked(before, after, permission, name, Engine()) for permission in after)
+def _has_lost_permission(change: WatchedStep, name: str) -> bool:
+    before, after = change.step.before or {}, change.step.after or {}
+    return any(
+        all(is_permission_revoked(before, later, permission, name, Engine()) for later in (after, change.current or {}))
+        for permission in after
+    )
 
 
 def _load_sign_in_intervals(broker: Broker) -> dict[tuple[str, str], tuple[int, int]]:

@@ -29,6 +29,7 @@ def create_undo_plan(plan: Plan, by_whom: str, only: Key | None = None) -> Plan:
     """Create a plan that undoes `plan`. Raises PlanError or BrokerError.
 
     To undo the change to just one user, vhost or permission, pass its key as `only`. A user includes its permissions.
+    One user's patterns are restored even if they were edited since, because a refused client needs them back.
     """
     if get_plan_state(plan) is PlanState.APPLYING:
         raise PlanError("This plan is being applied. Wait until it finishes, then undo it.")
@@ -41,7 +42,8 @@ def create_undo_plan(plan: Plan, by_whom: str, only: Key | None = None) -> Plan:
     if state is None or not done:
         raise PlanError("This plan changed nothing, so there is nothing to undo.")
     left = [get_part_of_change_still_in_effect(step, records.get(step.key)) for step in done]
-    kept = [step for step in left if step is not None]
+    overwrites = only is not None and only.kind is RecordKind.PERMISSIONS and only in records
+    kept = done if overwrites else [step for step in left if step is not None]
     edits = build_undo_edits(kept, state.acting if Key(RecordKind.USER, state.acting) in records else "")
     edits, left_out = filter_valid_edits(records, edits, state.access, state.acting)
     if not edits:
@@ -52,7 +54,7 @@ def create_undo_plan(plan: Plan, by_whom: str, only: Key | None = None) -> Plan:
         raise PlanError("All of these settings have been changed again since, so there is nothing left to undo.")
     changed = sum(rest is not step for rest, step in zip(left, done, strict=True))
     what = "1 change was" if changed == 1 else f"{changed:,} changes were"
-    says = f"{what} later overwritten by someone else. Undo keeps the newer values."
+    says = f"{what} later overwritten by someone else. Undo {'replaces' if overwrites else 'keeps'} the newer values."
     notes = [PlanWarning("changed_since", FindingSeverity.WARNING, says)] if changed else []
     if left_out:
         says = f"Some changes can't be undone: {' '.join(left_out[:_NAMED])}"

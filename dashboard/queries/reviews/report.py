@@ -213,7 +213,7 @@ def list_refusals_after_changes(review: Review) -> list[ReportRefusal]:
     """Return the refusals in a review's scope that recent permission changes have caused."""
     now_ms = clock.now_ms()
     steps = find_recent_steps_that_reduced_access(review.broker, now_ms)
-    in_scope = [step for step in steps if review.vhost in {"", step.vhost}]
+    in_scope = [one for one in steps if review.vhost in {"", one.step.vhost}]
     return [
         ReportRefusal(one.user, one.vhost, one.kind, one.name, one.last_ms, regression.step.plan_id)
         for regression in find_clients_broken_by_steps(review.broker, in_scope, now_ms)
