@@ -69,6 +69,12 @@ def normalize_client_name(connection_name: str) -> str:
     return _INSTANCE.sub(lambda match: "-*" if match[0].startswith("-") else "*", name)
 
 
+def vary_generated_name(name: str) -> str:
+    """Return another name of the same form."""
+    shift = str.maketrans("0123456789abcdefABCDEF", "1234567890bcdefaBCDEFA")
+    return _GENERATED.sub(lambda match: match[0].translate(shift), name)
+
+
 def replace_nul_characters(text: str) -> str:
     """Replace the NUL character, which PostgreSQL rejects."""
     return text.replace("\x00", "\ufffd")

@@ -11,7 +11,6 @@ from contextlib import contextmanager
 from brokers.access.models import Plan, Trial
 from brokers.access.plans.edits import EditError
 from brokers.access.plans.plan_runner import PlanError
-from brokers.access.plans.plan_storage import create_access_plan, load_plan_edits
 from brokers.access.records import RecordKind
 from brokers.access.trials import lifecycle
 from brokers.access.trials.allowing import create_plan_that_allows
@@ -42,8 +41,7 @@ def refresh_trial(actor: Actor, trial: Trial) -> None:
         if entry := trial.plan.review_entries.first():
             plan = create_plan_and_continue_trial(entry.review, actor.who)
         else:
-            plan = create_access_plan(trial.plan.broker, load_plan_edits(trial.plan), actor.who)
-            lifecycle.replace_trial_plan(trial, plan)
+            plan = lifecycle.refresh_trial_plan(trial, actor.who)
         done.sentence = f"Trial {trial.pk} continues with plan {plan.pk}."
 
 
@@ -55,7 +53,8 @@ def allow_operation(actor: Actor, trial: Trial, key: str) -> Plan | None:
             raise ActionRefusedError("The trial doesn’t list this operation. It may already be allowed.")
         old, use = refusal.step, refusal.use
         plan = create_plan_that_allows(trial, refusal, actor.who)
-        replace_plan_and_decision(trial, plan, refusal, actor.who)
+        with lifecycle.discard_on_error(plan):
+            replace_plan_and_decision(trial, plan, refusal, actor.who)
         new = plan.steps.filter(kind=RecordKind.PERMISSIONS, user=old.user, vhost=old.vhost).first() if plan else None
         done.record_change(old.after, new.after if new else old.before)
         outcome = f"continues with plan {plan.pk}" if plan else "has ended"

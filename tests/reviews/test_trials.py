@@ -175,3 +175,20 @@ def test_pages_run_an_audited_trial_and_warn_if_refusals_would_go_unnoticed(shop
     assert "can’t see refusals" in page.text
     done = AuditEntry.objects.filter(action__startswith="access.", outcome="done").order_by("pk")
     assert [one.action.removeprefix("access.trial_") for one in done] == ["start", "refresh", "allow", "stop"]
+
+
+def test_known_needs_without_a_record_in_the_trial_are_gaps(shop):
+    shop.observe(shop.worker, "bind_from", "exchange", "events", at_ms=now_ms() - DAY_MS)
+    trial = RunningTrial(shop, narrow(shop, read=r"^account\.1000000002$"))
+    shop.observe(shop.worker, "sign_in")
+    for name in ("account.1000000001", "account.1000000002"):
+        shop.observe(shop.worker, "consume", "queue", name)
+    assert trial.get("outcome") == "incomplete"
+    assert {"earlier_startup", "generated"} < trial.limits()
+
+
+def test_refresh_does_not_restore_removed_access(shop):
+    trial = RunningTrial(shop, narrow(shop, configure="", write="", read="^orders$"))
+    shop.place.real.api("DELETE", f"permissions/{shop.vhost}/{shop.worker}")
+    assert b"was removed during the trial" in trial.api.call("POST", f"{trial.path}/refresh").content
+    assert Plan.objects.count() == 1

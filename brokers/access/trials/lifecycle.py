@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+
 from django.db import transaction
 from django.db.models import QuerySet
 
@@ -9,6 +12,7 @@ from brokers import clock
 from brokers.access import history
 from brokers.access.models import MAY_REDUCE_ACCESS, OUTDATED, AccessSeen, Plan, PlanState, Trial
 from brokers.access.plans.plan_runner import PlanError, require_up_to_date_plan
+from brokers.access.plans.plan_storage import create_access_plan, load_plan_edits
 from brokers.access.records import is_same_value
 from brokers.rabbitmq.management import Management
 from brokers.registry.connections import get_management_user_client
@@ -51,6 +55,29 @@ def replace_trial_plan(trial: Trial, plan: Plan | None) -> None:
         if plan:
             Trial.objects.filter(pk=trial.pk).update(plan=plan)
         Plan.objects.filter(pk=trial.plan_id).delete()
+
+
+def refresh_trial_plan(trial: Trial, member: str) -> Plan:
+    """Plan a trial's edits again, unless that would grant access that was removed in the meantime."""
+    plan = create_access_plan(trial.plan.broker, load_plan_edits(trial.plan), member)
+    with discard_on_error(plan):
+        existed = set(map(history.get_record_key, trial.plan.steps.filter(before__isnull=False)))
+        for step in plan.steps.filter(before__isnull=True):
+            if history.get_record_key(step) in existed:
+                raise PlanError(f"The access of “{step.user}” was removed during the trial. Stop the trial.")
+        replace_trial_plan(trial, plan)
+    return plan
+
+
+@contextmanager
+def discard_on_error(plan: Plan | None) -> Iterator[None]:
+    """Delete a new plan if the trial doesn't adopt it, so that nobody can apply it."""
+    try:
+        yield
+    except Exception:
+        if plan:
+            plan.delete()
+        raise
 
 
 def is_plan_outdated(plan: Plan) -> bool:

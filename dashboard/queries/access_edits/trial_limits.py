@@ -12,7 +12,9 @@ from brokers.access.records import RecordKind
 from brokers.access.trials.results import TrialResults
 from brokers.rabbitmq.permissions.expression import parse_version
 from brokers.usage.coverage import read_coverage
+from brokers.usage.evidence import read_activity_per_user_and_vhost
 from brokers.usage.models import Observation
+from brokers.usage.names import vary_generated_name
 from brokers.usage.operations import UsageOperation, UsageSource
 from dashboard import formats
 from dashboard.queries.wording import format_truncated_list
@@ -48,6 +50,7 @@ _OF_USERS: Final = {
 
 def list_trial_limits(trial: Trial, results: TrialResults) -> list[TrialLimit]:
     limits = [*_iter_source_gaps(trial), *_iter_user_gaps(trial, results), *_iter_plan_gaps(trial, results)]
+    limits += _iter_unconfirmed_needs(trial, results)
     if parse_version(trial.rabbitmq) < (3, 12):
         limits.append(TrialLimit("rebinding", "Redeclares of existing bindings. RabbitMQ reports them from 3.12 on."))
     return [*limits, *(TrialLimit(code, text, is_gap=False) for code, text in _ALWAYS.items())]
@@ -97,6 +100,32 @@ def _iter_plan_gaps(trial: Trial, results: TrialResults) -> Iterator[TrialLimit]
         yield TrialLimit("topics", "Routing keys, so this plan’s topic permissions aren’t checked.")
     if kinds - {RecordKind.PERMISSIONS, RecordKind.TOPIC_PERMISSIONS}:
         yield TrialLimit("other_changes", "Use of the management API, and the effect of tags, passwords and limits.")
+
+
+def _iter_unconfirmed_needs(trial: Trial, results: TrialResults) -> Iterator[TrialLimit]:
+    """Report what the plan denies and the clients are known to need, although the trial has no record of it."""
+    steps, engine = {(step.user, step.vhost): step for step, _ in results.activity}, trial.engine
+    usages = read_activity_per_user_and_vhost(trial.plan.broker, steps, trial.started_ms, with_startup=True)
+    earlier, generated = [], []
+    for key, step in steps.items():
+        if not (step.before and step.after):
+            continue
+        for use in usages[key].uses:
+            if is_permission_revoked(step.before, step.after, use.permission, use.name, engine):
+                if use.last_ms < trial.started_ms:
+                    earlier.append(use.name)
+            elif use.pattern and is_permission_revoked(
+                step.before, step.after, use.permission, vary_generated_name(use.name), engine
+            ):
+                generated.append(use.name)
+    if earlier:
+        text = f"Whether clients still declare or bind {_format_names(earlier)} at startup. The plan would refuse that."
+        yield TrialLimit("earlier_startup", text)
+    if generated:
+        text = (
+            f"Other names like {_format_names(generated)}, which the plan would refuse. Warren stores only the latest."
+        )
+        yield TrialLimit("generated", text)
 
 
 def _format_names(names: Iterable[str]) -> str:
