@@ -14,7 +14,8 @@ from brokers.usage.operations import UsageOperation
 
 # Words that mark a queue or exchange for failed or delayed messages.
 FAILURE_WORDS: Final = "dlq|dlx|DLQ|DLX|DQ|XQ|dead|delay|error|fail|parking|retry|skipped|wait"
-_FAILURE_PREFIX: Final = re.compile(rf"(?:{FAILURE_WORDS})[a-z]*[._:/-]")
+_FAILURE_WORD: Final = re.compile(FAILURE_WORDS)
+FAILURE_PREFIX: Final = re.compile(rf"(?:{FAILURE_WORDS})[a-z]*[._:/-]")
 _CREATING: Final = (UsageOperation.DECLARE, UsageOperation.BIND_TO)
 _OPERATIONS: Final = (UsageOperation.CONSUME, UsageOperation.GET, *_CREATING)
 
@@ -23,27 +24,44 @@ class QueueOwners:
     """The owners of one vhost's queues, from (user, operation, queue name) observations."""
 
     def __init__(self, observations: Iterable[tuple[str, str, str]] = ()) -> None:
-        self._users: dict[tuple[str, str], set[str]] = {}
+        self._by_name: dict[tuple[str, str], set[str]] = {}
+        self._by_form: dict[tuple[str, str], set[str]] = {}
         for user, operation, name in observations:
-            self._users.setdefault((operation, _normalize(name)), set()).add(user)
+            self._by_name.setdefault((operation, name), set()).add(user)
+            self._by_form.setdefault((operation, _normalize(name)), set()).add(user)
 
     def find_owners(self, queue: str) -> frozenset[str]:
         """Return a queue's readers, or else the users who declared or bound it. The result is empty if unknown."""
-        key = _normalize(queue)
-        return self.find_readers(queue) or frozenset().union(*(self._users.get((one, key), ()) for one in _CREATING))
+        return self.find_readers(queue) or self._find_creators(queue)
 
     def find_readers(self, queue: str) -> frozenset[str]:
         """Return the users who read a queue, or else those who read the queue that it is named after.
 
-        Consumers take precedence, so fetching a message from another application's queue doesn't make a user its owner.
+        Fetching a message from another application's queue or dead-letter queue doesn't make a user its owner.
         """
-        names = list_name_prefixes(queue)[::-1]
-        if prefix := _FAILURE_PREFIX.match(queue):
-            names.append(queue[prefix.end() :])
-        for key in map(_normalize, names):
-            if users := self._users.get((UsageOperation.CONSUME, key)) or self._users.get((UsageOperation.GET, key)):
-                return frozenset(users)
-        return frozenset()
+        if consumers := self._find_users(UsageOperation.CONSUME, queue):
+            return consumers
+        pollers, creators = self._find_users(UsageOperation.GET, queue), self._find_creators(queue)
+        parents = list_name_prefixes(queue)[-2::-1]
+        if prefix := FAILURE_PREFIX.match(queue):
+            parents.append(queue[prefix.end() :])
+        for parent in parents:
+            if users := self._find_users(UsageOperation.CONSUME, parent) or self._find_users(
+                UsageOperation.GET, parent
+            ):
+                holds_failures = prefix or _FAILURE_WORD.search(queue, len(parent))
+                return users if holds_failures or not (pollers or (creators and not creators & users)) else pollers
+        return pollers
+
+    def _find_creators(self, queue: str) -> frozenset[str]:
+        return frozenset().union(*(self._find_users(operation, queue) for operation in _CREATING))
+
+    def _find_users(self, operation: str, queue: str) -> frozenset[str]:
+        if users := self._by_name.get((operation, queue)):
+            return frozenset(users)
+        # A generated name identifies a user only if nobody else generates names of that form.
+        users = self._by_form.get((operation, _normalize(queue)), set())
+        return frozenset(users if len(users) == 1 else ())
 
 
 def load_queue_owners(broker: Broker, since_ms: int, ignored_users: Collection[str]) -> dict[str, QueueOwners]:

@@ -9,6 +9,7 @@ from brokers.rabbitmq.permissions import reach
 from brokers.registry.details import QueueDetail
 from brokers.series.metrics import Kind
 from brokers.usage.models import Observation
+from brokers.usage.owners import QueueOwners
 from brokers.usage.store import ActivityKey
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.actions.accepted_risks import accept_risks
@@ -116,3 +117,14 @@ def test_vhost_operator_sees_full_permissions_without_other_vhosts(observed):
     assert "shop" not in repr(finding)
     accept_risks(get_command_line_actor(), observed, wait_for_findings(index, 60), "Known", 30)
     assert wait_for_findings(part, 60) == []
+
+
+@all_cases(
+    ("queue", "owners"),
+    [("orders.audit", "b"), ("orders.dlq", "a"), ("id.1000000001", "a"), ("id.1000000003", ""), ("jobs-smtps", "b")],
+)
+def test_similar_names_do_not_transfer_ownership(queue, owners):
+    seen = [("a", "consume", name) for name in ("orders", "id.1000000001", "jobs-https")]
+    seen += [("b", "consume", "id.1000000002"), ("b", "consume", "jobs-smtps")]
+    seen += [("b", "declare", "orders.audit"), ("b", "get", "orders.dlq")]
+    assert QueueOwners(seen).find_owners(queue) == set(owners)
