@@ -13,8 +13,8 @@ from brokers.libraries.catalog import LIBRARIES
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, PermissionRow
 from brokers.suggestions.evidence import ObservedActivity
 from brokers.suggestions.patterns import list_example_names
-from brokers.suggestions.vhost_objects import VhostObjects
-from brokers.usage.owners import QueueOwners
+from brokers.suggestions.vhost_objects import Resource, VhostObjects
+from brokers.usage.owners import FAILURE_PREFIX, QueueOwners
 
 
 class Applications:
@@ -26,9 +26,9 @@ class Applications:
         self._rows = {row.user: row for row in rows}
         self.objects, self.activity = objects, activity
         uses = [(user, use) for user, seen in activity.items() for use in seen.uses]
-        owners = QueueOwners((user, use.operation, use.name) for user, use in uses if use.kind == "queue")
+        self.owners = QueueOwners((user, use.operation, use.name) for user, use in uses if use.kind == "queue")
         # Who reads each queue, or the queue that an object is named after.
-        self.readers = {name: owners.find_readers(name) for name in objects.names}
+        self.readers = {name: self.owners.find_readers(name) for name in objects.names}
         self.publishers: dict[str, set[str]] = {}
         for user, use in uses:
             if use.operation == "publish":
@@ -63,6 +63,20 @@ class Applications:
             for name in names
             if not self.readers[name] and (not name.startswith("amq.") or name in self.objects.destinations)
         )
+
+    @cached_property
+    def failure_prefixes(self) -> frozenset[str]:
+        """The prefixes, such as `dlq.`, with which this vhost names a queue's retry and error queues."""
+        matches = filter(None, map(FAILURE_PREFIX.match, self.objects.names))
+        return frozenset(match[0] for match in matches if match.string[match.end() :] in self.objects.queues)
+
+    @cached_property
+    def idle_error_queues(self) -> list[Resource]:
+        """The queues that nobody was seen using or binding, behind exchanges that nobody was seen publishing to."""
+        objects = self.objects
+        exchanges = (self.unclaimed & objects.exchanges) - objects.policy_exchanges - objects.published
+        bound = {one for name in exchanges for one in objects.destinations.get(name, ())}
+        return [one for one in bound if one[1] in self.unclaimed and not self.owners.find_owners(one[1])]
 
     def find_unclaimed_queues(self, user: str) -> frozenset[str]:
         """Return the unclaimed queues without bindings, except those that were granted by name to another user only."""

@@ -49,13 +49,14 @@ LIMITS: Final = {
         "RabbitMQ doesn’t report redeclarations or passive declares. A client that declares another application’s "
         "object without using it will be refused, so restart the clients after you apply the change."
     ),
-    "error_paths": "If error handling uses another application’s queue or exchange and hasn’t run yet, add that name.",
+    "error_paths": "If error handling hasn’t run yet and uses a name outside these patterns, add that name.",
+    "temporary": "A temporary queue is allowed by its name. Check that the name stays the same after a restart.",
     "hostname": (
         "A queue name may contain a hostname, but a pattern for other hostnames would match another application’s "
         "queue. Check that the name doesn’t change."
     ),
 }
 # The limits that mean that applying the suggestion could break a client.
-RISKS: Final = ("hostname", "redeclare", "error_paths", "unconsumed", "short_period", "gaps")
+RISKS: Final = ("hostname", "temporary", "redeclare", "error_paths", "unconsumed", "short_period", "gaps")
 # With any of these, Warren doesn't recommend applying a suggestion.
 TENTATIVE: Final = ("little_evidence", "startup")

@@ -32,6 +32,9 @@ def find_needs(user: str, applications: Applications) -> Iterator[Need]:
         yield _build_observed_need(use, objects)
     own = applications.names_by_reader[user]
     yield from list_name_needs(ALL, reasons.COMPANION, own)
+    fixed = [use.name for use in uses if use.is_read and use.name in own]
+    for prefix in applications.failure_prefixes:
+        yield from list_name_needs(ALL, reasons.COMPANION, (prefix + name for name in fixed))
     queues = [("queue", name) for name in seen.consumed | (own & objects.queues)]
     yield from find_binding_needs(queues, objects, reasons.BINDING)
     yield from _find_dead_letter_needs({*queues, *((use.kind, use.name) for use in seen.uses)}, objects)
@@ -47,7 +50,7 @@ def find_pinned_patterns(user: str, applications: Applications) -> set[str]:
         pattern
         for pattern in {use.pattern for use in applications.activity[user].uses if use.is_guess}
         if any(
-            name not in objects.temporary and user not in (applications.readers[name] or {user})
+            name not in objects.temporary and user not in (applications.owners.find_owners(name) or {user})
             for name in filter(
                 re.compile(pattern).fullmatch, filter_by_prefix(objects.names, get_literal_prefix(pattern))
             )

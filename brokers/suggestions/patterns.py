@@ -10,13 +10,13 @@ from typing import Final
 
 from brokers.libraries.access import escape_name
 from brokers.rabbitmq.permissions.expression import EVERY_NAME, Engine, match_expression
+from brokers.rabbitmq.permissions.reach import TOKEN
 
 # This many names with a common prefix are replaced by the prefix.
 _GROUP_SIZE: Final = 3
 _MAX_EXAMPLES: Final = 200
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f]")
 _SEPARATOR: Final = re.compile(r"[._:/-]")
-_TOKEN: Final = re.compile(r"\\.|\[\^?\]?(?:\\.|[^\]\\])*\]|\(\?:|.", re.DOTALL)
 _LITERAL_START: Final = re.compile(r"(?:\\[^x]|[^\\.\[(])*", re.DOTALL)
 # With these, a match can depend on the text that follows it: lookarounds, verbs, possessive quantifiers, \b and \z.
 _LOOKS_AHEAD: Final = re.compile(r"\(\?(?!:)|\(\*|[*+?}]\+|\\[^\Wdws]|\[:")
@@ -40,7 +40,7 @@ def join_alternatives(parts: Collection[str]) -> str:
 
 def has_alternative(expression: str, part: str) -> bool:
     """Return whether an expression has the form that `join_alternatives` builds, with `part` as one of its parts."""
-    tokens = _TOKEN.findall(expression)
+    tokens = TOKEN.findall(expression)
     if tokens[:2] != ["^", "("] or tokens[-2:] != [")", "$"] or not _has_balanced_parentheses(tokens[2:-2]):
         return expression == f"^{part}$"
     return not _LOOKS_AHEAD.search(expression) and part in map("".join, _split_alternatives(tokens[2:-2]))
@@ -55,7 +55,7 @@ def matches_all_names_with_prefix(expression: str, prefix: str, engine: Engine) 
     # A match that doesn't depend on the end of the name is also found in every longer name.
     return any(
         match_expression(branch, prefix, engine).matches
-        for branch in _iter_alternatives_without_end_anchor(_TOKEN.findall(expression))
+        for branch in _iter_alternatives_without_end_anchor(TOKEN.findall(expression))
     )
 
 
@@ -66,7 +66,7 @@ def list_example_names(expression: str) -> frozenset[str]:
     """
     current, finished = [""], list[str]()
     outer_groups: list[tuple[list[str], list[str]]] = []
-    for part in _TOKEN.findall(expression):
+    for part in TOKEN.findall(expression):
         if part in {"(", "(?:"}:
             outer_groups.append((current, finished))
             current, finished = [""], []

@@ -31,16 +31,17 @@ def find_unseen_needs(user: str, applications: Applications) -> Iterator[Need]:
     yield from list_name_needs(PUBLISH, reasons.UNCLAIMED, idle_exchanges)
     yield from list_name_needs((CONFIGURE,), reasons.UNCLAIMED, applications.find_unclaimed_queues(user))
     yield from list_name_needs((WRITE,), reasons.UNCLAIMED, applications.idle_entry_exchanges)
-    targets = _find_direct_targets(user, applications)
+    yield from find_binding_needs(applications.idle_error_queues, objects, reasons.UNCLAIMED)
     if not objects.reports_rebinding:
+        targets = _find_direct_targets(user, applications)
         own = [("queue", name) for name in seen.consumed | applications.names_by_reader[user]]
         exchanges = {source for queue in own for source in objects.sources.get(queue, ())} | seen.published
         exchanges |= {objects.fallbacks[queue] for queue in own if queue in objects.fallbacks}
         unread = {one for one in _follow_routes(idle_exchanges, objects) if not applications.readers.get(one[1])}
         destinations = _follow_routes(exchanges, objects) | unread | {("queue", name) for name in targets}
         yield from find_binding_needs(destinations, objects, reasons.REBINDING)
-    elif not any(library.binds_targets for library in applications.libraries[user]):
-        yield from list_name_needs((CONFIGURE,), reasons.TARGET, targets)
+    elif any(library.sends_only_to_peers and not library.binds_targets for library in applications.libraries[user]):
+        yield from list_name_needs((CONFIGURE,), reasons.TARGET, _find_direct_targets(user, applications))
 
 
 def may_declare_any_queue(user: str, applications: Applications) -> bool:

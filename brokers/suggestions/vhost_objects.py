@@ -22,7 +22,7 @@ from brokers.registry.models import Broker
 _GET_COUNTERS: Final = ("get", "get_no_ack", "get_empty")
 _QUEUE_COLUMNS: Final = ",".join(
     (
-        "name,vhost,exclusive,auto_delete,arguments,consumers,messages",
+        "name,vhost,exclusive,auto_delete,arguments,consumers,messages,effective_policy_definition",
         *(f"message_stats.{name}" for name in _GET_COUNTERS),
     )
 )
@@ -39,6 +39,7 @@ class VhostObjects:
     - `sources`: maps each queue or exchange to the exchanges that it is bound to.
     - `fallbacks`: maps each queue to its dead-letter exchange, and each exchange to its alternate exchange.
     - `dead_letter_keys`: maps each queue to its dead-letter routing key.
+    - `policy_exchanges`: the dead-letter exchanges that policies set.
     - `fetched`: the queues that some client has read with basic.get.
     - `unconsumed`: the queues that have messages but no consumers.
     - `published`: the exchanges that some client has published to.
@@ -53,6 +54,7 @@ class VhostObjects:
     sources: Mapping[Resource, frozenset[str]] = field(default_factory=dict)
     fallbacks: Mapping[Resource, str] = field(default_factory=dict)
     dead_letter_keys: Mapping[Resource, str] = field(default_factory=dict)
+    policy_exchanges: frozenset[str] = frozenset()
     fetched: frozenset[str] = frozenset()
     unconsumed: frozenset[str] = frozenset()
     published: frozenset[str] = frozenset()
@@ -94,6 +96,12 @@ class _ListedObject(msgspec.Struct, frozen=True):
     message_stats: Any = None
     consumers: Any = None
     messages: Any = None
+    effective_policy_definition: Any = None
+
+    @property
+    def policy_exchange(self) -> str:
+        policy = self.effective_policy_definition
+        return str(policy.get("dead-letter-exchange", "")) if isinstance(policy, dict) else ""
 
     @property
     def is_temporary(self) -> bool:
@@ -134,6 +142,7 @@ def read_vhost_objects(broker: Broker, vhost: str, now_ms: int) -> dict[str, Vho
                 **_find_names_in_argument("exchange", exchanges[name], "alternate-exchange"),
             },
             dead_letter_keys=_find_names_in_argument("queue", queues[name], "x-dead-letter-routing-key"),
+            policy_exchanges=frozenset(queue.policy_exchange for queue in queues[name]),
             fetched=frozenset(queue.name for queue in queues[name] if queue.has_nonzero_counter(*_GET_COUNTERS)),
             unconsumed=frozenset(queue.name for queue in queues[name] if queue.messages and not queue.consumers),
             published=frozenset(

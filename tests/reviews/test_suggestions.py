@@ -178,6 +178,23 @@ def test_idle_queue_is_lost_if_only_another_users_permissions_name_it():
         assert access(suggest_permissions(row, applications, ENGINE), "polled", row) == remaining
 
 
+def test_error_queues_outside_the_namespace_are_kept():
+    objects = replace(SHOP, queues=SHOP.queues | {"dlq.mail"}, sources={("queue", "polled"): frozenset({"idle"})})
+    suggestion = suggest(consumer("orders"), objects)
+    assert [access(suggestion, name) for name in ("dlq.orders", "dlq.mail", "idle", "polled")] == [
+        "cwr",
+        "",
+        "cwr",
+        "cw",
+    ]
+    assert access(suggest(consumer("orders"), replace(objects, policy_exchanges=frozenset({"idle"}))), "polled") == ""
+
+
+def test_temporary_queue_with_an_unrecognized_name_is_flagged():
+    objects = replace(with_queues("rpc.alpha"), temporary=frozenset({"rpc.alpha"}))
+    assert "temporary" in suggest(consumer("rpc.alpha", objects=objects), objects).limits
+
+
 def test_common_prefix_is_not_a_namespace():
     assert access(suggest(consumer("prod.q.orders"), with_queues("prod.q.orders")), "prod.q.payments") == ""
 
