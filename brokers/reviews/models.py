@@ -10,6 +10,7 @@ from typing import ClassVar
 
 import msgspec
 from django.db import models
+from msgspec.structs import replace
 
 from brokers.access.models import Plan
 from brokers.registry.models import Broker
@@ -87,7 +88,12 @@ class Entry(models.Model):
     @cached_property
     def snapshot(self) -> AccessSnapshot:
         """The user's permissions, their recorded usage and Warren's suggested change."""
-        return msgspec.convert(self.snapshot_json, AccessSnapshot)
+        snapshot = msgspec.convert(self.snapshot_json, AccessSnapshot)
+        suggestion = snapshot.suggestion
+        if not self.decision and suggestion.action == "narrow" and not suggestion.observed_ms:
+            # Suggestions in stored format 4 don't cover error paths.
+            return replace(snapshot, suggestion=replace(suggestion, is_tentative=True))
+        return snapshot
 
     @property
     def is_access_change(self) -> bool:

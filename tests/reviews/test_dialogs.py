@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from brokers.clock import DAY_MS, now_ms
+from brokers.reviews.models import Entry
 from brokers.reviews.reading import fetch_permissions_and_usage
 from brokers.usage.models import CoveredPeriod
 from dashboard.accounts.models import Role
@@ -60,6 +61,11 @@ def test_bindings_from_before_the_usage_period_are_kept(shop):
     shop.observe(shop.worker, "bind_to", "queue", "exports", at_ms=now_ms() - 50 * DAY_MS)
     reading = fetch_permissions_and_usage(shop.place.broker, shop.vhost, now_ms() - 30 * DAY_MS, shop.worker)
     assert "exports" in reading.snapshots[shop.worker, shop.vhost].suggestion.patterns["configure"]
+
+
+def test_suggestion_from_an_earlier_release_is_not_recommended():
+    stored = {"permissions": {}, "suggestion": {"action": "narrow", "patterns": {"read": "^orders$"}}}
+    assert not Entry(snapshot_json=stored).snapshot.suggestion.is_recommended
 
 
 def test_long_patterns_are_wrapped_and_escaped():

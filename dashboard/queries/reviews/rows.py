@@ -96,8 +96,7 @@ def build_permission_rows(snapshot: AccessSnapshot, decided: dict[str, str] | No
 
 def describe_usage_data_limitations(snapshot: AccessSnapshot) -> list[str]:
     """Return caveats about the usage data on which the suggested permissions are based."""
-    suggestion = snapshot.suggestion
-    return [LIMITS[code] for code in suggestion.limits if not (suggestion.is_tentative and code in TENTATIVE)]
+    return [LIMITS[code] for code in snapshot.suggestion.limits]
 
 
 def describe_missing_evidence(snapshot: AccessSnapshot) -> str:
@@ -110,7 +109,7 @@ def describe_missing_evidence(snapshot: AccessSnapshot) -> str:
         "little_evidence": f"Observed for only {observed} of the required {RECOMMENDED_AFTER_DAYS} days.",
         "startup": "Warren hasn’t seen this user’s clients restart.",
     }
-    return " ".join(texts[code] for code in TENTATIVE if code in suggestion.limits)
+    return " ".join(texts[code] for code in TENTATIVE if code in suggestion.limits) or "The review needs a refresh."
 
 
 def count_suggestion_risks(snapshots: Iterable[AccessSnapshot]) -> list[tuple[str, int]]:
