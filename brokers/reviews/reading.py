@@ -21,7 +21,7 @@ from brokers.suggestions.observed import summarize_user_activity
 from brokers.suggestions.suggest import suggest_permissions
 from brokers.suggestions.vhost_objects import VhostObjects, read_vhost_objects
 from brokers.usage.coverage import read_coverage
-from brokers.usage.evidence import read_activity_per_user_and_vhost
+from brokers.usage.evidence import Refusal, read_activity_per_user_and_vhost, read_refused_operations
 
 MAX_ENTRIES: Final = 20_000
 _NAMES_KEPT: Final = 20
@@ -64,7 +64,10 @@ def fetch_permissions_and_usage(broker: Broker, vhost: str, since_ms: int, user:
     vhosts = {name: objects.get(name) or VhostObjects() for _, name in rows}
     pairs = (pair for pair in access.rows if pair[1] in vhosts)
     usages = read_activity_per_user_and_vhost(broker, pairs, since_ms, with_startup=True)
-    activity = {pair: summarize_user_activity(usage, vhosts[pair[1]]) for pair, usage in usages.items()}
+    refusals = defaultdict[tuple[str, str], list[Refusal]](list)
+    for refusal in read_refused_operations(broker, since_ms):
+        refusals[refusal.user, refusal.vhost].append(refusal)
+    activity = {pair: summarize_user_activity(usage, refusals[pair], vhosts[pair[1]]) for pair, usage in usages.items()}
     by_vhost = defaultdict[str, dict[str, ObservedActivity]](dict)
     for (user_name, name), seen in activity.items():
         if user_name not in {broker.username, state.acting}:

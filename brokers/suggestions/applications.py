@@ -14,7 +14,7 @@ from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, PermissionRow
 from brokers.suggestions.evidence import ObservedActivity
 from brokers.suggestions.patterns import list_example_names
 from brokers.suggestions.vhost_objects import Resource, VhostObjects
-from brokers.usage.owners import FAILURE_PREFIX, QueueOwners
+from brokers.usage.owners import QueueOwners
 
 
 class Applications:
@@ -65,18 +65,21 @@ class Applications:
         )
 
     @cached_property
-    def failure_prefixes(self) -> frozenset[str]:
-        """The prefixes, such as `dlq.`, with which this vhost names a queue's retry and error queues."""
-        matches = filter(None, map(FAILURE_PREFIX.match, self.objects.names))
-        return frozenset(match[0] for match in matches if match.string[match.end() :] in self.objects.queues)
-
-    @cached_property
     def idle_error_queues(self) -> list[Resource]:
         """The queues that nobody was seen using or binding, behind exchanges that nobody was seen publishing to."""
         objects = self.objects
         exchanges = (self.unclaimed & objects.exchanges) - objects.policy_exchanges - objects.published
         bound = {one for name in exchanges for one in objects.destinations.get(name, ())}
         return [one for one in bound if one[1] in self.unclaimed and not self.owners.find_owners(one[1])]
+
+    @cached_property
+    def self_declared_queues(self) -> Mapping[str, set[str]]:
+        """The queues that each user was seen both creating and reading."""
+        return {
+            user: {use.name for use in seen.uses if (use.operation, use.kind) == ("declare", "queue")}
+            & self.names_by_reader[user]
+            for user, seen in self.activity.items()
+        }
 
     def find_unclaimed_queues(self, user: str) -> frozenset[str]:
         """Return the unclaimed queues without bindings, except those that were granted by name to another user only."""

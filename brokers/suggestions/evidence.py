@@ -32,6 +32,7 @@ class ObservedActivity(msgspec.Struct, frozen=True, omit_defaults=True):
     - `saw_startup`: whether Warren saw the user's clients connect and create their bindings.
     - `saw_traffic`: whether Warren can identify the clients' publishing and basic.get calls.
     - `has_short_channels`: whether some channels closed without leaving metrics.
+    - `refused`: the operations that the broker refused, each with the name of its queue or exchange.
     - `products`: the AMQP clients that the user connected with.
     - `other_protocols`: the protocols other than AMQP 0-9-1 that the user connected with.
     """
@@ -44,6 +45,7 @@ class ObservedActivity(msgspec.Struct, frozen=True, omit_defaults=True):
     saw_startup: bool = False
     saw_traffic: bool = False
     has_short_channels: bool = False
+    refused: tuple[tuple[str, str], ...] = ()
     products: frozenset[str] = frozenset()
     is_truncated: bool = False
     other_protocols: tuple[str, ...] = ()

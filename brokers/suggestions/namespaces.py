@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator
 from functools import cache
+from itertools import islice
 from typing import Final
 
 from brokers.libraries.access import ALL, PUBLISH
@@ -20,6 +21,7 @@ from brokers.usage.owners import FAILURE_WORDS
 _COMMON_WORD: Final = "amq|app|com|dev|events?|evt|ex?|exchange|org|prod|production|q|queues?|reply|rpc|staging|test|x"
 _COMMON_PREFIX: Final = re.compile(rf"(?:(?:{_COMMON_WORD})(?:{SEPARATOR}|\Z))+", re.IGNORECASE)
 _FAILURE_SUFFIX: Final = f"{SEPARATOR}({FAILURE_WORDS}).*"
+_FAILURE_PREFIX: Final = f"(dead|delay|dlq|dlx|error|failed|retry){SEPARATOR}"
 _is_failure_suffix: Final = re.compile(_FAILURE_SUFFIX).fullmatch
 _starts_segment: Final = re.compile(rf"{SEPARATOR}|\Z").match
 
@@ -34,18 +36,28 @@ def find_namespace_needs(user: str, uses: Iterable[ObservedOperation], applicati
     def is_free(prefix: str) -> bool:
         return _is_free(user, prefix, applications, is_own_queue=prefix in consumed)
 
+    own: set[str] = set()
     for use in uses:
         if use.is_read and not (use.pattern and is_library_name(use.name)):
             if prefix := next(filter(is_free, _list_candidates(use)), ""):
+                own.add(_build_pattern(prefix))
                 yield Need(ALL, reasons.NAMESPACE, prefix, _build_pattern(prefix))
             elif use.is_guess or not use.pattern:
+                own.add(escape_literal_name(use.name))
                 yield Need(
                     ALL, reasons.COMPANION, pattern=(use.pattern or escape_literal_name(use.name)) + _FAILURE_SUFFIX
                 )
-        elif use.operation == "publish" and not is_library_name(use.name):
-            is_only_publisher = applications.publishers[use.name] == {user}
-            if is_only_publisher and (prefix := next(filter(is_free, _list_candidates(use)), "")):
-                yield Need(PUBLISH, reasons.EXCHANGE_NAMESPACE, prefix, _build_pattern(prefix))
+        elif (
+            use.operation == "publish" and not is_library_name(use.name) and applications.publishers[use.name] == {user}
+        ):
+            prefixes = islice(filter(is_free, _list_candidates(use)), 1)
+            yield from (Need(PUBLISH, reasons.EXCHANGE_NAMESPACE, one, _build_pattern(one)) for one in prefixes)
+    # Hand-written error handling also uses names such as retry.orders and checkout.failed.
+    if own and not library_patterns:
+        names = f"({'|'.join(sorted(own))})" if len(own) > 1 else min(own)
+        yield Need(ALL, reasons.COMPANION, pattern=_FAILURE_PREFIX + names)
+    if not consumed and not _COMMON_PREFIX.fullmatch(user) and is_free(user):
+        yield Need(ALL, reasons.USERNAME, pattern=_build_pattern(user))
 
 
 def _build_pattern(prefix: str) -> str:

@@ -30,11 +30,11 @@ def find_needs(user: str, applications: Applications) -> Iterator[Need]:
             yield Need(need.permissions, Reason("expected", f"{library.name}: {need.purpose}"), pattern=need.pattern)
     for use in sorted(uses, key=lambda use: (not use.is_read, use.operation != "publish")):
         yield _build_observed_need(use, objects)
+    for operation, name in seen.refused:
+        # This applies only if the current permissions allow the name again, as they do after Undo.
+        yield Need(PUBLISH if operation == "basic.publish" else ALL, reasons.REFUSED, name)
     own = applications.names_by_reader[user]
     yield from list_name_needs(ALL, reasons.COMPANION, own)
-    fixed = [use.name for use in uses if use.is_read and use.name in own]
-    for prefix in applications.failure_prefixes:
-        yield from list_name_needs(ALL, reasons.COMPANION, (prefix + name for name in fixed))
     queues = [("queue", name) for name in seen.consumed | (own & objects.queues)]
     yield from find_binding_needs(queues, objects, reasons.BINDING)
     yield from _find_dead_letter_needs({*queues, *((use.kind, use.name) for use in seen.uses)}, objects)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from functools import lru_cache
 from typing import Final
 
@@ -37,7 +38,9 @@ _HOSTNAMES: Final = (
 _HOSTNAME: Final = re.compile("|".join(f"({form})(?![0-9A-Za-z])" for form, _ in _HOSTNAMES))
 
 
-def summarize_user_activity(usage: stored.Usage, objects: VhostObjects) -> ObservedActivity:
+def summarize_user_activity(
+    usage: stored.Usage, refusals: Iterable[stored.Refusal], objects: VhostObjects
+) -> ObservedActivity:
     """Summarize a user's recorded activity in one vhost as the input for a permission suggestion."""
     events, blind_spots = usage.coverage[UsageSource.EVENTS], {spot.code for spot in usage.blind_spots}
     is_seen = usage.last_seen_ms is not None and usage.last_seen_ms >= usage.since_ms
@@ -49,6 +52,7 @@ def summarize_user_activity(usage: stored.Usage, objects: VhostObjects) -> Obser
         has_gaps=bool(events.gaps),
         saw_startup=bool(usage.clients) and "no_start" not in blind_spots,
         has_short_channels="short_channels" in blind_spots,
+        refused=tuple((one.operation, one.name) for one in refusals if one.kind in {"queue", "exchange"}),
         products=frozenset(client.library for client in usage.clients),
         saw_traffic=bool(usage.coverage[UsageSource.CHANNELS].reliable_coverage_duration_ms)
         and not blind_spots & _UNSAMPLED,

@@ -33,7 +33,9 @@ GENERATED: Final = Reason("observed", "Names with a hostname or ID that changes 
 CONSUMED: Final = Reason("observed", "Queues that the application reads")
 PUBLISHED: Final = Reason("observed", "Exchanges that the application publishes to")
 DECLARED: Final = Reason("observed", "Objects that the application declares or binds")
+REFUSED: Final = Reason("observed", "The application was refused these under earlier permissions")
 
+USERNAME: Final = Reason("expected", "Objects named after the user")
 COMPANION: Final = Reason("expected", "Retry, error and other queues named after the application’s queues")
 BINDING: Final = Reason("expected", "Redeclaring and binding the application’s queues at startup")
 DEAD_LETTER: Final = Reason("expected", "Dead-letter and alternate routes of the application’s objects")

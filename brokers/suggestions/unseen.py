@@ -38,7 +38,12 @@ def find_unseen_needs(user: str, applications: Applications) -> Iterator[Need]:
         exchanges = {source for queue in own for source in objects.sources.get(queue, ())} | seen.published
         exchanges |= {objects.fallbacks[queue] for queue in own if queue in objects.fallbacks}
         unread = {one for one in _follow_routes(idle_exchanges, objects) if not applications.readers.get(one[1])}
-        destinations = _follow_routes(exchanges, objects) | unread | {("queue", name) for name in targets}
+        destinations = _follow_routes(exchanges, objects)
+        if applications.self_declared_queues[user]:
+            # If two consumers declared the same topology, the first one to start would have created both queues.
+            destinations -= {("queue", name) for names in applications.self_declared_queues.values() for name in names}
+            destinations |= _follow_routes(seen.published, objects)
+        destinations |= unread | {("queue", name) for name in targets}
         yield from find_binding_needs(destinations, objects, reasons.REBINDING)
     elif any(library.sends_only_to_peers and not library.binds_targets for library in applications.libraries[user]):
         yield from list_name_needs((CONFIGURE,), reasons.TARGET, _find_direct_targets(user, applications))

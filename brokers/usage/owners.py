@@ -15,7 +15,7 @@ from brokers.usage.operations import UsageOperation
 # Words that mark a queue or exchange for failed or delayed messages.
 FAILURE_WORDS: Final = "dlq|dlx|DLQ|DLX|DQ|XQ|dead|delay|error|fail|parking|retry|skipped|wait"
 _FAILURE_WORD: Final = re.compile(FAILURE_WORDS)
-FAILURE_PREFIX: Final = re.compile(rf"(?:{FAILURE_WORDS})[a-z]*[._:/-]")
+_FAILURE_PREFIX: Final = re.compile(rf"(?:{FAILURE_WORDS})[a-z]*[._:/-]")
 _CREATING: Final = (UsageOperation.DECLARE, UsageOperation.BIND_TO)
 _OPERATIONS: Final = (UsageOperation.CONSUME, UsageOperation.GET, *_CREATING)
 
@@ -43,7 +43,7 @@ class QueueOwners:
             return consumers
         pollers, creators = self._find_users(UsageOperation.GET, queue), self._find_creators(queue)
         parents = list_name_prefixes(queue)[-2::-1]
-        if prefix := FAILURE_PREFIX.match(queue):
+        if prefix := _FAILURE_PREFIX.match(queue):
             parents.append(queue[prefix.end() :])
         for parent in parents:
             if users := self._find_users(UsageOperation.CONSUME, parent) or self._find_users(

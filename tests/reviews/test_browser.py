@@ -102,9 +102,9 @@ def test_user_can_complete_and_print_a_review(page: Page, place, shop_dashboard,
     assert place.row(worker, vhost) == EVERYTHING
     page.get_by_role("button", name="Apply 2 changes").click()
     expect(page.locator("h1 .badge")).to_have_text("Applied", timeout=60_000)
-    own = r"payments\.capture([._:/-].*)?"
-    write = rf"^(amq\.default|{own}|payments\.dlx|unused)$"
-    assert place.row(worker, vhost) == {"configure": rf"^({own}|payments\.dlx)$", "write": write, "read": f"^{own}$"}
+    names = ("payments.capture", "payments.dlx", "unused", "orders.export")
+    allowed = {key: tuple(filter(re.compile(text).search, names)) for key, text in place.row(worker, vhost).items()}
+    assert allowed == {"configure": names[:2], "write": names[:3], "read": names[:1]}
     assert place.row(legacy, vhost) is None
 
     page.get_by_role("link", name="Back to review").click()

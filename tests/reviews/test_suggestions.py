@@ -153,7 +153,7 @@ def test_application_keeps_its_namespace_and_error_paths_and_loses_the_rest():
     unverified = {one for part in suggestion.parts if part.basis == "unverified" for one in part.patterns}
     assert unverified == {"idle", "polled"}
     assert suggestion.is_recommended
-    assert suggestion.observed_only["configure"] == "^(dlx|events|orders([._:/-].*)?)$"
+    assert not allows(suggestion.observed_only["configure"], "idle")
 
 
 @pytest.mark.parametrize("is_running", [True, False])
@@ -193,6 +193,22 @@ def test_error_queues_outside_the_namespace_are_kept():
 def test_temporary_queue_with_an_unrecognized_name_is_flagged():
     objects = replace(with_queues("rpc.alpha"), temporary=frozenset({"rpc.alpha"}))
     assert "temporary" in suggest(consumer("rpc.alpha", objects=objects), objects).limits
+
+
+def test_publisher_keeps_its_username_and_what_it_was_refused():
+    row = PermissionRow("checkout", "shop", ".*", ".*", ".*")
+    suggestion = suggest(
+        publisher("audit"), row=row, others={"checkout": publisher("events", refused=(("basic.publish", "audit"),))}
+    )
+    assert [access(suggestion, name) for name in ("checkout.failed", "audit")] == ["cwr", "cw"]
+
+
+def test_old_broker_separates_consumers_that_each_created_their_queue():
+    sources = {("queue", name): frozenset({"events"}) for name in ("orders", "mail")}
+    app, mailer = (evidence(use("declare", *queue), use("consume", *queue)) for queue in sources)
+    objects = replace(SHOP, sources=sources, reports_rebinding=False)
+    assert access(suggest(app, objects, others={"mailer": mailer}), "mail") == ""
+    assert access(suggest(consumer("orders"), objects, others={"mailer": mailer}), "mail") == "cw"
 
 
 def test_common_prefix_is_not_a_namespace():
@@ -281,7 +297,7 @@ def test_short_channels_keep_only_traffic_that_nobody_accounts_for():
 
 def test_only_read_is_narrowed_without_channel_metrics():
     seen = consumer("orders", saw_traffic=False, first_seen_ms=10 * DAY_MS, last_seen_ms=90 * DAY_MS)
-    assert suggest(seen).patterns == {"read": "^(events|orders([._:/-].*)?|polled)$"}
+    assert [access(suggest(seen), name) for name in ("events", "polled", "mail")] == ["cwr", "cwr", "cw"]
     actions = [suggest(seen, replace(SHOP, counted_since_ms=day * DAY_MS)).action for day in (9, 55, 89)]
     assert actions == ["narrow", "narrow", "keep"]
 

@@ -29,7 +29,9 @@ from tests.support.pages import signed_in
 MINUTE_MS = 60_000
 
 OWN = "orders([._:/-].*)?"
-SUGGESTED = {"configure": f"^{OWN}$", "write": rf"^(amq\.default|{OWN})$", "read": f"^{OWN}$"}
+PREFIX = "(dead|delay|dlq|dlx|error|failed|retry)[._:/-]"
+SUGGESTED = dict.fromkeys(("configure", "read"), f"^({PREFIX}{OWN}|{OWN})$")
+SUGGESTED["write"] = rf"^({PREFIX}{OWN}|amq\.default|{OWN})$"
 
 
 class Reviewer:
