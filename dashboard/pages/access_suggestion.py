@@ -54,10 +54,15 @@ def show_permission_suggestion(request: HttpRequest, broker_id: int) -> HttpResp
         "doubt": describe_missing_evidence(snapshot),
         "limits": describe_usage_data_limitations(snapshot),
     }
-    if rights.has_role(Role.ADMINISTRATOR, broker_id) and snapshot.suggestion.action != "keep":
-        edit = {"operation": "set_permissions", **snapshot.permissions, **snapshot.suggestion.patterns}
-        edit = edit if snapshot.suggestion.patterns else {"operation": "clear_permissions"}
-        context["edit_query"] = urlencode({**edit, "user": user, "vhost": vhost})
+    if rights.has_role(Role.ADMINISTRATOR, broker_id):
+        suggestion, target = snapshot.suggestion, {"user": user, "vhost": vhost}
+        edit = {"operation": "set_permissions", **target, **snapshot.permissions, **suggestion.patterns}
+        if suggestion.action != "keep":
+            context["edit_query"] = urlencode(
+                edit if suggestion.patterns else {"operation": "clear_permissions", **target}
+            )
+        if suggestion.observed_only:
+            context["strict_query"] = urlencode(edit | suggestion.observed_only)
     return render(request, "reviews/suggestion.html", context)
 
 
