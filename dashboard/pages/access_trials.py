@@ -68,7 +68,7 @@ def allow_operation(request: HttpRequest, broker_id: int, trial_id: int) -> Http
         if acting.allow_operation(get_request_actor(request), trial, request.POST.get("key", "")) is None:
             messages.success(request, "The user keeps its access. No changes are left, so the trial has ended.")
             return redirect("pages:access_trials", broker_id)
-        messages.success(request, "The plan now allows this operation.")
+        messages.success(request, "The plan now allows the user’s listed operations on this object.")
     except ActionRefusedError as error:
         messages.warning(request, str(error))
     return redirect("pages:access_trial", broker_id, trial_id)

@@ -54,6 +54,9 @@ def narrow(shop, **patterns):
 def test_trial_reports_only_what_it_has_seen(shop):
     shop.observe(shop.worker, "consume", "queue", "before-the-trial")
     trial = RunningTrial(shop, narrow(shop, read="^orders$"))
+    Trial.objects.update(rabbitmq="3.10.8")
+    assert "rebinding" in trial.limits()
+    Trial.objects.update(rabbitmq="3.12.0")
     assert trial.get("outcome") == "nothing_observed"
     shop.observe(shop.worker, "consume", "queue", "orders")
     assert (trial.get("outcome"), trial.limits()) == ("incomplete", {"not_restarted", "not_run", "unreported"})
@@ -192,3 +195,10 @@ def test_refresh_does_not_restore_removed_access(shop):
     shop.place.real.api("DELETE", f"permissions/{shop.vhost}/{shop.worker}")
     assert b"was removed during the trial" in trial.api.call("POST", f"{trial.path}/refresh").content
     assert Plan.objects.count() == 1
+
+
+def test_one_click_allows_a_declaration_with_a_dead_letter_exchange(shop):
+    trial = RunningTrial(shop, narrow(shop, configure="^orders$", read="^orders$"))
+    for operation in ("declare", "forward_from"):
+        shop.observe(shop.worker, operation, "queue", "wait")
+    assert (trial.allow("wait"), trial.get("refusals")) == (200, [])

@@ -10,7 +10,7 @@ from brokers.access.plans.edits import Edit
 from brokers.access.plans.plan_runner import PlanError, require_up_to_date_plan
 from brokers.access.plans.plan_storage import create_access_plan, load_plan_edits
 from brokers.access.records import RecordKind
-from brokers.access.trials.results import TrialRefusal
+from brokers.access.trials.results import TrialRefusal, read_trial_results
 from brokers.suggestions.observed import build_observed_operation
 from brokers.suggestions.patterns import (
     escape_literal_name,
@@ -36,7 +36,15 @@ def create_plan_that_allows(trial: Trial, refusal: TrialRefusal, member: str) ->
         edits = tuple(edit for edit in edits if edit.user != step.user)
         is_empty = not plan.steps.exclude(user=step.user).exists()
     else:
-        after = step.after and {**step.after, refusal.use.permission: _extend_pattern(trial, refusal)}
+        # One declaration can require several permissions on its object.
+        listed = read_trial_results(trial).refusals
+        related = {
+            one.use.permission: one
+            for one in listed
+            if (one.step, one.use.kind, one.use.name) == (step, refusal.use.kind, refusal.use.name)
+        }
+        related[refusal.use.permission] = refusal
+        after = step.after and step.after | {name: _extend_pattern(trial, one) for name, one in related.items()}
         target = after or step.before or {}
         others = (edit for edit in edits if not _changes_only(edit, step))
         edits = (*others, Edit("set_permissions", user=step.user, vhost=step.vhost, **target))

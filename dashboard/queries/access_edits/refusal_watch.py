@@ -42,4 +42,6 @@ def check_refusal_watch(plan: Plan, member: str) -> RefusalWatch:
         )
     if channels and not settings.PUBLIC_URL:
         warnings.append("Notifications have no Undo link until WARREN_TRUSTED_ORIGINS is set.")
+    if any(entry.snapshot.suggestion.is_tentative for entry in plan.review_entries.all()):
+        warnings.append("Warren has too little evidence to recommend some of these changes.")
     return RefusalWatch(names, warnings)

@@ -69,7 +69,7 @@ def _iter_source_gaps(trial: Trial) -> Iterator[TrialLimit]:
 
 def _iter_user_gaps(trial: Trial, results: TrialResults) -> Iterator[TrialLimit]:
     if idle := results.idle_users:
-        yield TrialLimit("idle", f"The needs of {_format_names(idle)}: no operations were observed.")
+        yield TrialLimit("idle", f"No operations were observed for {_format_names(idle)}.")
     sign_ins = Observation.objects.filter(
         broker_id=trial.plan.broker_id, operation=UsageOperation.SIGN_IN, last_ms__gte=trial.started_ms
     )
