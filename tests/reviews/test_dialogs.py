@@ -26,6 +26,7 @@ def test_editing_permissions_makes_a_suggestion_outdated(shop):
     ana.apply(plan)
     undo = ana.api.call("POST", f"{ana.access}/plans/{plan.json()['id']}/undo")
     ana.apply(undo)
+    assert "Applied, then undone" in signed_in(ana.user).get(f"{ana.path}/report").text
     ana.apply(ana.api.call("POST", f"{ana.access}/plans/{undo.json()['id']}/undo"))
     assert "no suggestion until the review is refreshed" in str(ana.entries()[shop.worker])
     ana.post("refresh")

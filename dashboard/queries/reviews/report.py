@@ -141,6 +141,8 @@ class Report(msgspec.Struct, frozen=True):
     omitted_changes: int
     refusals: list[ReportRefusal] | None = None
     members_sha256: str = ""
+    # The users whose permission changes were undone during the review.
+    undone_users: tuple[str, ...] = ()
 
 
 def build_report(
@@ -206,7 +208,14 @@ def build_report(
         omitted_changes=omitted,
         refusals=list_refusals_after_changes(review),
         members_sha256=hashlib.sha256(review.members.encode()).hexdigest() if review.members else "",
+        undone_users=_list_undone_users(review),
     )
+
+
+def _list_undone_users(review: Review) -> tuple[str, ...]:
+    rows = AccessChange.objects.filter(broker=review.broker, at_ms__gte=review.started_ms, plan__undo_of__isnull=False)
+    undone = set(rows.values_list("user", "vhost")).intersection(review.entries.values_list("user", "vhost"))
+    return tuple(sorted({user for user, _ in undone}))
 
 
 def list_refusals_after_changes(review: Review) -> list[ReportRefusal]:

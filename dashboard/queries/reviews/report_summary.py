@@ -81,6 +81,8 @@ def _describe_decisions(report: Report) -> Iterator[Statement]:
                 pending = sum(not entry.applied_ms for entry in entries)
                 text += f" {format_quantity(pending, 'change')} not applied yet." if pending else " Applied."
             yield Statement(f"{label}:", text)
+    if report.undone_users:
+        yield Statement("Applied, then undone:", f"changes for {_count_users(report.undone_users)}.")
 
 
 def _describe_findings(findings: Sequence[ReportFinding] | None) -> Statement:
@@ -119,7 +121,7 @@ def _describe_risks(report: Report) -> Iterator[Statement]:
             text += (
                 f" The usage data ends {format_observed_time(report.until_ms - max(applied))} after the last change."
             )
-        yield Statement("No refusals seen.", text)
+        yield Statement("No open refusals.", text)
     else:
         yield Statement("Refusals are unknown.", "Warren didn’t receive the broker log.")
     accepted = " ".join(f"{title}: {count:,}." for title, count in Counter(one.title for one in report.risks).items())
