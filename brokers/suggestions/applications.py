@@ -14,7 +14,7 @@ from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, PermissionRow
 from brokers.suggestions.evidence import ObservedActivity
 from brokers.suggestions.patterns import list_example_names
 from brokers.suggestions.vhost_objects import Resource, VhostObjects
-from brokers.usage.owners import QueueOwners
+from brokers.usage.owners import FAILURE_WORDS, QueueOwners
 
 
 class Applications:
@@ -66,10 +66,15 @@ class Applications:
 
     @cached_property
     def idle_error_queues(self) -> list[Resource]:
-        """The queues that nobody was seen using or binding, behind exchanges that nobody was seen publishing to."""
+        """The queues that nobody was seen using or binding, on unused routes whose names suggest error handling."""
         objects = self.objects
         exchanges = (self.unclaimed & objects.exchanges) - objects.policy_exchanges - objects.published
-        bound = {one for name in exchanges for one in objects.destinations.get(name, ())}
+        bound = {
+            one
+            for name in exchanges
+            for one in objects.destinations.get(name, ())
+            if re.search(FAILURE_WORDS, f"{name} {one[1]}")
+        }
         return [one for one in bound if one[1] in self.unclaimed and not self.owners.find_owners(one[1])]
 
     @cached_property

@@ -179,15 +179,17 @@ def test_idle_queue_is_lost_if_only_another_users_permissions_name_it():
 
 
 def test_error_queues_outside_the_namespace_are_kept():
-    objects = replace(SHOP, queues=SHOP.queues | {"dlq.mail"}, sources={("queue", "polled"): frozenset({"idle"})})
+    objects = replace(
+        SHOP, queues=SHOP.queues | {"dlq.mail", "failures"}, sources={("queue", "failures"): frozenset({"idle"})}
+    )
     suggestion = suggest(consumer("orders"), objects)
-    assert [access(suggestion, name) for name in ("dlq.orders", "dlq.mail", "idle", "polled")] == [
+    assert [access(suggestion, name) for name in ("dlq.orders", "dlq.mail", "idle", "failures")] == [
         "cwr",
         "",
         "cwr",
         "cw",
     ]
-    assert access(suggest(consumer("orders"), replace(objects, policy_exchanges=frozenset({"idle"}))), "polled") == ""
+    assert access(suggest(consumer("orders"), replace(objects, policy_exchanges=frozenset({"idle"}))), "failures") == ""
 
 
 def test_temporary_queue_with_an_unrecognized_name_is_flagged():
