@@ -101,6 +101,8 @@ def find_unbalanced_queues(readings: Sequence[Reading]) -> Flags:
     This check covers all queues, so it goes through the readings without copying them.
     """
     slots = readings[-1].slots
+    if not len(slots):
+        return np.zeros(0, dtype=bool)
     low, high, least_step, previous = np.full((4, 2, len(slots)), np.nan)
     for balances in align_queues(((one.slots, one.balances) for one in readings), slots):
         np.fmin(low, balances, out=low)
