@@ -118,6 +118,7 @@ def review_detail(request: HttpRequest, broker_id: int, review_id: int) -> HttpR
             for one in page
         ],
         "decisions": Decision.choices,
+        "refused_users": _format_refused_users(review) if rights.has_role(Role.OPERATOR, broker_id) else "",
         "trial": find_running_trial(review),
         "events": review.coverage.sources["events"],
         "coverage": formats.format_percent(min(review.coverage.sources["events"].share, 1)),
@@ -261,7 +262,6 @@ def _confirm_review_action(
         else:
             messages.success(request, f"Review {name}d.")
             return redirect(success_url)
-    refused = sorted({one.user for one in list_refusals_after_changes(review)}) if name == "close" else []
     return _render_form(
         request,
         name,
@@ -269,8 +269,13 @@ def _confirm_review_action(
         broker=review.broker,
         review=review,
         obstacle=explain_why_not_closable(review),
-        refused_users=format_truncated_list([f"“{user}”" for user in refused[:5]], len(refused)),
+        refused_users=_format_refused_users(review) if name == "close" else "",
     )
+
+
+def _format_refused_users(review: Review) -> str:
+    refused = [] if review.is_closed else sorted({one.user for one in list_refusals_after_changes(review)})
+    return format_truncated_list([f"“{user}”" for user in refused[:5]], len(refused))
 
 
 def _get_post_data(request: HttpRequest) -> dict[str, str] | None:

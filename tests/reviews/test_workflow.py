@@ -219,7 +219,8 @@ def test_a_refusal_is_raised_by_the_next_check_and_shown_when_closing_the_review
     assert "refused access" not in client.get(f"{ana.path}/close").text
     shop.observe(shop.worker, "refused", "exchange", "billing.retry", at_ms=(refused_ms := now_ms()))
     assert list_refusal_starts(15) == list_refusal_starts(15) == [refused_ms]
-    assert f"refused access for <bdi>“{shop.worker}”" in client.get(f"{ana.path}/close").text
+    for path in (ana.path, f"{ana.path}/close"):
+        assert f"refused access for <bdi>“{shop.worker}”" in client.get(path).text
     assert ana.post("close").json()["state"] == "closed"
     assert [one["name"] for one in ana.api.get(f"{ana.path}/report")["refusals"]] == ["billing.retry"]
     for query in ("", "?format=csv&table=findings"):
