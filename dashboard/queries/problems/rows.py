@@ -135,6 +135,12 @@ class ProblemRow:
         return self.links[0] if self.links and self.links[0][0].endswith("…") else None
 
     @property
+    def fix_label(self) -> str:
+        """A one-word label for `fix_link`. An action that may change nothing isn't called a fix."""
+        labels = {"Undo…": "Undo…", "Edit…": "Edit…", "Suggest permissions…": "Review…", "Accept risk…": "Accept…"}
+        return labels.get(self.links[0][0], "Fix…")
+
+    @property
     def detail_live_update_key(self) -> str:
         """The key that identifies the row's detail text in live updates."""
         return f"page.need.{self.key}.why"
