@@ -90,7 +90,7 @@ def test_user_can_complete_and_print_a_review(page: Page, place, shop_dashboard,
     choose(legacy, "Remove")
     save("The migration finished in July.", 3)
     for width in (360, 1440):
-        page.set_viewport_size({"width": width, "height": 900})
+        page.set_viewport_size({"width": width, "height": 1150})
         page.screenshot(path=tmp_path / f"review-{width}.png", full_page=True)
     violations += find_axe_violations(page)
     page.get_by_role("button", name="Actions").click()

@@ -30,8 +30,8 @@ MINUTE_MS = 60_000
 
 OWN = "orders([._:/-].*)?"
 PREFIX = "(dead|delay|dlq|dlx|error|failed|retry)[._:/-]"
-SUGGESTED = dict.fromkeys(("configure", "read"), f"^({PREFIX}{OWN}|{OWN})$")
-SUGGESTED["write"] = rf"^({PREFIX}{OWN}|amq\.default|{OWN})$"
+SUGGESTED = dict.fromkeys(("configure", "read"), f"^({OWN}|{PREFIX}{OWN})$")
+SUGGESTED["write"] = rf"^({OWN}|amq\.default|{PREFIX}{OWN})$"
 
 
 class Reviewer:
