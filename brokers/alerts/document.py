@@ -3,19 +3,29 @@
 from __future__ import annotations
 
 import difflib
-import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Annotated, Any
 
-from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, PlainSerializer, model_validator
+from pydantic import (
+    AfterValidator,
+    BaseModel,
+    BeforeValidator,
+    ConfigDict,
+    Field,
+    PlainSerializer,
+    ValidationInfo,
+    model_validator,
+)
 
 from brokers.alerts.compiled_rule import STALENESS, is_alertable_metric
-from brokers.alerts.durations import format_rule_duration, parse_duration_seconds
 from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, NAME_LENGTH, AlertSeverity, Rule
 from brokers.alerts.problems import PROBLEMS
 from brokers.lag.state import ConsumerState
 from brokers.metrics.registry import get_metric_definition, list_metric_names
 from brokers.series.metrics import Kind
+from brokers.units.durations import format_rule_duration, parse_duration_seconds
+from brokers.units.numbers import format_number
+from brokers.units.quantities import parse_quantity
 from brokers.usual.read import has_usual_range
 
 STATES = tuple(state.name.lower() for state in ConsumerState)
@@ -43,22 +53,45 @@ def _parse_state(name: str) -> str:
     return state
 
 
-def _reject_boolean(value: object) -> object:
-    """Reject `above: yes`, which YAML parses as true and pydantic would convert to 1."""
-    if isinstance(value, bool):
-        raise ValueError("Enter a number, not yes, no, true or false.")
-    return value
-
-
 # Free disk space is measured as a multiple of its limit.
-_MAY_EXCEED_ONE = {"disk_margin"}
-_THRESHOLDS = {"above", "below", "clear"}
-_PERCENT = re.compile(r"\s*(\d+(?:\.\d+)?)\s*%\s*")
+MAY_EXCEED_ONE = {"disk_margin"}
+_THRESHOLDS = ("above", "below", "clear")
+_RATIO_METRICS = {
+    "disk_free": "disk_margin (free space relative to RabbitMQ's limit, not to the disk)",
+    "memory_used": "memory_share",
+    "fd_used": "fd_share",
+    "processes_used": "processes_share",
+    "unacked": "prefetch_used",
+    "redeliver_rate": "redeliver_ratio",
+}
 
 
-def _parse_percentage(value: object) -> object:
-    match = _PERCENT.fullmatch(value) if isinstance(value, str) else None
-    return float(match[1]) / 100 if match else value
+def get_metric_unit(kind: Kind, name: str) -> str:
+    """Return a metric's unit.
+
+    A metric without a definition, such as the age of a broker's data, is assumed to be in seconds.
+    """
+    if (kind, name) in PROBLEMS:
+        return "flag"
+    spec = get_metric_definition(kind, name)
+    return spec.unit if spec else "s"
+
+
+def _parse_threshold(value: object, info: ValidationInfo) -> object:
+    """Parse a threshold in the unit of the rule's metric."""
+    # Earlier releases stored numbers of any size. Those get a warning, so that their rules still load.
+    if isinstance(value, float):
+        return value
+    kind, measure = info.data.get("kind"), info.data.get("measure", "")
+    # Without a metric there is no unit, and the metric's own error is reported.
+    if value is None or kind is None or "usual" not in info.data or not is_alertable_metric(kind, measure):
+        return None
+    try:
+        return float(parse_quantity(value, "ratio" if info.data["usual"] else get_metric_unit(kind, measure)))
+    except ValueError as error:
+        if isinstance(value, str) and "%" in value and measure in _RATIO_METRICS and not info.data["usual"]:
+            raise ValueError(f"{error} For a percentage, use the metric {_RATIO_METRICS[measure]}.") from None
+        raise
 
 
 def _sort_states(names: Iterable[str]) -> list[str]:
@@ -78,6 +111,11 @@ Duration = Annotated[
     BeforeValidator(lambda value: round(parse_duration_seconds(value) * 1000)),
     PlainSerializer(format_rule_duration, return_type=str),
     Field(json_schema_extra={"type": "string", "default": "0s", "examples": ["5m"]}),
+]
+Threshold = Annotated[
+    float | None,
+    Field(allow_inf_nan=False, description="A number in the metric's unit, or text such as 10k, 5m, 5 GB or 80%."),
+    BeforeValidator(_parse_threshold, json_schema_input_type=float | str | None),
 ]
 ChannelNames = Annotated[
     list[Annotated[Line, Field(max_length=200)]], BeforeValidator(_wrap_in_list), Field(max_length=50)
@@ -115,26 +153,23 @@ class RuleDocument(BaseModel):
     vhost: Annotated[Line, Field(max_length=NAME_LENGTH, description="A vhost or pattern. Empty means all.")] = ""
     object: Annotated[Line, Field(max_length=NAME_LENGTH, description="A name or pattern. Empty means all.")] = ""
     dead_letters: Annotated[bool, Field(description="Dead-letter queues only.")] = False
-    above: Annotated[float | None, Field(allow_inf_nan=False), BeforeValidator(_reject_boolean)] = None
-    below: Annotated[float | None, Field(allow_inf_nan=False), BeforeValidator(_reject_boolean)] = None
+    # Thresholds are parsed by `measure`, `kind` and `usual`, so those fields come first.
+    usual: Annotated[
+        bool, Field(description="Treat above, below and clear as multiples of the usual range for this time of week.")
+    ] = False
+    above: Threshold = None
+    below: Threshold = None
     is_: Annotated[
         list[Annotated[str, AfterValidator(_parse_state)]],
         BeforeValidator(_wrap_in_list),
         AfterValidator(_sort_states),
         Field(alias="is", max_length=6, description=f"Consumer states: {', '.join(STATES)}."),
     ] = []
-    usual: Annotated[
-        bool, Field(description="Treat above, below and clear as multiples of the usual range for this time of week.")
-    ] = False
     predict: Annotated[Duration, Field(description="Fire if the threshold will be reached within this time.")] = 0
     for_: Annotated[
         Duration, Field(alias="for", description="How long the condition must hold, like 90s, 5m or 2h.")
     ] = 0
-    clear: Annotated[
-        float | None,
-        Field(allow_inf_nan=False, description="The value at which the alert resolves."),
-        BeforeValidator(_reject_boolean),
-    ] = None
+    clear: Annotated[Threshold, Field(description="The value at which the alert resolves.")] = None
     severity: Annotated[AlertSeverity, BeforeValidator(_normalize_case)] = AlertSeverity.WARNING
     notify: Annotated[ChannelNames, Field(description="Channel names. Empty means the fallback channels.")] = []
     notify_owners: Annotated[bool, Field(description="Also notify the team that owns each object.")] = False
@@ -145,14 +180,6 @@ class RuleDocument(BaseModel):
     ] = True
     note: Annotated[str, Field(max_length=4000, description="What to do, or a link to a runbook.")] = ""
     enabled: bool = True
-
-    @model_validator(mode="before")
-    @classmethod
-    def _percent(cls, fields: Any) -> Any:
-        """Convert percentage thresholds such as `80%` to fractions."""
-        if not isinstance(fields, Mapping):
-            return fields
-        return {name: _parse_percentage(value) if name in _THRESHOLDS else value for name, value in fields.items()}
 
     @model_validator(mode="after")
     def _fits(self) -> RuleDocument:
@@ -199,11 +226,7 @@ class RuleDocument(BaseModel):
         is_flag = (self.kind, self.measure) in PROBLEMS or (definition is not None and definition.unit == "flag")
         if is_flag and not self._is_threshold_valid_for_boolean_metric():
             return f"{self.measure} is 1 or 0. Use above: 0 to fire at 1, or below: 1 to fire at 0."
-        if (
-            definition is not None
-            and definition.unit == "ratio"
-            and not (self.usual or self.measure in _MAY_EXCEED_ONE)
-        ):
+        if definition is not None and definition.unit == "ratio" and not (self.usual or self.measure in MAY_EXCEED_ONE):
             too_much = next((level for level in (self.above, self.below, self.clear) if level and level > 1), None)
             if too_much is not None:
                 return f"{self.measure} is a ratio between 0 and 1. Write {too_much / 100:g} or {too_much:g}%."
@@ -276,8 +299,15 @@ def dump_rule_document(document: RuleDocument) -> dict[str, Any]:
     fields = document.model_dump(mode="json", by_alias=True, exclude_defaults=True)
     if len(fields.get("is", ())) == 1:
         fields["is"] = fields["is"][0]
-    return {name: _to_int_if_whole(value) for name, value in fields.items()}
+    return fields | {name: _dump_threshold(document, fields[name]) for name in _THRESHOLDS if name in fields}
 
 
-def _to_int_if_whole(value: object) -> object:
-    return int(value) if isinstance(value, float) and value.is_integer() and abs(value) < 2**53 else value
+def _dump_threshold(document: RuleDocument, value: float) -> float | str:
+    if value % 1 == 0:
+        return int(value) if abs(value) < 2**53 else value
+    try:
+        parse_quantity(str(value), "ratio" if document.usual else get_metric_unit(document.kind, document.measure))
+    except ValueError:
+        # In a file, 1.125 messages would be refused as ambiguous.
+        return format_number(value)
+    return value

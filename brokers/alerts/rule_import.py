@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
 from django.db import transaction
@@ -10,6 +11,7 @@ from django.db import transaction
 from brokers.alerts import rule_storage
 from brokers.alerts.document import RuleDocument, document_to_rule
 from brokers.alerts.models import Channel, Rule
+from brokers.alerts.rule_warnings import list_import_warnings
 from brokers.alerts.rules_file import Difference, FileDifference, diff_rules
 
 
@@ -32,7 +34,7 @@ def preview_rule_import(documents: Sequence[RuleDocument]) -> Difference:
     names = {document.name for document in documents}
     # Operators' rules are not expected in the file, so pruning must not delete them.
     rules = (rule for rule in Rule.objects.order_by("name") if not rule.self_service or rule.name in names)
-    return diff_rules(documents, rules)
+    return replace(diff_rules(documents, rules), warnings=list_import_warnings(documents))
 
 
 @transaction.atomic
@@ -61,4 +63,5 @@ def summarize_difference(diff: FileDifference[Any]) -> dict[str, Any]:
         "changed": {rule.name: {name: list(pair) for name, pair in fields.items()} for rule, fields in diff.changed},
         "same": diff.same,
         "others": list(diff.others),
+        "warnings": list(diff.warnings),
     }

@@ -13,6 +13,7 @@ from pydantic import ValidationError
 from brokers.alerts.document import RuleDocument, dump_rule_document, rule_to_document
 from brokers.alerts.models import Rule
 from brokers.text_encoding import FileError, decode_text, format_line_and_column
+from brokers.units.yaml_numbers import QuantityLoader
 
 # Enough for about 10,000 rules.
 LARGEST: Final = 4_000_000
@@ -46,7 +47,7 @@ class RulesFileError(Exception):
         self.problems = tuple(problems)
 
 
-class _Loader(yaml.SafeLoader):
+class _Loader(QuantityLoader):
     """A YAML loader that rejects aliases, which could expand a few lines into millions of rules."""
 
     def compose_node(self, parent: yaml.Node | None, index: int) -> yaml.Node | None:
@@ -198,6 +199,8 @@ class FileDifference(Generic[D]):
     same: int
     # Stored entries that are not in the file.
     others: tuple[str, ...]
+    # Each warning starts with the name of its entry.
+    warnings: tuple[str, ...] = ()
 
     @property
     def change_count(self) -> int:

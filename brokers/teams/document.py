@@ -8,10 +8,10 @@ from urllib.parse import urlsplit
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, model_validator
 
 from brokers.alerts.document import ChannelNames, EscalateAfter, EscalateTo, Line
-from brokers.alerts.durations import format_rule_duration, parse_duration_seconds
 from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, NAME_LENGTH
 from brokers.libraries.work_patterns import WorkPattern
 from brokers.teams.models import URL_LENGTH, Team
+from brokers.units.durations import format_rule_duration, parse_duration_seconds
 
 # The filter value for queues without an owner.
 NO_TEAM = "(none)"

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
 from django.db import transaction
 
 from brokers.alerts.rules_file import FileDifference, compare_documents, dump_documents, read_documents
+from brokers.registry.pattern_check import PatternCheck
 from brokers.teams import storage
 from brokers.teams.document import TeamDocument, dump_team_document, team_to_document
 from brokers.teams.models import Team
+from brokers.teams.pattern_warnings import list_pattern_warnings
 
 
 def read_teams(data: bytes) -> list[TeamDocument]:
@@ -44,7 +47,9 @@ def preview_team_import(documents: Sequence[TeamDocument]) -> FileDifference[Tea
     for document in documents:
         if document.members is None and document.name in stored:
             del stored[document.name]["members"]
-    return compare_documents(documents, stored, dump_team_document)
+    check = PatternCheck()
+    warnings = (f"{team.name}: {text}" for team in documents for text in list_pattern_warnings(team.queues, check))
+    return replace(compare_documents(documents, stored, dump_team_document), warnings=tuple(warnings))
 
 
 @transaction.atomic

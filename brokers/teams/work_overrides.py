@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from brokers.alerts.durations import parse_duration_seconds
 from brokers.lag.pace_store import save_overrides
 from brokers.lag.work_hints import WorkOverride
 from brokers.libraries.work_patterns import WorkPattern
@@ -12,6 +11,7 @@ from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
 from brokers.teams.models import QueueProfile, Team
 from brokers.teams.patterns import PatternMatcher, QueuePattern
+from brokers.units.durations import parse_duration_seconds
 
 
 def apply_work_overrides(brokers: Iterable[Broker]) -> None:

@@ -47,6 +47,7 @@ class RuleFileChanges(Schema):
     changed: dict[str, dict[str, list[Any]]] = Field(description="The old and new value, by rule name and field.")
     same: int = Field(description="The number of unchanged rules.")
     others: list[str] = Field(description="Rules that are not in the file. `prune` deletes them.")
+    warnings: list[str] = Field(description="Patterns that match nothing, and thresholds that can never fire.")
 
 
 class RuleFileRules(Schema):

@@ -7,7 +7,7 @@ from argparse import Namespace
 from typing import Final
 
 from brokers import clock
-from brokers.alerts.durations import parse_duration_seconds
+from brokers.units.durations import parse_duration_seconds
 from dashboard.cli.client import Client
 from dashboard.cli.output import CliError, print_json, print_line, print_to_stderr, read_file, write_file
 from dashboard.cli.reports import convert_rules_to_json, describe_backtest, describe_changes_from_file

@@ -11,13 +11,20 @@ from django.http import QueryDict
 from django.urls import reverse_lazy
 
 from brokers.alerts.compiled_rule import STALENESS, is_alertable_metric
-from brokers.alerts.document import STATE_MEASURE, STATES, RuleDocument, document_to_rule, rule_to_document
-from brokers.alerts.durations import format_rule_duration, parse_duration_seconds
+from brokers.alerts.document import (
+    STATE_MEASURE,
+    STATES,
+    RuleDocument,
+    document_to_rule,
+    get_metric_unit,
+    rule_to_document,
+)
 from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, AlertSeverity, Rule
 from brokers.alerts.recurring import can_mute_as_recurring
 from brokers.alerts.rules_file import get_field_errors
 from brokers.clock import MINUTE_MS
 from brokers.series.metrics import Kind
+from brokers.units.durations import format_rule_duration, parse_duration_seconds
 from brokers.usual.read import has_usual_range
 from dashboard.accounts.rights import Role
 from dashboard.formats import format_display_name
@@ -32,7 +39,6 @@ from dashboard.queries.alerts.thresholds import (
     ThresholdUnit,
     build_metric_choices,
     get_default_metric,
-    get_metric_unit,
     get_threshold_unit,
 )
 

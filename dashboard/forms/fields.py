@@ -11,7 +11,7 @@ from typing import Any
 from django import forms
 from django.utils import timezone
 
-from brokers.alerts.durations import format_rule_duration, parse_duration_seconds
+from brokers.units.durations import format_rule_duration, parse_duration_seconds
 from dashboard.charts.chart_url import normalize_timestamp
 from dashboard.ids import parse_whole_number
 

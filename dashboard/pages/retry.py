@@ -13,13 +13,13 @@ from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods
 
 from brokers import clock
-from brokers.alerts.durations import parse_duration_seconds
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.topology.graph import Node
 from brokers.topology.layout import Layout, Position
 from brokers.topology.reading import fetch_topology, get_recent_topology
 from brokers.topology.retry import RetryPlan, RetryRefusedError, plan_retry
+from brokers.units.durations import parse_duration_seconds
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import describe_missing_role, get_broker_or_404, require_vhost_access
 from dashboard.accounts.operation_permissions import can_run_operation

@@ -58,7 +58,7 @@ def test_rules_file_tolerates_encodings_and_formatting(saved: bytes) -> None:
     [
         ("- name: x\n  measure: time_lagg\n  above: 1", "Did you mean time_lag"),
         ("- name: x\n  measure: ready", "Set exactly one condition"),
-        ("- name: x\n  measure: ready\n  above: many", "above: Enter a number."),
+        ("- name: x\n  measure: ready\n  above: many", "above: Enter a number, such as"),
         ("- name: x\n  measure: ready\n  above: yes", "above: Enter a number, not yes, no, true or false."),
         ("- name: x\n  kind: node\n  measure: memory_alarm\n  above: 1", "memory_alarm is 1 or 0. Use above: 0"),
         ("- name: x\n  kind: node\n  measure: running\n  below: 0", "running is 1 or 0. Use above: 0"),

@@ -12,11 +12,11 @@ from brokers.alerts import rule_import
 from brokers.alerts.backtest import SimulatedAlert, run_backtest
 from brokers.alerts.compiled_rule import compile_rule
 from brokers.alerts.document import RuleDocument, document_to_rule
-from brokers.alerts.durations import parse_duration_seconds
 from brokers.alerts.models import Rule
 from brokers.alerts.rules_file import Difference, dump_rules, read_rules
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
+from brokers.units.durations import parse_duration_seconds
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.actions import alert_rules as acting
 from dashboard.api.schemas import format_timestamp, serialize_number_or_infinity

@@ -7,12 +7,12 @@ import math
 import numpy as np
 
 from brokers.alerts.condition import get_window_ms
+from brokers.alerts.document import get_metric_unit
 from brokers.alerts.models import Rule
 from brokers.series.metrics import Kind
 from brokers.usual.method import NOISE_FLOORS
 from brokers.usual.read import get_usual_ranges_for_one_object, has_usual_range
 from dashboard import formats
-from dashboard.queries.alerts.thresholds import get_metric_unit
 from dashboard.queries.alerts.words import format_metric_value
 
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 
 from brokers.alerts.backtest import SimulatedAlert, run_backtest
 from brokers.alerts.compiled_rule import CompiledRule, compile_rule
+from brokers.alerts.document import get_metric_unit
 from brokers.alerts.models import Rule
 from brokers.alerts.selection import find_matching_object_ids
 from brokers.by_broker import BrokerCache
@@ -24,7 +25,7 @@ from dashboard.formats import format_display_name
 from dashboard.queries.alerts.firing import format_alert_value
 from dashboard.queries.alerts.rule_chart import RuleChart
 from dashboard.queries.alerts.rule_descriptions import format_object_count
-from dashboard.queries.alerts.thresholds import format_axis_label, get_metric_unit, round_threshold
+from dashboard.queries.alerts.thresholds import format_axis_label, round_threshold
 from dashboard.queries.alerts.worst_object import build_object_chart, choose_object_for_backtest_chart
 
 SPANS = {

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from brokers.alerts.compiled_rule import STALENESS, CompiledRule
+from brokers.alerts.document import get_metric_unit
 from brokers.alerts.problems import PROBLEMS
 from brokers.metrics.registry import Form, get_metric_definition, list_metrics
 from brokers.series.metrics import Kind
@@ -72,17 +73,6 @@ _SCALES = {
 
 # The scales for usual-range rules, by comparison direction.
 USUAL_SCALES = {"above": ThresholdUnit("× usual", default=3), "below": ThresholdUnit("% of usual", 100, 0.1)}
-
-
-def get_metric_unit(kind: Kind, name: str) -> str:
-    """Return a metric's unit.
-
-    A metric without a definition, such as the age of a broker's data, is assumed to be in seconds.
-    """
-    if (kind, name) in PROBLEMS:
-        return "flag"
-    spec = get_metric_definition(kind, name)
-    return spec.unit if spec else "s"
 
 
 def get_threshold_unit(kind: Kind, name: str) -> ThresholdUnit:

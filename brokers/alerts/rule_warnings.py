@@ -1,0 +1,53 @@
+"""Warns about valid rules that can't work as intended: patterns that match nothing, and impossible thresholds."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from brokers.alerts.document import MAY_EXCEED_ONE, RuleDocument, get_metric_unit
+from brokers.registry.pattern_check import PatternCheck
+from brokers.units.numbers import LARGEST
+
+_SIGNED: Final = {"growth", "confirm_gap"}
+# Memory can exceed its watermark, and ratios of separately sampled values can exceed 100% for a moment.
+_AT_MOST_ONE: Final = {"capacity", "fd_share", "processes_share", "failure_ratio", "redeliver_ratio"}
+_NODE_SIZES: Final = {"disk_free", "disk_limit", "memory_used", "memory_limit"}
+
+
+def list_import_warnings(documents: Iterable[RuleDocument]) -> tuple[str, ...]:
+    """Return the warnings for several rules, each starting with its rule's name."""
+    check = PatternCheck()
+    return tuple(f"{rule.name}: {warning}" for rule in documents for warning in list_rule_warnings(rule, check))
+
+
+def list_rule_warnings(rule: RuleDocument, check: PatternCheck | None = None) -> list[str]:
+    """Return a rule's warnings. Show them only to a user who may view the rule."""
+    unmatched = (check or PatternCheck()).find_warning(rule.kind, rule.broker, rule.vhost, rule.object, entry="rule")
+    return [warning for warning in (unmatched, find_threshold_warning(rule)) if warning]
+
+
+def find_threshold_warning(rule: RuleDocument) -> str:
+    """Return a warning if the threshold can never be crossed or was probably meant in another unit, or else ""."""
+    is_above, level = rule.above is not None, rule.above if rule.above is not None else rule.below
+    if level is None or rule.usual:
+        return ""
+    unit, outcome = get_metric_unit(rule.kind, rule.measure), "always fires" if is_above else "can never fire"
+    if abs(level) > LARGEST:
+        return f"{rule.measure} never reaches {level:g}. Write a realistic threshold."
+    # A forecast can reach zero, or pass 100%.
+    if not rule.predict:
+        if rule.measure not in _SIGNED and (level < 0 or (level == 0 and not is_above)):
+            return f"This rule {outcome}, because {rule.measure} is never below 0. Raise the threshold."
+        if rule.measure in _NODE_SIZES and 0 < level <= 10_000:
+            return (
+                f"This rule {outcome} in practice, because its threshold is {level:g} bytes. Write a size such as 5 GB."
+            )
+        if is_above and level == 1 and rule.measure in _AT_MOST_ONE:
+            return f"This rule can never fire, because {rule.measure} is never above 100%. Lower the threshold."
+    if unit == "ratio" and level > 1 and rule.measure not in MAY_EXCEED_ONE:
+        outcome = "can never fire" if is_above else "always fires"
+        return f"This rule {outcome}, because its threshold is {level:,.0%}. Write {level:g}%."
+    if unit in {"messages", "offsets", "count", "bytes"} and 0 < level < 1:
+        return f"The threshold is {level:g}, not {level * 100:g}%: {rule.measure} is not a ratio. Write a whole number."
+    return ""

@@ -1,0 +1,89 @@
+"""Name patterns are globs: `*` matches any text, `?` one character, and `[abc]` one of a set."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator
+from fnmatch import translate
+from typing import Final
+
+_REGEX_SIGNS: Final = re.compile(r"\A\^|\$\Z|\.[*+]|[|\\]|\][+{]")
+_GROUP: Final = re.compile(r"\((?:\?:)?([^()]*)\)(?![*+?{])")
+_BRACES: Final = re.compile(r"\{([^{}]*,[^{}]*)\}")
+_TOKEN: Final = re.compile(r"(\\.|\[[^\]]+\]|.)([*+]\??)?", re.DOTALL)
+_MOST_GLOBS: Final = 8
+
+
+def filter_names(pattern: str, names: Collection[str]) -> Iterator[str]:
+    """Yield the names that a pattern matches. An empty pattern matches every name."""
+    if pattern and not any(char in pattern for char in "*?["):
+        return iter([pattern] if pattern in names else [])
+    return filter(re.compile(translate(pattern or "*")).match, names)
+
+
+def explain_pattern_mistake(pattern: str, entry: str = "pattern") -> str:
+    """Return advice for a pattern that matches nothing, if it looks like another syntax, or else "".
+
+    The advice depends only on the pattern, so it reveals no names. `entry` is what holds one pattern, such as "rule".
+    """
+    if pattern != pattern.strip():
+        return "Remove the space at its start or end."
+    if pattern.startswith("!"):
+        return "A pattern can't exclude names. Write the names to include, with * for any text."
+    if _REGEX_SIGNS.search(pattern):
+        reason, globs = "Patterns are globs, not regular expressions.", suggest_globs(pattern)
+        # `orders.*` is also the usual way to write a glob.
+        if not pattern.startswith(".") and not _REGEX_SIGNS.search(pattern.replace(".*", "")):
+            reason = "In a glob, a period matches only a period."
+    elif "," in pattern:
+        reason = "A pattern can't list names."
+        globs = _expand_alternatives(re.sub(r" ?, ?", "|", _BRACES.sub(r"(\1)", pattern)))
+    elif "#" in pattern or "%" in pattern:
+        reason, globs = (
+            "The wildcards are * and ?.",
+            ["/" if pattern.upper() == "%2F" else re.sub("[#%]", "*", pattern)],
+        )
+    else:
+        return ""
+    quoted = ", ".join(f'"{glob}"' for glob in globs)
+    if len(globs) > 1:
+        return f"{reason} Use one {entry} for each of {quoted}."
+    return f"{reason} Use {quoted}." if globs else f"{reason} Use * for any text and ? for one character."
+
+
+def suggest_globs(expression: str) -> list[str]:
+    """Return the globs that come closest to a regular expression, or none if it is too complex.
+
+    An expression with one anchor is open at its other end, as in RabbitMQ. Without anchors, it matches whole names, as
+    in Prometheus. A single period is assumed to be a period.
+    """
+    globs = [_convert_to_glob(alternative) for alternative in _expand_alternatives(expression)]
+    return list(dict.fromkeys(globs)) if all(globs) else []
+
+
+def _expand_alternatives(expression: str) -> list[str]:
+    pending, expanded = [expression], []
+    for _ in range(8 * _MOST_GLOBS):
+        text = pending.pop(0)
+        if (group := _GROUP.search(text)) and not group[1].startswith("?"):
+            pending += [text[: group.start()] + option + text[group.end() :] for option in group[1].split("|")]
+        else:
+            expanded += filter(None, text.split("|"))
+        if not pending:
+            return list(dict.fromkeys(expanded)) if len(set(expanded)) <= _MOST_GLOBS else []
+    return []
+
+
+def _convert_to_glob(expression: str) -> str:
+    starts, ends = expression.startswith("^"), expression.endswith("$")
+    glob = "*" if ends and not starts else ""
+    for atom, repeat in _TOKEN.findall(expression.removeprefix("^").removesuffix("$")):
+        if atom in "(){}?+^$\\" or (atom[0] == "\\" and atom[1].isalnum() and atom[1] not in "dwS"):
+            return ""
+        if repeat:
+            glob += f"{atom}*" if len(atom) == 1 and atom != "." else "*"
+        elif atom[0] == "\\":
+            glob += {"d": "[0-9]", "w": "?", "S": "?", "*": "[*]", "?": "[?]", "[": "[[]"}.get(atom[1], atom[1])
+        else:
+            glob += atom.replace("[^", "[!").replace("[.]", ".")
+    return re.sub(r"\*+", "*", f"{glob}*" if starts and not ends else glob)

@@ -1,0 +1,28 @@
+"""Keeps YAML's own conversions from hiding an ambiguous number from the parsers."""
+
+from __future__ import annotations
+
+import re
+
+import yaml
+
+
+class QuantityLoader(yaml.SafeLoader):
+    """A loader that leaves `10.000` and `1:30` as text, and refuses `010`. YAML reads them as 10, 90 and 8."""
+
+
+def _construct_number(loader: QuantityLoader, node: yaml.ScalarNode) -> object:
+    text = str(loader.construct_scalar(node))
+    if ":" in text or re.fullmatch(r"[+-]?[0-9]+\.[0-9]{3}", text):
+        return text
+    if node.tag.endswith("float"):
+        return loader.construct_yaml_float(node)
+    number = loader.construct_yaml_int(node)
+    if re.fullmatch(r"[+-]?0[0-7_]+", text) and number != (decimal := int(text.replace("_", ""))):
+        problem = f"{text} is ambiguous, because YAML reads it as octal. Write {decimal} or {number}, or quote a name"
+        raise yaml.MarkedYAMLError(problem=problem, problem_mark=node.start_mark)
+    return number
+
+
+QuantityLoader.add_constructor("tag:yaml.org,2002:int", _construct_number)
+QuantityLoader.add_constructor("tag:yaml.org,2002:float", _construct_number)
