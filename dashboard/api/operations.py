@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import cache
 from typing import Any, Literal, cast
 
 from django.http import HttpRequest
@@ -17,7 +18,8 @@ from dashboard.actions import operations as acting
 from dashboard.actions import undo as undoing
 from dashboard.actions.outcome_checks import OutcomePendingError
 from dashboard.api.auth import get_api_actor, get_api_rights
-from dashboard.api.confirmation import CONFIRMATION_FIELDS, Confirmable, PreviewOut
+from dashboard.api.confirmation import CONFIRMATION_FIELDS, PreviewOut
+from dashboard.api.extra_fields import OperationBody, check_extra_fields
 from dashboard.api.openapi import build_openapi_error_response, remove_field_default
 from dashboard.api.problems import ProblemError
 from dashboard.api.schemas import reject_unknown_params
@@ -51,9 +53,10 @@ class Done(Schema):
         description="The maximum number of messages that were deleted. Null if unknown."
     )
     preview: PreviewOut | None = Field(description="Only for a dry run: what the operation would delete.")
+    warnings: list[str] = Field(description="A warning for each unknown field that was ignored.")
 
 
-class Undo(Confirmable):
+class Undo(OperationBody):
     """The operation to undo."""
 
     entry: int = Field(description="The operation's audit log entry.")
@@ -74,10 +77,12 @@ def undo_operation(request: HttpRequest, broker_id: int, body: Undo) -> Done:
     """
     reject_unknown_params(request)
     user, broker = get_api_actor(request), get_broker_or_404(get_api_rights(request), broker_id)
+    preview = cache(lambda: undoing.preview_undo(user, broker, body.entry))
+    warnings = check_extra_fields(request, body, lambda: bool(preview().losses))
     if body.dry_run:
-        return _serialize_dry_run(user, undoing.preview_undo(user, broker, body.entry))
+        return _serialize_dry_run(user, preview(), warnings)
     done = undoing.undo_audit_entry(user, broker, body.entry, body.to_consent(), in_job=False)
-    return _serialize_result(cast("acting.OperationResult", done))
+    return _serialize_result(cast("acting.OperationResult", done), warnings)
 
 
 def build_operation_schema(operation: Operation) -> type[Schema]:
@@ -94,7 +99,7 @@ def build_operation_schema(operation: Operation) -> type[Schema]:
         )
         fields[field.name] = (kind | None if usual is None else kind), info
     name = operation.name.replace(".", " ").replace("_", " ").title().replace(" ", "")
-    return create_model(name, __base__=Confirmable, __doc__=operation.says, **fields)
+    return create_model(name, __base__=OperationBody, __doc__=operation.says, **fields)
 
 
 def _register_operation_endpoint(operation: Operation) -> None:
@@ -110,12 +115,13 @@ def _register_operation_endpoint(operation: Operation) -> None:
             values.setdefault("hashing_algorithm", None)
         if "vhost" in values:
             require_vhost_access(person, broker, values["vhost"])
+        actor = get_api_actor(request)
+        preview = cache(lambda: acting.preview_operation(actor, broker, operation, values))
         try:
+            warnings = check_extra_fields(request, body, lambda: operation.loses_messages or bool(preview().losses))
             if body.dry_run:
-                return _serialize_dry_run(
-                    get_api_actor(request), acting.preview_operation(get_api_actor(request), broker, operation, values)
-                )
-            return _serialize_result(acting.run(get_api_actor(request), broker, operation, values, body.to_consent()))
+                return _serialize_dry_run(actor, preview(), warnings)
+            return _serialize_result(acting.run(actor, broker, operation, values, body.to_consent()), warnings)
         except OutcomePendingError as error:
             raise ProblemError(504, str(error)) from error
         except InvalidValuesError as error:
@@ -138,16 +144,26 @@ def _register_operation_endpoint(operation: Operation) -> None:
     )(handle_operation_request)
 
 
-def _serialize_result(done: acting.OperationResult) -> Done:
+def _serialize_result(done: acting.OperationResult, warnings: list[str]) -> Done:
     return Done(
-        sentence=done.sentence, entry=done.entry_id, undoable=done.undoable, deleted_messages=done.deleted, preview=None
+        sentence=done.sentence,
+        entry=done.entry_id,
+        undoable=done.undoable,
+        deleted_messages=done.deleted,
+        preview=None,
+        warnings=warnings,
     )
 
 
-def _serialize_dry_run(user: Actor, preview: Preview) -> Done:
+def _serialize_dry_run(user: Actor, preview: Preview, warnings: list[str]) -> Done:
     sentence = f"Dry run: nothing was changed. {preview.summary}"
     return Done(
-        sentence=sentence, entry=0, undoable=False, deleted_messages=0, preview=PreviewOut.from_preview(user, preview)
+        sentence=sentence,
+        entry=0,
+        undoable=False,
+        deleted_messages=0,
+        preview=PreviewOut.from_preview(user, preview),
+        warnings=warnings,
     )
 
 
