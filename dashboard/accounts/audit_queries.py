@@ -13,6 +13,7 @@ from brokers import clock
 from brokers.jobs.models import LIVE, Job
 from brokers.messages.replay.spec import REPLAY
 from brokers.rabbitmq.secrets import hide_secrets
+from dashboard.accounts.action_names import build_action_filter, get_main_name
 from dashboard.accounts.audit import ActionOutcome
 from dashboard.accounts.models import AuditEntry, AuditStep
 from dashboard.accounts.rights import Rights, Role
@@ -177,7 +178,7 @@ def list_filter_choices(rights: Rights) -> Choices:
     names: dict[str, list[str]] = {}
     for column in ("who", "broker_name", "action"):
         names[column] = sorted(filter(None, rows.values_list(column, flat=True).distinct()[:5000]))
-    return Choices(names["who"], names["broker_name"], names["action"])
+    return Choices(names["who"], names["broker_name"], sorted(set(map(get_main_name, names["action"]))))
 
 
 def get_entry_state(entry: AuditEntry) -> str:
@@ -194,10 +195,8 @@ def filter_entries(rights: Rights, filters: Filter) -> QuerySet[AuditEntry]:
     """Return the entries that a user may see and that match the filters, newest first."""
     exact = {"who": filters.who, "broker_name": filters.broker, "vhost": filters.vhost}
     rows = get_visible_entries(rights).filter(**{column: value for column, value in exact.items() if value})
-    if filters.action.endswith("*"):
-        rows = rows.filter(action__startswith=filters.action[:-1])
-    elif filters.action:
-        rows = rows.filter(action=filters.action)
+    if filters.action:
+        rows = rows.filter(build_action_filter(filters.action))
     if filters.subject:
         # A bulk action names its objects in its changes, or only in its steps if it changed no settings.
         named = Q(subject__icontains=filters.subject)

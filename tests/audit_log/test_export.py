@@ -105,3 +105,18 @@ def test_csv_is_complete_and_has_no_formulas(monkeypatch: pytest.MonkeyPatch) ->
     [listed] = api.get("/audit?action=queue.delete")["items"]
     assert (len(listed["changes"]), listed["changes_truncated"]) == (records.LISTED_CHANGES, True)
     assert len(api.get(f"/audit/{done.entry_id}")["changes"]) == count
+
+
+def test_action_filter_matches_old_and_new_names(client: Any) -> None:
+    for action in ("letters.purge", "queue.purge", "policy.set"):
+        entry(action)
+    for target in ("deleted", "origin"):
+        AuditEntry.objects.filter(pk=entry("letters.replay").pk).update(intent={"to": target})
+    admin = make_user("mara", Role.ADMINISTRATOR)
+    api, purges = make_api_client(admin), ["queue.purge", "letters.purge"]
+    for name in (*purges, "queue.*"):
+        assert [item["action"] for item in api.get(f"/audit?action={name}")["items"]] == purges
+        assert list_visible_actions(client, admin, f"?action={name}") == purges
+        assert [row["action"] for row in read_csv(client.get(f"/api/v1/audit.csv?action={name}"))] == purges
+    assert [item["details"] for item in api.get("/audit?action=letters.delete")["items"]] == [{"to": "deleted"}]
+    assert 'value="letters.purge"' not in client.get("/settings/audit").text

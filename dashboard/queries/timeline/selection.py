@@ -21,7 +21,7 @@ from dashboard.timeline.state import POLICY_KINDS
 
 Detail = TypeVar("Detail", QueueDetail, VhostDetail)
 MESSAGE_ACTIONS: Final = frozenset(
-    {"queue.purge", "messages.get", "messages.publish"}
+    {"queue.purge", "letters.purge", "messages.get", "messages.publish"}
     | {f"letters.{verb}" for verb in ("replay", "take", "put_back", "discard", "publish", "archive", "delete", "edit")}
 )
 _OBJECT_KINDS: Final = ("queue", "exchange", *POLICY_KINDS)
