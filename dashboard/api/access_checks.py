@@ -15,7 +15,6 @@ from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.rabbitmq.permissions.question import OPERATIONS, QuestionError, parse_access_question
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.api.auth import get_api_rights
-from dashboard.api.openapi import MAY_FAIL
 from dashboard.api.problems import ProblemError
 from dashboard.api.schemas import (
     Moment,
@@ -138,6 +137,7 @@ class FindingItem(Schema):
     permission: str | None = Field(description="configure, write or read.")
     expression: str | None = Field(description="The current pattern on the broker.")
     fix: str | None = Field(description="The suggested replacement.")
+    names: list[str] = Field(description="The affected users or vhosts. Empty unless you can see all vhosts.")
 
 
 @router.post(
@@ -145,7 +145,6 @@ class FindingItem(Schema):
     operation_id="ask_access",
     response=Answers,
     summary="Check permissions",
-    openapi_extra=MAY_FAIL,
 )
 def check_permissions(request: HttpRequest, broker_id: int, body: QuestionsGiven) -> Answers:
     """Check whether RabbitMQ would allow users to perform the given operations, without running them.
@@ -173,7 +172,6 @@ def check_permissions(request: HttpRequest, broker_id: int, body: QuestionsGiven
     operation_id="list_who_can",
     response=WhoAnswer,
     summary="List who can perform an operation",
-    openapi_extra=MAY_FAIL,
 )
 def list_who_can(request: HttpRequest, broker_id: int, query: Query[WhoQuery]) -> WhoAnswer:
     """List the RabbitMQ users and Warren's members, service accounts and tokens that can perform an operation.
@@ -213,7 +211,6 @@ def list_who_can(request: HttpRequest, broker_id: int, query: Query[WhoQuery]) -
     operation_id="list_access_findings",
     response=Page[FindingItem],
     summary="List permission findings",
-    openapi_extra=MAY_FAIL,
 )
 def list_access_findings(request: HttpRequest, broker_id: int, query: Query[FindingsQuery]) -> dict[str, Any]:
     """List the problems with a broker's permissions, most severe first.
@@ -229,11 +226,11 @@ def list_access_findings(request: HttpRequest, broker_id: int, query: Query[Find
     unaccepted, _ = split_open_and_accepted_findings(access.broker, every, clock.now())
     findings = filter_findings(unaccepted, query.model_dump(include={"kind", "user", "vhost"}))
     return build_page(
-        request, query, [_serialize_finding(finding) for finding in findings[query.page_slice]], len(findings)
+        request, query, [_serialize_finding(finding, access) for finding in findings[query.page_slice]], len(findings)
     )
 
 
-def _serialize_finding(finding: AccessFinding) -> FindingItem:
+def _serialize_finding(finding: AccessFinding, access: VisibleAccess) -> FindingItem:
     return FindingItem(
         code=finding.code,
         severity=finding.severity.value,
@@ -243,6 +240,7 @@ def _serialize_finding(finding: AccessFinding) -> FindingItem:
         permission=finding.permission or None,
         expression=finding.expression or None,
         fix=finding.fix or None,
+        names=list(finding.names) if access.index.has_all_vhosts else [],
     )
 
 

@@ -31,7 +31,6 @@ from dashboard.api.definitions_schemas import (
     DefinitionsScope,
     ImportStatus,
 )
-from dashboard.api.openapi import MAY_FAIL
 from dashboard.api.problems import ProblemError
 from dashboard.api.schemas import build_json_response, reject_unknown_params
 
@@ -50,7 +49,6 @@ _FILE_BODY: Final = {
     operation_id="export_definitions",
     response=dict[str, Any],
     summary="Export definitions",
-    openapi_extra=MAY_FAIL,
 )
 def export_definitions(request: HttpRequest, broker_id: int, query: Query[DefinitionsScope]) -> HttpResponse:
     """Return a definitions file that RabbitMQ can import. Requires the administrator role."""

@@ -36,7 +36,6 @@ from dashboard.api import failure_group_schemas as shapes
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.message_export import stream_messages
 from dashboard.api.message_schemas import serialize_content
-from dashboard.api.openapi import MAY_FAIL
 from dashboard.api.problems import ProblemError
 from dashboard.api.raw_path import decode_path_segment
 from dashboard.api.schemas import Page, build_json_response, build_page, format_timestamp, reject_unknown_params
@@ -131,7 +130,6 @@ def discard_scan(
     operation_id="list_scanned_messages",
     response=Page[shapes.ScannedMessage],
     summary="List scanned messages",
-    openapi_extra=MAY_FAIL,
 )
 def list_scanned_messages(
     request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.ScanMessagesQuery]
@@ -155,7 +153,6 @@ def list_scanned_messages(
     operation_id="count_field_values",
     response=Page[shapes.FieldCount],
     summary="Group scanned messages by a field",
-    openapi_extra=MAY_FAIL,
 )
 def count_field_values(
     request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.FieldCountsQuery]
@@ -173,7 +170,7 @@ def count_field_values(
     f"{_QUEUE}/scan/export",
     operation_id="export_scanned_messages",
     summary="Export scanned messages",
-    openapi_extra={"responses": {**MAY_FAIL["responses"], 200: _JSON_LINES}},
+    openapi_extra={"responses": {200: _JSON_LINES}},
 )
 def export_scanned_messages(
     request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.ScanFilters]
@@ -212,7 +209,6 @@ def list_failure_groups(request: HttpRequest, query: Query[shapes.GroupsQuery]) 
     operation_id="get_failure_group",
     response=shapes.FailureGroupDetail,
     summary="Get a failure group",
-    openapi_extra=MAY_FAIL,
 )
 def get_failure_group(
     request: HttpRequest, broker_id: int, vhost: str, name: str, key: str, query: Query[shapes.ArchiveQuery]

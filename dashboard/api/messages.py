@@ -31,7 +31,6 @@ from dashboard.actions.reveal import get_masked_or_unmasked_content_reader
 from dashboard.api import message_schemas as shapes
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.confirmation import PreviewOut
-from dashboard.api.openapi import MAY_FAIL
 from dashboard.api.problems import ProblemError
 from dashboard.api.raw_path import decode_path_segment
 from dashboard.api.schemas import Page, build_json_response, build_page, reject_unknown_params
@@ -51,7 +50,6 @@ _BESIDE = frozenset(shapes.SeenMessage.model_fields) - frozenset(shapes.Message.
     operation_id="look_at_messages",
     response=shapes.Looked,
     summary="Peek at messages",
-    openapi_extra=MAY_FAIL,
 )
 def peek_messages(
     request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.PeekQuery]
@@ -91,7 +89,6 @@ def peek_messages(
     operation_id="plan_look",
     response=shapes.LookPlan,
     summary="Preview a peek",
-    openapi_extra=MAY_FAIL,
 )
 def preview_peek(
     request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.LookQuery]

@@ -22,7 +22,7 @@ DESCRIPTION = (
 
 # Error statuses for all requests, for requests that name an object, and for write requests. A read can
 # return 409 if it has to query a broker that is down.
-_ALWAYS = (400, 401, 403, 409, 422, 500)
+_ALWAYS = (400, 401, 403, 409, 422, 500, 503)
 _OF_AN_OBJECT = (404,)
 _OF_A_CHANGE = (413,)
 
@@ -101,7 +101,3 @@ def build_openapi_error_response(status: int) -> dict[str, Any]:
         "description": SENTENCES[status],
         "content": {CONTENT_TYPE: {"schema": {"$ref": "#/components/schemas/Problem"}}},
     }
-
-
-# The `openapi_extra` for operations that query the broker, which may be unreachable.
-MAY_FAIL = {"responses": {503: build_openapi_error_response(503)}}

@@ -14,7 +14,6 @@ from brokers.registry.connections import get_http_clients_or_raise
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.actions.failures import explain_broker_error
 from dashboard.api.auth import get_api_rights
-from dashboard.api.openapi import MAY_FAIL
 from dashboard.api.problems import ProblemError
 from dashboard.api.schemas import Page, PageQuery, Text, build_page, reject_unknown_params
 
@@ -44,7 +43,6 @@ class PolicyItem(Schema):
     operation_id="list_policies",
     response=Page[PolicyItem],
     summary="List a vhost's policies",
-    openapi_extra=MAY_FAIL,
 )
 def list_policies(request: HttpRequest, broker_id: int, query: Query[PoliciesQuery]) -> dict[str, Any]:
     """List a vhost's policies, read live from the broker.

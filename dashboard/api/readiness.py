@@ -15,7 +15,7 @@ from brokers.readiness.checks import AffectedKind
 from brokers.readiness.releases import format_release
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.api.auth import get_api_rights
-from dashboard.api.openapi import MAY_FAIL, build_openapi_media_types
+from dashboard.api.openapi import build_openapi_media_types
 from dashboard.api.problems import ProblemError
 from dashboard.api.schemas import Moment, Text, build_json_response, format_timestamp, reject_unknown_params
 from dashboard.api.series_rows import encode_csv, escape_spreadsheet_formula
@@ -116,7 +116,6 @@ class UpgradeReadiness(Schema):
     summary="Check upgrade readiness",
     openapi_extra={
         "responses": {
-            **MAY_FAIL["responses"],
             200: build_openapi_media_types({"text/csv": "One row per affected object."}),
         }
     },

@@ -20,7 +20,6 @@ from brokers.topology.reading import Topology, get_recent_topology
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.actions.failures import explain_broker_error
 from dashboard.api.auth import get_api_rights
-from dashboard.api.openapi import MAY_FAIL
 from dashboard.api.problems import ProblemError
 from dashboard.api.schemas import Moment, Text, build_json_response, format_timestamp, reject_unknown_params
 from dashboard.queries.topology.page import parse_headers_json
@@ -151,7 +150,6 @@ class SourcesItem(Schema):
     operation_id="get_topology",
     response=TopologyItem,
     summary="Get a vhost's topology",
-    openapi_extra=MAY_FAIL,
 )
 def get_topology(request: HttpRequest, broker_id: int, query: Query[TopologyQuery]) -> HttpResponse:
     """Return exchanges and queues with the bindings, dead-letter routes and alternate exchanges that connect them."""
@@ -179,7 +177,6 @@ def get_topology(request: HttpRequest, broker_id: int, query: Query[TopologyQuer
     operation_id="route_message",
     response=RouteItem,
     summary="Trace a message's route",
-    openapi_extra=MAY_FAIL,
 )
 def route_message(request: HttpRequest, broker_id: int, query: Query[RouteQuery]) -> RouteItem:
     """Simulate routing a message, without publishing it.
@@ -219,7 +216,6 @@ def serialize_route(topology: Topology, journey: MessageTrace) -> RouteItem:
     operation_id="get_sources",
     response=SourcesItem,
     summary="List a queue's sources",
-    openapi_extra=MAY_FAIL,
 )
 def get_sources(request: HttpRequest, broker_id: int, query: Query[SourcesQuery]) -> SourcesItem:
     """Return the bindings, exchanges and dead-letter routes that deliver messages to a queue."""
