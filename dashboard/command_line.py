@@ -12,13 +12,13 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.management import execute_from_command_line
 
 from dashboard import environment as env
-from dashboard.cli.main import run_command_if_remote
+from dashboard.cli.main import get_error_status, run_command_if_remote
 from dashboard.command_help import format_command_overview, get_version_string
-from dashboard.data_folder import describe_missing_database
+from dashboard.data_folder import describe_missing_database, is_offline_check
 
 _NO_DRIVER = (
-    "WARREN_DATABASE_URL points to PostgreSQL, but the driver is not installed. Install psycopg[binary] in Warren's "
-    "environment, or install Warren as warren[machines]."
+    "WARREN_DATABASE_URL points to PostgreSQL, but the driver is not installed. "
+    "In Warren's Python environment, run: pip install 'psycopg[binary]'"
 )
 
 
@@ -40,8 +40,8 @@ def main() -> None:
         return
     if (status := run_command_if_remote(arguments)) is not None:
         sys.exit(status)
-    if arguments[0] == "make_key":
-        # Generating a key must work with a broken key list, and must not create a key file.
+    if arguments[0] == "make_key" or is_offline_check(arguments):
+        # These commands must work with a broken key list, and must not create a key file.
         env.override_variable("WARREN_SECRET_KEYS", Fernet.generate_key().decode())
     try:
         missing = describe_missing_database(sys.argv[1:])
@@ -59,8 +59,5 @@ def main() -> None:
 
 
 def _exit_with_error(command: str, message: str) -> NoReturn:
-    if command != "definitions":
-        sys.exit(message)
-    # For this command, exit status 1 means drift.
     sys.stderr.write(f"{message}\n")
-    sys.exit(2)
+    sys.exit(get_error_status(command))

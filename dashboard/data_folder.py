@@ -62,6 +62,11 @@ def describe_unusable_folder(folder: Path, error: OSError) -> str:
     return f"Warren cannot use its data folder {folder}: {error.strerror}. Set WARREN_DATA_DIR to a writable folder."
 
 
+def is_offline_check(arguments: Sequence[str]) -> bool:
+    """Return whether a command only checks a definitions file, which needs neither a database nor a server."""
+    return "access" in arguments[:1] and any(argument.startswith("--definitions") for argument in arguments)
+
+
 def describe_missing_database(arguments: Sequence[str], environment: Mapping[str, str] = os.environ) -> str:
     """Return an error message if a command needs the database and it doesn't exist. Otherwise, return "".
 
@@ -70,8 +75,8 @@ def describe_missing_database(arguments: Sequence[str], environment: Mapping[str
     command = arguments[0] if arguments else ""
     if command not in _NEED_DATABASE and not command.startswith("axes_"):
         return ""
-    if any(argument.startswith("--definitions") for argument in arguments):
-        return ""  # checking a definitions file needs no database
+    if is_offline_check(arguments):
+        return ""
     folder = get_data_dir(environment)
     has_url = environment.get("WARREN_DATABASE_URL") or environment.get("WARREN_DATABASE_URL_FILE")
     if has_url or {"-h", "--help"} & {*arguments} or (folder / DATABASE).is_file():

@@ -6,6 +6,8 @@ from argparse import ArgumentParser, ArgumentTypeError
 from collections.abc import Callable
 from typing import Final
 
+from dashboard.cli.access_arguments import add_access_arguments
+
 ALL_MESSAGES: Final = 1_000_000_000
 CONNECTION_HELP: Final = (
     "To use a remote Warren, add --url URL or set WARREN_URL, and set WARREN_TOKEN to an API token. "
@@ -203,6 +205,7 @@ PARSERS: Final[dict[str, Callable[[ArgumentParser], None]]] = {
     "replay": _add_replay_arguments,
     "rules": _add_rules_arguments,
     "definitions": _add_definitions_arguments,
+    "access": add_access_arguments,
 }
 
 

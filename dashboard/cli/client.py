@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from functools import cached_property
 from http import HTTPStatus
 from ipaddress import ip_address
@@ -92,7 +92,8 @@ class Client:
             try:
                 status = self.get(path)
             except ApiError as error:
-                if error.status not in {None, *_UNAVAILABLE} or clock.monotonic() - last_response > _OUTAGE_S:
+                # Warren 1.0 returns 500 while its database is unavailable.
+                if error.status not in {None, 500, *_UNAVAILABLE} or clock.monotonic() - last_response > _OUTAGE_S:
                     raise
                 if not reported:
                     print_to_stderr(f"{error} Retrying.")
@@ -116,10 +117,19 @@ class Client:
         for broker_id, known in self.broker_names.items():
             if known == name:
                 return broker_id
-        names = sorted(self.broker_names.values())
-        listed = ", ".join(names[:_MAX_NAMES]) + (", …" if len(names) > _MAX_NAMES else "")
-        hint = f"Available brokers: {listed}." if names else "This token has no access to any broker."
+        names = self.broker_names.values()
+        hint = f"Available brokers: {_list_names(names)}." if names else "This token has no access to any broker."
         raise CliError(f"There is no broker named {name}. {hint}")
+
+    def require_vhost(self, vhost: str | None, broker_id: int | None) -> None:
+        """Raise CliError if a vhost filter is unknown on the broker, or without `broker_id`, on every broker."""
+        if not vhost:
+            return
+        ids = self.broker_names if broker_id is None else [broker_id]
+        names = {one["name"] for pk in ids for one in self.get(f"/brokers/{pk}")["vhosts"]}
+        # Before the first poll, no vhost is known.
+        if names and vhost not in names:
+            raise CliError(f"There is no vhost named {vhost}. Available vhosts: {_list_names(names)}.")
 
     def _send_request(
         self, method: str, path: str, query: Mapping[str, object], body: Json | bytes | None = None
@@ -207,6 +217,10 @@ def quote_path_segment(name: str) -> str:
     if name in {"", ".", ".."}:
         raise CliError(f"The name “{name}” can't be used in a URL.")
     return quote(name, safe="", errors="surrogateescape")
+
+
+def _list_names(names: Collection[str]) -> str:
+    return ", ".join(sorted(names)[:_MAX_NAMES]) + (", …" if len(names) > _MAX_NAMES else "")
 
 
 def _is_parameter_set(value: object) -> bool:

@@ -16,13 +16,17 @@ from django.core.exceptions import ImproperlyConfigured
 from dashboard import environment as env
 from dashboard.cli.arguments import PARSERS
 from dashboard.cli.output import CliError, print_to_stderr
-from dashboard.data_folder import COMMAND
+from dashboard.data_folder import COMMAND, is_offline_check
 
 _ALWAYS_REMOTE: Final = frozenset({"brokers", "queues", "problems", "readiness", "search"})
 # With WARREN_URL set, a user expects these commands to change the remote Warren, not a local database.
-_NEVER_REMOTE: Final = frozenset({"access", "teams", "route", "load", "user", "token"})
+_NEVER_REMOTE: Final = frozenset({"teams", "route", "load", "user", "token"})
 # Exit status 1 is a result of these commands.
-_ERROR_STATUS: Final = {"definitions": 2, "readiness": 2, "search": 2}
+_ERROR_STATUS: Final = {"access": 3, "definitions": 2, "readiness": 2, "search": 2}
+
+
+def get_error_status(command: str) -> int:
+    return _ERROR_STATUS.get(command, 1)
 
 
 def run_command_if_remote(arguments: Sequence[str]) -> int | None:
@@ -38,6 +42,8 @@ def run_command_if_remote(arguments: Sequence[str]) -> int | None:
     has_options = any(value is not None for value in vars(connection).values())
     # An empty variable counts as unset, but an empty --url from a script must not select the local database.
     has_variable = bool(os.environ.get("WARREN_URL") or os.environ.get("WARREN_URL_FILE"))
+    if is_offline_check(rest) and not has_options:
+        return None
     if not (has_options or name in _ALWAYS_REMOTE or (has_variable and name in {*PARSERS, *_NEVER_REMOTE})):
         return None
     try:
@@ -48,11 +54,11 @@ def run_command_if_remote(arguments: Sequence[str]) -> int | None:
         return _run_remote_command(name, rest[1:], connection)
     except (CliError, ImproperlyConfigured) as error:
         print_to_stderr(str(error))
-        return _ERROR_STATUS.get(name, 1)
+        return get_error_status(name)
     except BrokenPipeError:
         # The reader, such as `head`, has exited. Python would report the error again when it closes stdout.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        return 1
+        return get_error_status(name)
     except KeyboardInterrupt:
         return 130
 
@@ -62,7 +68,11 @@ def _run_remote_command(name: str, arguments: Sequence[str], connection: argpars
 
     parser = argparse.ArgumentParser(prog=f"{COMMAND} {name}")
     PARSERS[name](parser)
-    options = parser.parse_args(arguments)
+    try:
+        options = parser.parse_args(_drop_django_options(arguments))
+    except SystemExit:
+        # argparse exits with 2, which is a result of `access`.
+        raise SystemExit(max(2, get_error_status(name))) from None
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(encoding="utf-8", errors="backslashreplace")
     url = env.get_text("WARREN_URL") if connection.url is None else connection.url
@@ -71,3 +81,11 @@ def _run_remote_command(name: str, arguments: Sequence[str], connection: argpars
         status: int = import_module(f"dashboard.cli.{name}").run(client, options)
     sys.stdout.flush()
     return status
+
+
+def _drop_django_options(arguments: Sequence[str]) -> list[str]:
+    """Remove the options that Django lists in every command's help. They have no effect on a remote command."""
+    parser = argparse.ArgumentParser(prog=COMMAND, add_help=False, allow_abbrev=False)
+    parser.add_argument("--no-color", "--force-color", "--traceback", "--skip-checks", action="store_true")
+    parser.add_argument("-v", "--verbosity", "--settings", "--pythonpath")
+    return parser.parse_known_args(arguments)[1]

@@ -9,14 +9,17 @@ from dashboard.cli.output import print_json, print_table, print_to_stderr
 
 
 def run(client: Client, options: Namespace) -> int:
+    broker_id = None if options.broker is None else client.find_broker_id(options.broker)
     problems = client.get_all_pages(
         "/problems",
-        broker_id=None if options.broker is None else client.find_broker_id(options.broker),
+        broker_id=broker_id,
         vhost=options.vhost,
         severity=options.severity,
         status=options.status,
         recommendation={"only": "true", "exclude": "false"}.get(options.recommendations),
     )
+    if all(problem["vhost"] != options.vhost for problem in problems):
+        client.require_vhost(options.vhost, broker_id)
     if options.json:
         print_json(problems)
     elif not problems:

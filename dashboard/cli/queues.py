@@ -5,10 +5,10 @@ from __future__ import annotations
 from argparse import Namespace
 from typing import Final
 
-from dashboard import formats
 from dashboard.cli.client import Client, Json
 from dashboard.cli.output import print_json, print_table, print_to_stderr
 from dashboard.cli.values import UNKNOWN, format_metric, warn_if_broker_data_is_stale
+from dashboard.lag_accuracy import format_lag_with_accuracy
 
 _HEADERS: Final = ("VHOST", "QUEUE", "TYPE", "STATE", "READY", "UNACKED", "CONSUMERS", "LAG")
 
@@ -25,6 +25,8 @@ def run(client: Client, options: Namespace) -> int:
         sort="time_lag" if options.sort == "lag" else options.sort,
         order="asc" if options.sort == "name" else "desc",
     )
+    if not queues:
+        client.require_vhost(options.vhost, broker_id)
     if options.json:
         print_json(queues)
     elif queues:
@@ -37,5 +39,6 @@ def run(client: Client, options: Namespace) -> int:
 
 def _format_row(queue: Json) -> tuple[str, ...]:
     counts = (format_metric(queue, name) for name in ("ready", "unacked", "consumers"))
-    lag = format_metric(queue, "time_lag", formats.format_lag)
+    source = queue["figures"].get("lag_source")
+    lag = format_metric(queue, "time_lag", lambda seconds: format_lag_with_accuracy(seconds, source))
     return queue["vhost"], queue["name"], queue["type"] or UNKNOWN, queue["state"], *counts, lag

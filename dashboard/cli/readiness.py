@@ -9,7 +9,9 @@ from dashboard.cli.output import print_json, print_line
 
 
 def run(client: Client, options: Namespace) -> int:
-    path = f"/brokers/{client.find_broker_id(options.broker)}/upgrade-readiness"
+    broker_id = client.find_broker_id(options.broker)
+    client.require_vhost(options.vhost, broker_id)
+    path = f"/brokers/{broker_id}/upgrade-readiness"
     report = client.get(path, target=options.target, vhost=options.vhost)
     if options.json:
         print_json(report)

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import io
 import json
 import os
 import subprocess
 import sys
+import uuid
 
 import pytest
 from django.core.management import call_command
@@ -20,7 +22,7 @@ from dashboard.data_folder import BASE_DIR
 from tests.api.conftest import make_api_client
 from tests.problems.support import queue_without_consumers, store_advice, store_poll
 from tests.replays.conftest import shop, watched_broker, worker
-from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
+from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 
 __all__ = ["shop", "watched_broker", "worker"]
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -160,3 +162,60 @@ def test_search_prints_the_story_of_a_message(warren, watched_broker, vhost, sho
     assert (status, summary) == (0, "Searched 2 messages and found 1.\n")
     assert table.index("order 991234") < table.index("Rejected by a consumer") < table.index("archived by sam")
     assert warren("search", "order:1")[:2] == (1, "")
+
+
+def test_unknown_vhost_is_an_error_and_lower_bounds_are_marked(warren):
+    queues = [snapshot_queue("shop", "a", ready=1, time_lag=42, lag_source=3)]
+    append_snapshot(make_broker("prod"), {Kind.QUEUE: queues, Kind.VHOST: [SnapshotObject("", "shop")]})
+    error = "There is no vhost named shpo. Available vhosts: shop.\n"
+    for command, status in ((["queues", "prod"], 1), (["problems"], 1), (["readiness", "prod"], 2)):
+        assert warren(*command, "--vhost", "shpo") == (status, "", error)
+    assert warren("queues", "prod", "--vhost", "shop", "--name", "none")[0] == 0
+    assert "> 42 s" in warren("queues", "prod", "--no-color", "-v", "2")[1]
+
+
+@pytest.mark.slow
+def test_remote_access_matches_the_local_command(warren, watched_broker, vhost, tmp_path, capsys, monkeypatch):
+    user, plan = f"cli-{uuid.uuid4().hex}", tmp_path / "plan.json"
+    patterns = {"configure": ".*", "write": ".*", "read": "orders*"}
+    edits = [{"operation": "add_user"}, {"operation": "set_permissions", "vhost": vhost, **patterns}]
+    plan.write_text(json.dumps([edit | {"user": user} for edit in edits]))
+    question = ("access", "may", user, vhost, "queue.purge", "queue=orders", "--broker", "shop")
+    assert warren("access", "apply", "shop", plan, "--dry-run")[0] == 0
+    assert warren(*question)[0] == 1
+    status, output, _ = warren("access", "apply", "shop", plan)
+    try:
+        assert (status, list(json.loads(output)["passwords"])) == (0, [user])
+        remote = warren(*question)
+        with pytest.raises(SystemExit, match="0"):
+            call_command(*question)
+        assert remote == (0, capsys.readouterr().out, "")
+
+        lines = json.dumps({"user": user, "vhost": vhost, "operation": "basic.get", "queue": "other"}) + "\n{}\n"
+        monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BufferedReader(io.BytesIO(lines.encode()))))
+        status, output, error = warren("access", "ask", "--broker", "shop")
+        assert (status, json.loads(output)["allowed"], error.startswith("Line 2")) == (3, False, True)
+
+        status, output, _ = warren("access", "findings", "--broker", "shop", "--json", "--fail-on", "notice")
+        call_command("access", "findings", "--broker", "shop", "--json")
+        assert status == 1
+        # Other tests change the broker's users between the two reads.
+        assert set(output.splitlines()) & set(capsys.readouterr().out.splitlines())
+    finally:
+        plan.write_text(json.dumps({"edits": [{"operation": "delete_user", "user": user}]}))
+        assert warren("access", "apply", "shop", plan)[0] == 0
+
+
+@pytest.mark.slow
+def test_access_errors_never_look_like_a_denial(warren, tmp_path):
+    file = tmp_path / "definitions.json"
+    file.write_text(json.dumps({"users": [], "vhosts": [{"name": "/"}], "permissions": []}))
+
+    def may(*options, **variables):
+        environment = {**os.environ, "WARREN_DATA_DIR": str(tmp_path / "data"), **variables}
+        command = [sys.executable, BASE_DIR / "manage.py", "access", "may", "ann", "/", "connect", *options]
+        result = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+        return result.returncode, '"allowed": false' in result.stdout
+
+    assert may("--definitions", file) == (1, True)
+    assert may("--broker", "none") == may("--typo") == may("--broker", "none", WARREN_URL="") == (3, False)

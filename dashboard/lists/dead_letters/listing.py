@@ -21,6 +21,7 @@ from brokers.series.read import find_history_start_ms
 from dashboard import formats
 from dashboard.accounts.rights import Power, Rights
 from dashboard.cells import Cell, Cells
+from dashboard.lag_accuracy import ABOUT, AT_LEAST
 from dashboard.lists.columns import Indices
 from dashboard.lists.dead_letters import descriptions, summary
 from dashboard.lists.dead_letters.descriptions import LabelWithTooltip
@@ -41,7 +42,7 @@ from dashboard.lists.queue_line import (
 from dashboard.lists.selection import Selection, compute_sort_order
 from dashboard.queries.metrics import cell_builders
 from dashboard.queries.metrics.facts import VisibleBrokerState
-from dashboard.queries.metrics.metric_cells import ABOUT, AT_LEAST, describe_lag_calculation
+from dashboard.queries.metrics.metric_cells import describe_lag_calculation
 from dashboard.queries.queues.arrays import BrokerQueues, Flags, Floats, QueueRows
 from dashboard.queries.queues.urls import build_dead_letters_url, build_replay_form_url
 from dashboard.queries.queues.visible_queues import build_visible_queue_rows

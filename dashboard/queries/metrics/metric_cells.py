@@ -9,8 +9,8 @@ from brokers.metrics.registry import get_metric_definition
 from brokers.series.metrics import RATES, Kind
 from dashboard import formats
 from dashboard.cells import Cell
+from dashboard.lag_accuracy import ABOUT, AT_LEAST, COUNTERS, OFFSETS, TIMESTAMP, format_lag_with_accuracy
 
-COUNTERS, TIMESTAMP, OFFSETS, AT_LEAST, ABOUT = range(5)
 # Explanations of how consumer lag was calculated, keyed by the value of `lag_source`.
 SOURCES = {
     COUNTERS: "The lag is calculated from the queue’s message counters, which RabbitMQ updates every 5 s.",
@@ -43,12 +43,7 @@ def build_lag_cell(seconds: float, source: float, why: str) -> Cell:
     """Format consumer lag for live display, with a tooltip that explains how it was calculated."""
     if math.isnan(seconds):
         return Cell(text=formats.UNKNOWN, unknown=why)
-    least = source == AT_LEAST
-    text = formats.format_lag(seconds)
-    if least and seconds > 0:
-        text = f"> {text}"
-    elif source == ABOUT:
-        text = f"~ {text}"
+    text = format_lag_with_accuracy(seconds, source)
     return Cell(text=text, exact=describe_lag_calculation(source), zero=seconds == 0)
 
 
