@@ -44,6 +44,7 @@ from dashboard.api import (
     series_metrics,
     sessions,
     sso,
+    team_files,
     teams,
     timeline,
     tokens,
@@ -110,6 +111,7 @@ def build_api() -> NinjaAPI:
         rule_files.router,
         alert_channels.router,
         teams.router,
+        team_files.router,
         openapi.build_openapi_router(ninja),
     )
     for router in routers:

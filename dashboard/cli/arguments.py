@@ -160,6 +160,16 @@ def _add_rules_arguments(parser: ArgumentParser) -> None:
     test.add_argument("--json", action="store_true", help=_ALWAYS_JSON)
 
 
+def _add_teams_arguments(parser: ArgumentParser) -> None:
+    verbs = parser.add_subparsers(dest="verb", required=True)
+    export = verbs.add_parser("export", help="write all teams to a file")
+    export.add_argument("file", nargs="?", default="-", help="the file to write (default: standard output)")
+    apply = verbs.add_parser("apply", help="add and update teams from a file")
+    apply.add_argument("file", help="the YAML file to read")
+    apply.add_argument("--dry-run", action="store_true", help="only print what would change")
+    apply.add_argument("--prune", action="store_true", help="delete teams that are not in the file")
+
+
 def _add_definitions_arguments(parser: ArgumentParser) -> None:
     verbs = parser.add_subparsers(dest="verb", required=True)
     export = verbs.add_parser("export", help="write a definitions file")
@@ -205,6 +215,7 @@ PARSERS: Final[dict[str, Callable[[ArgumentParser], None]]] = {
     "replay": _add_replay_arguments,
     "rules": _add_rules_arguments,
     "definitions": _add_definitions_arguments,
+    "teams": _add_teams_arguments,
     "access": add_access_arguments,
 }
 

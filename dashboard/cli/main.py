@@ -20,7 +20,7 @@ from dashboard.data_folder import COMMAND, is_offline_check
 
 _ALWAYS_REMOTE: Final = frozenset({"brokers", "queues", "problems", "readiness", "search"})
 # With WARREN_URL set, a user expects these commands to change the remote Warren, not a local database.
-_NEVER_REMOTE: Final = frozenset({"teams", "route", "load", "user", "token"})
+_NEVER_REMOTE: Final = frozenset({"route", "load", "user", "token"})
 # Exit status 1 is a result of these commands.
 _ERROR_STATUS: Final = {"access": 3, "definitions": 2, "readiness": 2, "search": 2}
 

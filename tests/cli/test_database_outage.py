@@ -12,8 +12,8 @@ import requests
 
 from dashboard.data_folder import BASE_DIR
 from tests.replays.conftest import shop
-from tests.support.postgres import make_cluster
 from tests.support.dashboard_server import start_dashboard
+from tests.support.postgres import make_cluster
 
 __all__ = ["shop"]
 

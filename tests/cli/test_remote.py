@@ -146,7 +146,7 @@ def test_errors_explain_what_to_do(warren, live_server):
         ("brokers", "--url", f"{live_server.url}/wrong"): (1, "Check the URL"),
         ("rules", "export", "--url", ""): (1, "Set --url"),
         ("readiness", "prod", "--url", "http://127.0.0.1:9"): (2, "Can't connect to http://127.0.0.1:9: Connection"),
-        ("teams", "export"): (1, "Unset WARREN_URL"),
+        ("token", "list"): (1, "Unset WARREN_URL"),
         ("messages", "export", "prod", "/", "q"): (1, "only on Warren's machine"),
     }
     for arguments, (expected, message) in cases.items():
@@ -219,3 +219,16 @@ def test_access_errors_never_look_like_a_denial(warren, tmp_path):
 
     assert may("--definitions", file) == (1, True)
     assert may("--broker", "none") == may("--typo") == may("--broker", "none", WARREN_URL="") == (3, False)
+
+
+def test_cli_manages_teams(warren, tmp_path):
+    file, operator = tmp_path / "teams.yaml", make_api_client(make_user("operator", Role.OPERATOR)).token
+    file.write_text("- name: Payments\n")
+    assert (
+        warren("teams", "apply", file, "--token", operator)[0] == warren("teams", "export", "--token", operator)[0] == 1
+    )
+    assert warren("teams", "apply", file, "--dry-run") == warren("teams", "apply", file) == (0, "+ Payments\n", "")
+    file.write_text("")
+    assert "would delete every team" in warren("teams", "apply", file, "--prune")[2]
+    assert warren("teams", "export", file)[0] == 0
+    assert warren("teams", "apply", file, "--prune") == (0, "No changes.\n", "")
