@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import platform
+import re
 import tempfile
 from pathlib import Path
 
@@ -12,8 +13,8 @@ from tests.support.downloads import UnavailableError, run_installer
 _KEYRING = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
 
 
-def unpack(suite: str, package: str, target: Path) -> None:
-    """Download a package without its dependencies, and unpack it into `target`. Raises UnavailableError."""
+def unpack(suite: str, packages: str, target: Path, *, with_libraries: bool = False) -> None:
+    """Download the space-separated packages, and unpack them into `target`. Raises UnavailableError."""
     if not _KEYRING.exists():
         raise UnavailableError("The package debian-archive-keyring is not installed.")
     with tempfile.TemporaryDirectory() as name:
@@ -31,8 +32,17 @@ def unpack(suite: str, package: str, target: Path) -> None:
         }
         options = [f"--option={key}={value}" for key, value in settings.items()]
         run_installer("apt-get", *options, "update")
-        run_installer("apt-get", *options, "download", package, cwd=folder)
-        run_installer("dpkg-deb", "--extract", *folder.glob("*.deb"), target)
+        names = set(packages.split())
+        if with_libraries:
+            # One plan per package, because the packages may conflict.
+            simulate = ("apt-get", *options, "install", "--simulate", "--no-install-recommends")
+            plans = "".join(run_installer(*simulate, name) for name in names)
+            installed = run_installer("dpkg-query", "--show", "--showformat=${db:Status-Status} ${Package}\n")
+            libraries = set(re.findall(r"(?m)^Inst (lib\S+)", plans))
+            names |= libraries - set(re.findall(r"(?m)^installed (\S+)", installed))
+        run_installer("apt-get", *options, "download", *names, cwd=folder)
+        for file in folder.glob("*.deb"):
+            run_installer("dpkg-deb", "--extract", file, target)
 
 
 def _find_mirror() -> str:
