@@ -79,10 +79,12 @@ WARREN_NOTIFY_NETWORKS = _read_allowed_notification_networks()
 WARREN_REMIND_HOURS = env.get_int("WARREN_REMIND_HOURS", 4)
 # If set, this URL is called every minute, so that an external monitor notices when Warren is down.
 WARREN_HEARTBEAT_URL = env.get_text("WARREN_HEARTBEAT_URL").strip()
-# Where the audit log is forwarded, a webhook's Authorization header, and the receiver's CA certificate.
+# Where the audit log is forwarded, a webhook's Authorization header, and the TLS files.
 WARREN_AUDIT_FORWARD = _read_audit_destination()
 WARREN_AUDIT_FORWARD_AUTHORIZATION = " ".join(env.get_text("WARREN_AUDIT_FORWARD_AUTHORIZATION").split())
 WARREN_AUDIT_FORWARD_CA_FILE = env.get_text("WARREN_AUDIT_FORWARD_CA_FILE")
+WARREN_AUDIT_FORWARD_CERT_FILE = env.get_text("WARREN_AUDIT_FORWARD_CERT_FILE")
+WARREN_AUDIT_FORWARD_KEY_FILE = env.get_text("WARREN_AUDIT_FORWARD_KEY_FILE")
 
 SECRET_KEY = derive_signing_key(WARREN_SECRET_KEYS[0])
 SECRET_KEY_FALLBACKS = [derive_signing_key(key) for key in WARREN_SECRET_KEYS[1:]]

@@ -209,6 +209,10 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
             "A PEM file with the CA certificate of the webhook or syslog server",
             "The system's CA certificates",
         ),
+        Setting(
+            "WARREN_AUDIT_FORWARD_CERT_FILE WARREN_AUDIT_FORWARD_KEY_FILE",
+            "PEM files with a client certificate and its unencrypted key. syslog-ng requires one by default",
+        ),
     ),
     "Command line": (
         Setting(

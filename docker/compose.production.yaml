@@ -55,6 +55,8 @@ x-warren: &warren
     WARREN_AUDIT_FORWARD: ${WARREN_AUDIT_FORWARD:-}
     WARREN_AUDIT_FORWARD_AUTHORIZATION: ${WARREN_AUDIT_FORWARD_AUTHORIZATION:-}
     WARREN_AUDIT_FORWARD_CA_FILE: ${WARREN_AUDIT_FORWARD_CA_FILE:-}
+    WARREN_AUDIT_FORWARD_CERT_FILE: ${WARREN_AUDIT_FORWARD_CERT_FILE:-}
+    WARREN_AUDIT_FORWARD_KEY_FILE: ${WARREN_AUDIT_FORWARD_KEY_FILE:-}
     # Needs no volume, because all persistent data is in the database. /tmp is writable by any user.
     WARREN_DATA_DIR: /tmp/warren
   read_only: true

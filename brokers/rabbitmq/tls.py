@@ -56,22 +56,23 @@ def create_broker_tls_context(endpoint: Endpoint) -> ssl.SSLContext:
         ssl_context.check_hostname = False
         ssl_context.verify_mode = ssl.CERT_NONE
     if endpoint.client_cert_pem:
-        _load_client_certificate(ssl_context, endpoint)
+        try:
+            load_client_certificate(ssl_context, endpoint.client_cert_pem, endpoint.client_key_pem)
+        except (ValueError, OSError) as error:
+            raise _build_invalid_pem_error("The client certificate and key", error) from None
     ssl_context.sslsocket_class = DeadlineSSLSocket
     return ssl_context
 
 
-def _load_client_certificate(ssl_context: ssl.SSLContext, endpoint: Endpoint) -> None:
+def load_client_certificate(ssl_context: ssl.SSLContext, cert_pem: str, key_pem: str) -> None:
+    """Add a client certificate to a context. Raises ValueError or OSError if the certificate or key is invalid."""
     # OpenSSL reads certificate chains only from files. This file is private to the user and is deleted immediately.
     with tempfile.TemporaryDirectory(prefix="warren-") as folder:
         pem = Path(folder) / "client.pem"
         pem.touch(mode=0o600)
-        try:
-            pem.write_text(extract_pem_blocks(endpoint.client_cert_pem) + extract_pem_blocks(endpoint.client_key_pem))
-            # Pass an empty password, or OpenSSL would prompt on the terminal for an encrypted key.
-            ssl_context.load_cert_chain(pem, password="")
-        except (ssl.SSLError, ValueError, OSError) as error:
-            raise _build_invalid_pem_error("The client certificate and key", error) from None
+        pem.write_text(extract_pem_blocks(cert_pem) + extract_pem_blocks(key_pem))
+        # Pass an empty password, or OpenSSL would prompt on the terminal for an encrypted key.
+        ssl_context.load_cert_chain(pem, password="")
 
 
 def _build_invalid_pem_error(what: str, error: Exception) -> BadEndpointError:

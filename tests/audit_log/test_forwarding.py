@@ -4,9 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import socket
-import ssl
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import timedelta
 from ipaddress import ip_network
@@ -25,10 +22,11 @@ from dashboard.audit_log.destination import parse_destination
 from dashboard.audit_log.due_check import get_unforwarded_entries, has_entries_ready_to_forward
 from dashboard.audit_log.forwarding import forward_entries
 from dashboard.audit_log.models import ForwardingState
+from dashboard.audit_log.syslog_format import build_frames
+from dashboard.audit_log.tls import CA_FILE, CERT_FILE, KEY_FILE
 from dashboard.install.service_checks import check_audit_forwarding
 from tests.alerts.receivers import Receiver, http_receiver, status
 from tests.support.builders import make_user
-from tests.support.certificates import make_certificate, make_server_context
 from tests.support.pages import signed_in
 
 pytestmark = pytest.mark.django_db
@@ -152,42 +150,53 @@ def test_stdout_gets_one_line_per_entry(settings: Any, capsysbinary: pytest.Capt
     assert [json.loads(line)["object"] for line in capsysbinary.readouterr().out.splitlines()] == ['two\nlines "é"']
 
 
-def serve_syslog(listener: socket.socket, tls: ssl.SSLContext | None, *, crashes: bool) -> bytes:
-    content = b""
-    for _ in range(1 if crashes else 2):
-        connection = listener.accept()[0]
-        with tls.wrap_socket(connection, server_side=True) if tls else connection as stream:
-            while chunk := stream.recv(65536):
-                content += chunk
-            if crashes:
-                listener.close()
-    return content
-
-
-@pytest.mark.parametrize(("scheme", "crashes"), [("syslog", False), ("syslog+tls", False), ("syslog", True)])
-def test_entry_is_not_marked_delivered_if_syslog_goes_down(
-    scheme: str, crashes: bool, settings: Any, tmp_path: Path
-) -> None:
-    tls = None
-    if scheme == "syslog+tls":
-        authority = make_certificate("ca", authority=True)
-        tls = make_server_context(tmp_path, make_certificate("syslog", "127.0.0.1", signed_by=authority))
-        settings.WARREN_AUDIT_FORWARD_CA_FILE = str(tmp_path / "ca.pem")
-        (tmp_path / "ca.pem").write_text(authority.cert_pem)
+def test_sign_in_page_or_redirect_is_not_a_delivery(webhook: Receiver) -> None:
     write_entry("orders")
-    with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor(1) as pool:
-        listener.settimeout(30)
-        settings.WARREN_AUDIT_FORWARD = parse_destination(f"{scheme}://127.0.0.1:{listener.getsockname()[1]}")
-        served = pool.submit(serve_syslog, listener, tls, crashes=crashes)
+    html = {"Content-Type": "text/html; charset=utf-8"}
+    for webhook.answer, reason in (
+        (status(200, b"\n" * 3000 + b"<!DOCTYPE html><title>Sign in</title>", **html), "may be a sign-in page"),
+        (status(302, Location="/login"), "redirects"),
+        (status(102), "returned 102"),
+        (status(200, b"ok", **html), ""),
+    ):
+        ForwardingState.objects.update(retry_at_ms=0)
         forward_entries()
-        message = served.result()
-    if tls:
-        length, _, message = message.partition(b" ")
-        assert int(length) == len(message)
-    match = re.fullmatch(rb"<110>1 \S+Z \S+ warren - audit - (\{.*\})\n?", message)
-    assert match
-    assert json.loads(match[1])["object"] == "orders"
-    assert get_unforwarded_entries().count() == crashes, ForwardingState.objects.get().error
+        assert reason in ForwardingState.objects.get().error
+        assert get_unforwarded_entries().count() == bool(reason)
+
+
+def test_invalid_tls_file_is_named(webhook: Receiver, settings: Any, tmp_path: Path) -> None:
+    write_entry("orders")
+    settings.WARREN_AUDIT_FORWARD = parse_destination(f"syslog+tls://127.0.0.1:{webhook.port}")
+    (tmp_path / "der").write_bytes(b"0\x82\x01")
+    for setting in (KEY_FILE, CERT_FILE, CA_FILE):
+        for name in ("missing", "der"):
+            setattr(settings, setting, str(tmp_path / name))
+            ForwardingState.objects.update(retry_at_ms=0)
+            forward_entries()
+            assert setting in ForwardingState.objects.get().error
+
+
+def test_released_syslog_urls_keep_their_framing() -> None:
+    [plain], [tls] = (build_frames(parse_destination(f"{s}://logs"), "TIME", b"{}") for s in ("syslog", "syslog+tls"))
+    assert re.fullmatch(rb"<110>1 TIME \S+ warren - audit - \{\}\n", plain)
+    assert tls == b"%d %b" % (len(plain), plain)
+
+
+def test_no_syslog_message_exceeds_the_size_limit() -> None:
+    at = "2026-11-24T18:05:10.250113Z"
+    entry = dict.fromkeys(("user", "broker", "vhost", "object", "result"), "\x01🐇" * 2000)
+    entry |= {"id": 2**63, "at": at, "changes": [{}], "changes_truncated": False}
+    frames = list(build_frames(parse_destination("syslog://logs?max_size=2kB"), at, json.dumps(entry).encode()))
+    assert max(map(len, frames)) <= 2000
+    last = json.loads(frames[-1].partition(b" audit - ")[2])
+    assert (last["at"], last["changes_truncated"], last["parts"]) == (at, True, len(frames) - 1)
+
+
+def test_invalid_syslog_option_is_refused() -> None:
+    for query in ("framing=octets", "framing", "frameing=newline", "max_size=1kB", "max_size=64k"):
+        with pytest.raises(ValueError, match=r"framing|max_size"):
+            parse_destination(f"syslog://logs?{query}")
 
 
 def test_error_message_does_not_leak_credentials() -> None:

@@ -6,11 +6,12 @@ that restriction from being bypassed, the hostname is resolved only once, and pr
 
 from __future__ import annotations
 
+import re
 import socket
 import ssl
 import threading
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
 from http.client import HTTPConnection, HTTPException
@@ -35,6 +36,8 @@ MOST_BYTES = 64 * 1024
 LONGEST_PAUSE_S = 3600.0
 # How much of an error response's body is read for the error message.
 _REASON_BYTES = 2000
+# The content type isn't enough: Flask and Express label a plain "ok" as HTML.
+_WEB_PAGE = re.compile(rb"<(!doctype html|html|head|body|form|meta|script|title)\b", re.IGNORECASE)
 
 
 class _ResponseSizeLimit(threading.local):
@@ -113,39 +116,47 @@ class ReceiverResponse:
     text: str = ""
     location: str = ""
     retry_after: str = ""
+    is_web_page: bool = False
 
 
-def post(url: str, body: bytes, headers: Mapping[str, str], ca_pem: str = "") -> ReceiverResponse:
-    """Send a POST request and return the response, whatever its status. Raises DeliveryError."""
+def post(url: str, body: bytes, headers: Mapping[str, str], tls: str | ssl.SSLContext = "") -> ReceiverResponse:
+    """Send a POST request and return the response, whatever its status. Raises DeliveryError.
+
+    `tls` is either CA certificates in PEM format or a context from `build_tls_context`.
+    """
     parts = urlsplit(url)
     with enforce_request_limits(url):
-        connection = _GuardedConnection(
-            parts.hostname or "", parts.port, build_tls_context(ca_pem) if parts.scheme == "https" else None
-        )
+        context = None if parts.scheme != "https" else build_tls_context(tls) if isinstance(tls, str) else tls
+        connection = _GuardedConnection(parts.hostname or "", parts.port, context)
         try:
             path = f"{parts.path or '/'}{f'?{parts.query}' if parts.query else ''}"
             connection.request("POST", path, body, {"User-Agent": "Warren", **headers, "Connection": "close"})
             response = connection.getresponse()
-            text = b"" if response.status < 300 else _read_body_excerpt(response)
+            is_html = "html" in response.getheader("Content-Type", "").lower()
+            text = _read_body_excerpt(response) if is_html or response.status >= 300 else b""
             excerpt = truncate_as_single_line(text.decode(errors="replace"), 200)
             location, retry_after = response.getheader("Location", ""), response.getheader("Retry-After", "")
-            return ReceiverResponse(
-                response.status, truncate_as_single_line(response.reason, 60), excerpt, location, retry_after
-            )
+            reason, is_web_page = truncate_as_single_line(response.reason, 60), bool(_WEB_PAGE.search(text))
+            return ReceiverResponse(response.status, reason, excerpt, location, retry_after, is_web_page)
         finally:
             connection.close()
 
 
-def summarize_response_or_raise(url: str, answer: ReceiverResponse) -> str:
-    """Return a summary of a 2xx response. Raises DeliveryError for any other status."""
+def summarize_response_or_raise(url: str, answer: ReceiverResponse, *, allow_web_page: bool = False) -> str:
+    """Return a summary of a 2xx response. Raises DeliveryError for any other status, and for a web page."""
     summary = f"{format_host_port(url)} returned {f'{answer.status} {answer.reason}'.strip()}"
-    if answer.status < 300:
-        return f"{summary}."
-    if answer.status < 400:
+    if 200 <= answer.status < 300:
+        if not answer.is_web_page:
+            return f"{summary}."
+        warning = f"{summary} with a web page, which may be a sign-in page. Check the URL and the credentials."
+        if allow_web_page:
+            return warning
+        raise DeliveryError(warning)
+    if 300 <= answer.status < 400:
         target = urlsplit(answer.location)
         place = f" to {truncate_as_single_line(f'{target.scheme}://{target.netloc}', 100)}" if target.netloc else ""
         raise DeliveryError(f"{summary}: the URL redirects{place}. Enter the final URL instead.", refused=True)
-    sentence = f"{summary}{f': {answer.text}' if answer.text else '.'}"
+    sentence = f"{summary}{f': {answer.text}' if answer.text and not answer.is_web_page else '.'}"
     raise DeliveryError(
         sentence, refused=is_permanent_failure(answer.status), again_ms=parse_retry_after(answer.retry_after)
     )
@@ -169,10 +180,12 @@ def parse_retry_after(retry_after: str) -> int:
 
 
 def _read_body_excerpt(response: Any) -> bytes:
-    try:
-        excerpt: bytes = response.read1(_REASON_BYTES)
-    except (OSError, HTTPException, DeliveryError):
-        return b""  # the status is enough
+    excerpt = b""
+    with suppress(OSError, HTTPException, DeliveryError):  # the status is enough
+        excerpt = response.read1(_REASON_BYTES)
+        # A web page's first chunk can be only whitespace or a comment.
+        while response.status < 300 and (more := response.read1(_REASON_BYTES)):
+            excerpt += more
     return excerpt
 
 

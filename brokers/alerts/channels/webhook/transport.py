@@ -23,7 +23,9 @@ def send_webhook(webhook: Webhook, message: Message, key: str) -> str:
         headers[webhook.header] = webhook.header_value
     if webhook.signing_secret:
         headers["Warren-Signature"] = sign_body(webhook.signing_secret, content, int(clock.now_s()))
-    return summarize_response_or_raise(webhook.url, post(webhook.url, content, headers, webhook.ca_pem))
+    response = post(webhook.url, content, headers, webhook.ca_pem)
+    # Some webhooks confirm with a web page, and a retry would notify again.
+    return summarize_response_or_raise(webhook.url, response, allow_web_page=True)
 
 
 def sign_body(secret: str, content: bytes, at_s: int) -> str:
