@@ -22,6 +22,7 @@ _pages = get_asgi_application()
 
 from brokers.decoders import warm_up_msgspec_decoders  # noqa: E402 # models can be imported only now
 from dashboard.base_path import BASE_PATH, add_missing_base_path  # noqa: E402
+from dashboard.keys.processes import KeyReporter  # noqa: E402
 from dashboard.live.socket import serve_websocket  # noqa: E402
 from dashboard.open_files import raise_open_file_limit  # noqa: E402
 
@@ -69,6 +70,17 @@ async def handle_http_request(scope: Any, receive: Any, send: Any) -> None:
     await handle_mcp_request(scope, receive, send)
 
 
+async def handle_lifespan(_scope: Any, receive: Any, send: Any) -> None:
+    """Report this process's keys from the server's startup until its shutdown."""
+    await receive()
+    reporter = KeyReporter()
+    reporter.start()
+    await send({"type": "lifespan.startup.complete"})
+    await receive()
+    reporter.stop()
+    await send({"type": "lifespan.shutdown.complete"})
+
+
 _sockets = [
     path(f"{BASE_PATH}/ws/live"[1:], serve_websocket),  # type: ignore[arg-type] # Channels routes ASGI applications
     re_path(r"", WebsocketDenier.as_asgi()),
@@ -76,6 +88,7 @@ _sockets = [
 
 _router = ProtocolTypeRouter(
     {
+        "lifespan": handle_lifespan,
         "http": handle_http_request,
         # The WebSocket reads the session cookie itself, because it must recheck the session whenever permissions
         # change.

@@ -11,7 +11,7 @@ from typing import Any
 
 from celery import Celery
 from celery.exceptions import SecurityWarning
-from celery.signals import celeryd_init, task_postrun
+from celery.signals import celeryd_init, task_postrun, worker_ready, worker_shutdown
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from kombu.transport import TRANSPORT_ALIASES
@@ -145,3 +145,12 @@ task_postrun.connect(release_unused_memory)
 def _prepare_worker(**_: object) -> None:
     """Prepare the message decoders before the Celery worker starts its threads."""
     warm_up_msgspec_decoders()
+
+
+@worker_ready.connect
+def _report_keys(**_: object) -> None:
+    from dashboard.keys.processes import KeyReporter  # noqa: PLC0415 - models can be imported only now
+
+    reporter = KeyReporter()
+    reporter.start()
+    worker_shutdown.connect(reporter.stop, weak=False)

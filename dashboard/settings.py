@@ -137,6 +137,7 @@ INSTALLED_APPS = [
     "dashboard.annotations",
     "dashboard.audit_log",
     "dashboard.confirmations",
+    "dashboard.keys",
     "dashboard.second_factor",
     "dashboard.timeline",
     "dashboard.sso",

@@ -59,12 +59,6 @@ def decrypt_secrets(broker: Broker) -> Secrets:
         ) from error
 
 
-def reencrypt_secrets(broker: Broker) -> bytes:
-    """Return a broker's credentials re-encrypted with the first key in WARREN_SECRET_KEYS."""
-    sealed = bytes(broker.sealed)
-    return get_fernet().rotate(sealed) if sealed else b""
-
-
 def get_fernet(keys: Sequence[str] | None = None) -> MultiFernet:
     """Return a MultiFernet that encrypts with the first key and decrypts with any key."""
     return MultiFernet([Fernet(key) for key in (keys or settings.WARREN_SECRET_KEYS)])

@@ -21,7 +21,7 @@ from brokers.rabbitmq.hosting import NOT_ON_SHARED_PLANS
 from brokers.registry.connections import get_management_user_client
 from brokers.registry.credentials import DecryptionError, get_fernet
 from brokers.registry.models import Broker
-from brokers.topology.models import DefinitionsCopy, DefinitionsUpload
+from brokers.topology.models import DefinitionsCopy
 
 logger = logging.getLogger(__name__)
 
@@ -66,17 +66,16 @@ def save_backup(broker: Broker, definitions: Mapping[str, Any]) -> DefinitionsCo
     packed = _serialize_definitions(definitions)
     digest = hashlib.sha256(packed).hexdigest()
     last = DefinitionsCopy.objects.filter(broker=broker).order_by("-made_ms", "-pk").first()
-    if last is not None and last.digest == digest:
-        last.checked_ms = now
-        last.save(update_fields=["checked_ms"])
-        return last
     changes = None
     if last is not None:
-        # If the previous backup can't be decrypted, the number of changes stays unknown.
+        # If the latest backup can't be decrypted, a new one is saved, and its number of changes is unknown.
         with suppress(DecryptionError):
-            changes = len(
-                compare_definitions(definitions, Target(decrypt_backup(last), None, is_broker=False)).differences
-            )
+            previous = decrypt_backup(last)
+            if last.digest == digest:
+                last.checked_ms = now
+                last.save(update_fields=["checked_ms"])
+                return last
+            changes = len(compare_definitions(definitions, Target(previous, None, is_broker=False)).differences)
     copy = DefinitionsCopy.objects.create(
         broker=broker,
         made_ms=now,
@@ -97,28 +96,6 @@ def decrypt_backup(copy: DefinitionsCopy) -> dict[str, Any]:
     except InvalidToken as error:
         raise DecryptionError("This backup was encrypted with a key that is no longer in the key list.") from error
     return dict(definitions)
-
-
-def reencrypt_backups_and_uploads() -> list[str]:
-    """Re-encrypt all definitions backups and uploads with the current encryption key.
-
-    Return the names of the brokers whose backups can't be decrypted.
-    """
-    for upload in DefinitionsUpload.objects.defer("sealed"):
-        row = DefinitionsUpload.objects.filter(pk=upload.pk)
-        try:
-            row.update(sealed=get_fernet().rotate(bytes(upload.sealed)))
-        except InvalidToken:
-            row.delete()
-    lost = []
-    for copy in DefinitionsCopy.objects.select_related("broker").order_by("broker__name"):
-        try:
-            fresh = get_fernet().rotate(bytes(copy.sealed))
-        except InvalidToken:
-            lost.append(copy.broker.name)
-            continue
-        DefinitionsCopy.objects.filter(pk=copy.pk).update(sealed=fresh)
-    return sorted(set(lost))
 
 
 def _serialize_definitions(definitions: Mapping[str, Any]) -> bytes:

@@ -51,22 +51,6 @@ def has_undo(entry_id: int) -> bool:
     return AuditStep.objects.filter(entry=entry_id).exclude(sealed_undo=b"").exists()
 
 
-def reencrypt_undo_steps() -> int:
-    """Re-encrypt all stored undo data with the current encryption key.
-
-    Return the number of rows that were skipped because they couldn't be decrypted.
-    """
-    unreadable = 0
-    rows = AuditStep.objects.exclude(sealed_undo=b"")
-    for pk in list(rows.values_list("pk", flat=True)):
-        for sealed in rows.filter(pk=pk).values_list("sealed_undo", flat=True):
-            try:
-                rows.filter(pk=pk, sealed_undo=bytes(sealed)).update(sealed_undo=get_fernet().rotate(bytes(sealed)))
-            except InvalidToken:
-                unreadable += 1
-    return unreadable
-
-
 @shared_task(name="dashboard.accounts.undo_log.delete_expired", ignore_result=True)
 def delete_expired() -> None:
     """Delete the `AuditStep` rows that are too old to undo. The audit log entries that they belong to are kept."""

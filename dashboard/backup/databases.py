@@ -17,6 +17,8 @@ from brokers import clock
 from dashboard.backup.contents import BackupError, build_read_only_uri
 from dashboard.postgresql import is_behind_connection_pooler
 
+# Their tables describe one database, so they are neither backed up nor replaced.
+_LOCAL_APPS = frozenset({"keys"})
 _SQLITE = "django.db.backends.sqlite3"
 # An incomplete file is discarded anyway, so its journal doesn't need to survive a crash.
 _NEW_FILE = "PRAGMA journal_mode=MEMORY; PRAGMA synchronous=OFF"
@@ -133,7 +135,7 @@ def find_unknown_migrations(connection: BaseDatabaseWrapper) -> list[str]:
 def get_backup_app_labels() -> frozenset[str]:
     """Return the labels of the Django apps that are backed up: Warren's own apps and allauth's MFA app."""
     prefixes = ("brokers.", "dashboard.", "allauth.mfa")
-    return frozenset(app.label for app in apps.get_app_configs() if app.name.startswith(prefixes))
+    return frozenset(app.label for app in apps.get_app_configs() if app.name.startswith(prefixes)) - _LOCAL_APPS
 
 
 def describe_database(connection: BaseDatabaseWrapper) -> str:

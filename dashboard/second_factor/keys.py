@@ -7,27 +7,11 @@ from __future__ import annotations
 
 from allauth.mfa.models import Authenticator
 from cryptography.fernet import InvalidToken
-from django.db import transaction
 
 from brokers.registry.credentials import get_fernet
 
 # The encrypted key in `Authenticator.data`, by type.
 _SECRETS = {Authenticator.Type.TOTP: "secret", Authenticator.Type.RECOVERY_CODES: "seed"}
-
-
-def reencrypt_secrets() -> list[str]:
-    """Re-encrypt all second-factor secrets with the newest key.
-
-    Return descriptions of the secrets that were skipped because they couldn't be decrypted.
-    """
-    # The lock keeps a recovery code that is used right now from becoming valid again.
-    with transaction.atomic():
-        for row in Authenticator.objects.select_for_update().filter(type__in=_SECRETS):
-            if can_decrypt_secret(row):
-                name = _SECRETS[row.type]
-                row.data[name] = get_fernet().rotate(row.data[name].encode()).decode()
-                row.save(update_fields=["data"])
-    return list_undecryptable_factors()
 
 
 def list_undecryptable_factors() -> list[str]:

@@ -7,7 +7,6 @@ from itertools import count
 from typing import Any
 
 from allauth.mfa.models import Authenticator
-from cryptography.fernet import InvalidToken
 from django.conf import settings
 from django.db import IntegrityError, transaction
 from django.template.defaultfilters import pluralize
@@ -98,19 +97,6 @@ def explain_why_session_ended(identity: Identity) -> str:
 
 def encrypt_refresh_token(refresh_token: str) -> bytes:
     return get_fernet().encrypt(refresh_token.encode())
-
-
-def reencrypt_refresh_tokens() -> int:
-    """Re-encrypt all refresh tokens with the newest key. Return the number that couldn't be decrypted."""
-    unreadable = 0
-    rows = Identity.objects.exclude(sealed_refresh_token=b"")
-    for pk, stored in list(rows.values_list("pk", "sealed_refresh_token")):
-        sealed = bytes(stored)
-        try:
-            rows.filter(pk=pk, sealed_refresh_token=sealed).update(sealed_refresh_token=get_fernet().rotate(sealed))
-        except InvalidToken:
-            unreadable += 1
-    return unreadable
 
 
 def _find_identity(profile: Profile) -> Identity | None:

@@ -15,7 +15,7 @@ from cryptography.fernet import Fernet
 from django.core.management import CommandError, call_command
 from django.db import connection
 
-from brokers.registry.credentials import DecryptionError, Secrets, decrypt_secrets, encrypt_secrets
+from brokers.registry.credentials import Secrets, decrypt_secrets
 from brokers.registry.models import Broker
 from dashboard import data_folder
 from dashboard.accounts import first_admin, tokens
@@ -153,23 +153,6 @@ def test_rotating_keys_reencrypts_with_the_first_key(settings: Any) -> None:
     shop.refresh_from_db()
     assert decrypt_secrets(shop) == Secrets(password="hunter2")
     assert "hunter2" not in str(list(AuditEntry.objects.values()))
-
-
-@pytest.mark.django_db
-def test_key_rotation_continues_after_a_decryption_error(settings: Any) -> None:
-    lost, old, new = (Fernet.generate_key().decode() for _ in range(3))
-    settings.WARREN_SECRET_KEYS = [new, old]
-    shop, mill = make_broker("shop"), make_broker("mill")
-    Broker.objects.filter(pk=mill.pk).update(sealed=encrypt_secrets(Secrets(password="x"), [lost]))
-    Broker.objects.filter(pk=shop.pk).update(sealed=encrypt_secrets(Secrets(password="y"), [old]))
-    with pytest.raises(CommandError, match="No key in the list decrypts the credentials of mill"):
-        run("rotate_keys")
-    settings.WARREN_SECRET_KEYS = [new]
-    shop.refresh_from_db()
-    mill.refresh_from_db()
-    assert decrypt_secrets(shop).password == "y"
-    with pytest.raises(DecryptionError):
-        decrypt_secrets(mill)
 
 
 def test_generating_a_key_ignores_invalid_configured_keys(tmp_path: Path) -> None:

@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from cryptography.fernet import Fernet
 
 from brokers.alerts.address_guard import parse_networks
 from brokers.alerts.channels import outgoing, services
@@ -265,18 +264,6 @@ def test_invalid_settings_are_reported_as_field_errors(
     with pytest.raises(FormError) as caught:
         services.create_channel("x", kind, given)
     assert {name: said[: len(problems.get(name, said))] for name, said in caught.value.problems.items()} == problems
-
-
-def test_key_rotation_reencrypts_channels(settings: Any) -> None:
-    channel, old = make_webhook(), settings.WARREN_SECRET_KEYS
-    new = Fernet.generate_key().decode()
-    settings.WARREN_SECRET_KEYS = [new, *old]
-    assert services.reencrypt_channels() == []
-    settings.WARREN_SECRET_KEYS = [new]
-    channel.refresh_from_db()
-    assert services.describe_channel_destination(channel) == "http://127.0.0.1:9"
-    settings.WARREN_SECRET_KEYS = old
-    assert services.reencrypt_channels() == ["on-call"]
 
 
 def test_missing_encryption_key_is_reported(settings: Any) -> None:

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 from cryptography.fernet import Fernet
+from django.core.management import call_command
 
 from brokers.clock import DAY_MS, now_ms
 from brokers.topology import definition_backups, definition_uploads
@@ -47,7 +48,7 @@ def test_key_rotation_includes_backups_and_uploads(settings: Any) -> None:
     definition_backups.save_backup(broker, document)
     token = definition_uploads.store_upload(broker, "user:1", document)
     settings.WARREN_SECRET_KEYS = [new_key, *settings.WARREN_SECRET_KEYS]
-    assert definition_backups.reencrypt_backups_and_uploads() == []
+    call_command("rotate_keys")
     settings.WARREN_SECRET_KEYS = [new_key]
     assert definition_backups.decrypt_backup(DefinitionsCopy.objects.get()) == document
     assert definition_uploads.load_upload(broker, "user:1", token) == document

@@ -70,19 +70,6 @@ def describe_channel_destination(channel: Channel) -> str:
         return ""
 
 
-def reencrypt_channels() -> list[str]:
-    """Re-encrypt all channels with the current key, and return the names of any that failed."""
-    lost = []
-    for channel in Channel.objects.order_by("name"):
-        try:
-            fresh = get_fernet().rotate(bytes(channel.sealed))
-        except InvalidToken:
-            lost.append(channel.name)
-            continue
-        Channel.objects.filter(pk=channel.pk, sealed=bytes(channel.sealed)).update(sealed=fresh)
-    return lost
-
-
 @transaction.atomic
 def delete_channel(channel: Channel) -> None:
     """Delete a channel and its pending notifications."""

@@ -158,15 +158,6 @@ def delete_scans(scans: QuerySet[Scan]) -> None:
     Scan.objects.filter(pk__in=ids).delete()
 
 
-def reencrypt_scan_keys() -> None:
-    """Re-encrypt each scan's key with the current secret key, deleting scans that can't be decrypted."""
-    for pk, sealed_key in list(Scan.objects.values_list("pk", "sealed_key")):
-        try:
-            Scan.objects.filter(pk=pk).update(sealed_key=get_fernet().rotate(bytes(sealed_key)))
-        except InvalidToken:
-            delete_scans(Scan.objects.filter(pk=pk))
-
-
 def can_decrypt(scan: Scan) -> bool:
     """Return whether the installation still has the key that the scan was encrypted with."""
     try:

@@ -1,0 +1,79 @@
+"""Re-encrypts stored values with the first key, and discards the values of a lost key."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from django.db import transaction
+
+from brokers.registry.credentials import get_fernet
+from dashboard.accounts.audit import act, get_command_line_actor
+from dashboard.keys.fingerprints import describe_keys, identify_key, list_own_fingerprints
+from dashboard.keys.processes import find_running_process
+from dashboard.keys.registry import BROKER_CREDENTIALS, ENCRYPTED_FIELDS, EncryptedField
+from dashboard.keys.required import WrongKeysError, load_required_keys, record_required_keys, verify_data_is_readable
+
+_RESTART = "Restart every process with the new key first in the key list, then run this command again."
+
+
+@dataclass(frozen=True, slots=True)
+class RotationOutcome:
+    """The number of brokers with credentials, the number of all values, and a message for each discarded value."""
+
+    brokers: int
+    values: int
+    discarded: list[str]
+
+
+def rotate_keys(*, discard_unreadable: bool) -> RotationOutcome:
+    """Re-encrypt every value with the first key. Warren can keep running. Raises WrongKeysError."""
+    first = list_own_fingerprints()[0]
+    if not discard_unreadable:
+        verify_data_is_readable()
+    if other := find_running_process(lambda theirs: theirs[0] != first):
+        raise WrongKeysError(
+            f"Warren's {other.process} still encrypts with {describe_keys(other.fingerprints[:1])}.", _RESTART
+        )
+    recorded = load_required_keys()
+    intent = {"fingerprint": first, "previous": sorted(recorded - {first}), "discard_unreadable": discard_unreadable}
+    with act(get_command_line_actor(), "broker.rotate_keys", needs=None, intent=intent) as running:
+        with transaction.atomic():
+            discarded = discard_unreadable_values() if discard_unreadable else []
+            running.add_details(discarded=discarded)
+            # If the rotation is interrupted, the data needs both the old keys and the new one.
+            record_required_keys(list_own_fingerprints(), replacing=recorded)
+        counts = {field: _reencrypt_field(field) for field in ENCRYPTED_FIELDS}
+        if old := verify_data_is_readable() - {first}:
+            raise WrongKeysError(f"A value was encrypted with {describe_keys(old)} during the rotation.", _RESTART)
+        record_required_keys([first], replacing=list_own_fingerprints())
+        running.sentence = " ".join([f"Re-encrypted all stored secrets with key {first}.", *discarded])
+    return RotationOutcome(counts[BROKER_CREDENTIALS], sum(counts.values()), discarded)
+
+
+def discard_unreadable_values() -> list[str]:
+    """Discard the values that no key decrypts, and return messages for the user. Call this in a transaction."""
+    messages = []
+    for field in ENCRYPTED_FIELDS:
+        for pk, owner in list(field.get_rows().values_list("pk", field.owner)):
+            row = field.get_rows().filter(pk=pk)
+            for stored in row.select_for_update().values_list(field.column, flat=True):
+                if (ciphertext := field.get_ciphertext(stored)) and not identify_key(ciphertext):
+                    if field.discard_deletes_row:
+                        row.delete()
+                    else:
+                        row.update(**{field.column: field.build_discarded_value(stored)})
+                    messages.append(f"Discarded {field.label.format(owner)}. {field.after_discard}".strip())
+    return list(dict.fromkeys(messages))
+
+
+def _reencrypt_field(field: EncryptedField) -> int:
+    count = 0
+    for pk in list(field.get_rows().values_list("pk", flat=True)):
+        row = field.get_rows().filter(pk=pk)
+        # The lock protects concurrent changes, such as marking a recovery code as used.
+        with transaction.atomic():
+            for stored in row.select_for_update().values_list(field.column, flat=True):
+                if ciphertext := field.get_ciphertext(stored):
+                    fresh = field.replace_ciphertext(stored, get_fernet().rotate(ciphertext))
+                    count += row.update(**{field.column: fresh})
+    return count
