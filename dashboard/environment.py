@@ -9,7 +9,11 @@ from pathlib import Path
 
 from django.core.exceptions import ImproperlyConfigured
 
+from brokers.units.quantities import parse_whole_quantity
+
 FILE_SUFFIX = "_FILE"
+# The last word of a setting's name is its unit. WARREN_LEAST_ROOM_MB has always been in MiB.
+_UNITS = {"SECONDS": "seconds", "MINUTES": "minutes", "HOURS": "hours", "DAYS": "days", "MB": "MiB"}
 _MAX_FILE_BYTES = 2**20
 # Kubernetes adds these variables for each Service whose name starts with "warren".
 _SERVICE_LINK = re.compile(r"WARREN(_\w+)?_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT_\d+_(TCP|UDP|SCTP)(_\w+)?)")
@@ -34,11 +38,15 @@ def get_bool(name: str, default: bool) -> bool:
 
 
 def get_int(name: str, default: int) -> int:
-    value = get_text(name, str(default))
+    return parse_int_setting(name, get_text(name, str(default)))
+
+
+def parse_int_setting(name: str, value: str) -> int:
+    """Parse a number in the unit that the setting's name ends with, so that `2d` is 48 in WARREN_HISTORY_HOURS."""
     try:
-        return int(value)
+        return parse_whole_quantity(value, _UNITS.get(name.rpartition("_")[2], ""))
     except ValueError as error:
-        raise ImproperlyConfigured(f"{name} is {value!r}; it must be a whole number.") from error
+        raise ImproperlyConfigured(f"{name} is {value!r}; it must be a whole number. {error}") from error
 
 
 def get_settings_by_prefix(*prefixes: str) -> Mapping[str, str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+import re
 from collections.abc import Generator, Iterator
 from contextlib import closing
 from typing import Literal
@@ -12,6 +13,9 @@ from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.fields import Field, find_field
 from brokers.rabbitmq.amqp.properties import decode_headers
+from brokers.units.counts import parse_whole_count
+from brokers.units.numbers import NotANumberError
+from brokers.units.times import parse_time
 
 # The starting point. None means the first available message.
 Start = int | dt.datetime | Literal["first", "last"] | None
@@ -26,20 +30,21 @@ class InvalidOffsetError(ValueError):
     """The text is not a valid stream offset."""
 
 
-def parse_stream_offset(text: str) -> Start:
-    """Parse "first", "last", an offset or an ISO 8601 time. Raises InvalidOffsetError."""
+def parse_stream_offset(text: str, zone: dt.tzinfo = dt.UTC) -> Start:
+    """Parse "first", "last", an offset, or a time that is in `zone` by default. Raises InvalidOffsetError."""
+    text = text.strip()
     if text in {"", "first"}:
         return None
     if text == "last":
         return "last"
-    if text.isascii() and text.isdecimal() and len(text) < 19:
-        return int(text)
+    expected = "The offset must be first, last, a number, or a time such as 2026-11-23T02:31Z."
     try:
-        return dt.datetime.fromisoformat(text).astimezone()
-    except (ValueError, OverflowError) as error:
-        raise InvalidOffsetError(
-            "The offset must be first, last, a number, or a time such as 2026-11-23T02:31Z."
-        ) from error
+        start = parse_whole_count(text) if re.fullmatch(r"[+-]?[0-9.,_\s]+[kKmMG]?", text) else parse_time(text, zone)
+    except ValueError as error:
+        raise InvalidOffsetError(expected if isinstance(error, NotANumberError) else f"{expected} {error}") from error
+    if isinstance(start, int) and not 0 <= start < 10**18:
+        raise InvalidOffsetError(expected)
+    return start
 
 
 def read_stream(

@@ -10,7 +10,7 @@ from typing import Final
 
 from brokers import clock
 from brokers.units.durations import parse_duration
-from brokers.units.numbers import normalize_text
+from brokers.units.numbers import NotANumberError, normalize_text
 
 _EXPECTED: Final = "Enter a time in RFC 3339 format (2026-11-24T18:00:00Z), in Unix seconds, or such as now-1h."
 _EPOCH: Final = dt.datetime(1970, 1, 1, tzinfo=dt.UTC)
@@ -47,7 +47,7 @@ def parse_time_ms(value: object, zone: dt.tzinfo | None = None, *, latest: bool 
     elif relative := _RELATIVE.fullmatch(text):
         distance = relative["minus"] or relative["ago"] or relative["plus"] or "0s"
         if not (distance[0].isdigit() and distance[-1].isalpha()):
-            raise ValueError(_EXPECTED)
+            raise NotANumberError(_EXPECTED)
         if re.search(r"[0-9] ?M\b", str(value)):
             raise ValueError("M is ambiguous. Write min for minutes, or 30d for a month.")
         at_ms = clock.now_ms() + round(parse_duration(distance) * (1000 if relative["plus"] else -1000))
@@ -70,7 +70,7 @@ def parse_date(value: object, zone: dt.tzinfo = dt.UTC) -> dt.date:
     try:
         return _read_date(text or "blank", zone)
     except ValueError:
-        raise ValueError("Enter a date, such as 2026-11-23.") from None
+        raise NotANumberError("Enter a date between 1970 and 2199, such as 2026-11-23.") from None
 
 
 def _parse_calendar_time_ms(text: str, zone: dt.tzinfo | None, *, latest: bool) -> int:
@@ -78,7 +78,7 @@ def _parse_calendar_time_ms(text: str, zone: dt.tzinfo | None, *, latest: bool) 
     try:
         at, zone_name = _read_date_and_time(text, zone or dt.UTC)
     except ValueError:
-        raise ValueError(_EXPECTED) from None
+        raise NotANumberError(_EXPECTED) from None
     if at.tzinfo:
         return (at - _EPOCH) // _MILLISECOND
     folds = [at.replace(tzinfo=zone, fold=fold) for fold in (0, 1)] if zone else []

@@ -13,6 +13,7 @@ from brokers.reviews.models import Entry, Review
 from brokers.reviews.snapshot import AccessSnapshot
 from brokers.suggestions.limits import LIMITS
 from brokers.suggestions.reasons import Basis
+from dashboard.api.quantities import Days
 from dashboard.api.schemas import Moment, PageQuery, StrictSchema, Text, format_timestamp
 from dashboard.queries.reviews.visible import ReviewProgress
 
@@ -25,7 +26,7 @@ class NewAccessReview(StrictSchema):
 
     name: Text = Field(min_length=1, max_length=120, pattern=r"\S")
     vhost: Text = Field("", max_length=255, description="Empty to review all vhosts.")
-    days: int = Field(90, ge=1, le=365, description="The number of days of usage to consider.")
+    days: Days = Field(90, ge=1, le=365, description="The number of days of usage to consider.")
     lead: Text = Field("", max_length=150, description="The lead reviewer. The default is your user name.")
     due: dt.date | None = None
 
@@ -44,7 +45,7 @@ class SuggestionQuery(PageQuery):
 
     vhost: Text = Field(min_length=1, max_length=255)
     user: Text = Field("", max_length=255, description="Empty for all users with permissions in the vhost.")
-    days: int = Field(90, ge=1, le=365, description="The number of days of usage to consider.")
+    days: Days = Field(90, ge=1, le=365, description="The number of days of usage to consider.")
 
 
 class ObservedUse(Schema):

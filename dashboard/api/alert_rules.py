@@ -13,6 +13,7 @@ from brokers.alerts.backtest import SimulatedAlert, run_backtest
 from brokers.alerts.compiled_rule import compile_rule
 from brokers.alerts.document import RuleDocument, document_to_rule
 from brokers.alerts.models import Rule
+from brokers.alerts.rule_warnings import list_rule_warnings
 from brokers.clock import DAY_MS
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
@@ -21,7 +22,7 @@ from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Role
 from dashboard.actions import alert_rules as acting
 from dashboard.api import timestamps
-from dashboard.api.alert_schemas import Backtest, BacktestQuery, RuleItem, serialize_rule
+from dashboard.api.alert_schemas import Backtest, BacktestQuery, RuleItem, SavedRule, serialize_rule
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.problems import ProblemError
 from dashboard.api.schemas import (
@@ -51,14 +52,14 @@ def list_rules(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
 
 
 @router.post(
-    "/alerts/rules", operation_id="add_rule", response={201: RuleItem}, by_alias=True, summary="Add an alert rule"
+    "/alerts/rules", operation_id="add_rule", response={201: SavedRule}, by_alias=True, summary="Add an alert rule"
 )
 def add_rule(request: HttpRequest, response: HttpResponse, body: RuleDocument) -> Status[dict[str, Any]]:
     """Add an alert rule. Requires the operator role on every broker and vhost that the rule can match."""
     reject_unknown_params(request)
     rule = acting.save_rule(get_api_actor(request), body)
     response.headers["Location"] = f"{API_ROOT}/alerts/rules/{rule.pk}"
-    return Status(HTTPStatus.CREATED, serialize_rule(rule))
+    return Status(HTTPStatus.CREATED, serialize_rule(rule) | {"warnings": list_rule_warnings(body)})
 
 
 @router.post(
@@ -102,14 +103,15 @@ def get_rule(request: HttpRequest, rule_id: int) -> dict[str, Any]:
 @router.put(
     "/alerts/rules/{id:rule_id}",
     operation_id="change_rule",
-    response=RuleItem,
+    response=SavedRule,
     by_alias=True,
     summary="Update an alert rule",
 )
 def change_rule(request: HttpRequest, rule_id: int, body: RuleDocument) -> dict[str, Any]:
     """Replace an alert rule. If you change what the rule monitors or its condition, its open alerts are resolved."""
     reject_unknown_params(request)
-    return serialize_rule(acting.save_rule(get_api_actor(request), body, _get_rule_or_404(request, rule_id)))
+    rule = acting.save_rule(get_api_actor(request), body, _get_rule_or_404(request, rule_id))
+    return serialize_rule(rule) | {"warnings": list_rule_warnings(body)}
 
 
 @router.delete(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Literal, cast
 
 from ninja import Schema
-from pydantic import Field
+from pydantic import Field, model_validator
 
 from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.document import RuleDocument, rule_to_document
@@ -23,7 +23,7 @@ from dashboard.api.schemas import (
     format_timestamp,
     serialize_number_or_infinity,
 )
-from dashboard.api.timestamps import FORMATS
+from dashboard.api.timestamps import FORMATS, SentTime
 from dashboard.queries.alerts import words
 
 # Named so that it doesn't clash with the queue State in the OpenAPI document.
@@ -38,6 +38,17 @@ class RuleItem(RuleDocument):
     self_service: bool = Field(description="An operator created the rule, so operators in its scope can edit it.")
     changed_at: Moment
     changed_by: str
+
+    @model_validator(mode="after")
+    def _fits(self) -> RuleDocument:
+        """Return a stored rule even if it would be refused today, so that a client can correct it."""
+        return self
+
+
+class SavedRule(RuleItem):
+    """An alert rule that was just saved."""
+
+    warnings: list[str] = Field(description="Patterns that match nothing, and thresholds that can never fire.")
 
 
 class AlertsQuery(PageQuery):
@@ -103,8 +114,8 @@ class NewSilence(StrictSchema):
     """A silence to create."""
 
     reason: Text = Field(min_length=1, max_length=2000)
-    ends: str = Field(max_length=40, description=f"{FORMATS}.")
-    starts: str = Field("", max_length=40, description=f"{FORMATS}. Defaults to now.")
+    ends: SentTime = Field(max_length=40, description=f"{FORMATS}.")
+    starts: SentTime = Field("", max_length=40, description=f"{FORMATS}. Defaults to now.")
     rule_id: Id | None = None
     broker_id: BrokerId | None = Field(None, description="Null for all brokers.")
     vhost: Text = Field("", max_length=1020, description="A vhost on the broker. Empty for all vhosts.")

@@ -29,7 +29,7 @@ from dashboard.api.schemas import (
     format_timestamp,
     reject_unknown_params,
 )
-from dashboard.api.timestamps import FORMATS
+from dashboard.api.timestamps import FORMATS, SentTime
 from dashboard.base_path import API_ROOT
 
 router = Router(tags=["annotations"])
@@ -55,8 +55,8 @@ class NewNote(StrictSchema):
 
     text: Text = Field(max_length=4 * LONGEST, description=f"One line, at most {LONGEST} characters.")
     kind: Kind = "note"
-    at: str = Field("", max_length=40, description=f"{FORMATS}. Defaults to now.")
-    end: str | None = Field(None, max_length=40, description=f"{FORMATS}. Set it to annotate a time range.")
+    at: SentTime = Field("", max_length=40, description=f"{FORMATS}. Defaults to now.")
+    end: SentTime | None = Field(None, max_length=40, description=f"{FORMATS}. Set it to annotate a time range.")
     broker_id: SentBrokerId | None = Field(None, description="Null for all brokers.")
     vhost: Text | None = Field(None, max_length=255, description="Null for the whole broker.")
     queues: Text = Field("", max_length=255, description="A queue name or a pattern, such as `payments.*`.")

@@ -12,6 +12,7 @@ from brokers.messages.scans.selection import Selection
 from brokers.messages.scans.store import MAX_MESSAGES, get_scan_id
 from dashboard.api.broker_names import BrokerId
 from dashboard.api.message_schemas import ContentDetails, Message
+from dashboard.api.quantities import Count
 from dashboard.api.schemas import Moment, PageQuery, StrictSchema, Text, format_timestamp
 from dashboard.queries.messages.group_history import HistoryEntry
 from dashboard.queries.messages.group_list import DeadLetterGroupRow, Sort
@@ -21,7 +22,7 @@ from dashboard.queries.messages.selected import MAX_SEARCH
 class StartScan(StrictSchema):
     """Options for a scan."""
 
-    count: int = Field(MAX_MESSAGES, strict=True, ge=1, le=MAX_MESSAGES, description="The most messages to read.")
+    count: Count = Field(MAX_MESSAGES, strict=True, ge=1, le=MAX_MESSAGES, description="The most messages to read.")
 
 
 class StoredScan(Schema):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import asdict
-from typing import Any, Literal
+from typing import Annotated, Any, Literal
 
 from django.http import HttpRequest
 from ninja import Query, Router, Schema, Status
@@ -16,6 +16,7 @@ from dashboard.accounts.guards import get_broker_and_require_role, get_broker_or
 from dashboard.accounts.rights import Role
 from dashboard.actions import load_tests as acting
 from dashboard.api.auth import get_api_actor, get_api_rights
+from dashboard.api.quantities import Count, accept_text
 from dashboard.api.schemas import Id, Moment, Page, PageQuery, Text, build_page, format_timestamp, reject_unknown_params
 from dashboard.queries.probe.load_formatting import list_load_test_warnings
 from dashboard.queries.probe.load_runs import get_load_test_or_404
@@ -36,13 +37,13 @@ class LoadSettings(Schema):
 
     vhost: Text = Field("/", min_length=1, max_length=255)
     queue_type: Literal["classic", "quorum"] = "classic"
-    producers: int = _build_number_field("producers")
-    consumers: int = _build_number_field("consumers")
-    rate: int = _build_number_field("rate")
-    size: int = _build_number_field("size")
-    window: int = _build_number_field("window")
-    prefetch: int = _build_number_field("prefetch")
-    seconds: int = _build_number_field("seconds")
+    producers: Count = _build_number_field("producers")
+    consumers: Count = _build_number_field("consumers")
+    rate: Annotated[int, accept_text(NUMBERS["rate"].unit)] = _build_number_field("rate")
+    size: Annotated[int, accept_text(NUMBERS["size"].unit)] = _build_number_field("size")
+    window: Count = _build_number_field("window")
+    prefetch: Count = _build_number_field("prefetch")
+    seconds: Annotated[int, accept_text(NUMBERS["seconds"].unit)] = _build_number_field("seconds")
     persistent: bool = False
     auto_ack: bool = False
     label: Text = Field("", max_length=80)

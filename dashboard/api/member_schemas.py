@@ -12,6 +12,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import Grant, Power, Role, User
 from dashboard.api.broker_names import SentBrokerId
 from dashboard.api.problems import ProblemError
+from dashboard.api.quantities import Days
 from dashboard.api.schemas import Moment, PageQuery, StrictSchema, Text, format_timestamp
 from dashboard.api.tokens import Token
 
@@ -124,7 +125,7 @@ class NewServiceToken(StrictSchema):
     """An API token for a service account."""
 
     name: Text = Field(min_length=1, max_length=80)
-    days: int = Field(90, strict=True, ge=0, le=36_500, description="Days until the token expires. 0 for never.")
+    days: Days = Field(90, strict=True, ge=0, le=36_500, description="Days until the token expires. 0 for never.")
     role: RoleName = Field("administrator", description="The token's maximum role. It never exceeds the account's.")
     broker_id: SentBrokerId | None = Field(None, description="Limits the token to one broker.")
     assistants_act: bool = Field(default=False, strict=True, description="Lets AI assistants replay and purge.")

@@ -19,6 +19,7 @@ from brokers.messages.queue_lock import LeftoverGuard
 from brokers.rabbitmq.amqp.raw_message import message_to_json
 from dashboard.actions.reveal import MAX_REASON
 from dashboard.api.confirmation import Confirmable, PreviewOut
+from dashboard.api.quantities import Count
 from dashboard.api.schemas import Moment, PageQuery, SentId, StrictSchema, Text, format_timestamp
 
 MOST_LOOKED_AT = 1000
@@ -122,7 +123,7 @@ class Looked(Schema):
 class LookQuery(Schema):
     """Peek parameters."""
 
-    count: int = Field(10, ge=1, le=MOST_LOOKED_AT, description=f"At most {MOST_LOOKED_AT:,}.")
+    count: Count = Field(10, ge=1, le=MOST_LOOKED_AT, description=f"At most {MOST_LOOKED_AT:,}.")
     offset: Text = Field("", max_length=40, description="For streams: first, last, an offset or a time (RFC 3339).")
 
 
@@ -133,7 +134,7 @@ class PeekQuery(LookQuery, RevealQuery):
 class Take(StrictSchema):
     """The number of messages to archive."""
 
-    count: int = Field(strict=True, ge=1, le=MOST_TAKEN)
+    count: Count = Field(strict=True, ge=1, le=MOST_TAKEN)
 
 
 class Taken(Schema):

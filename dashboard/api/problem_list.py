@@ -31,7 +31,7 @@ from dashboard.api.schemas import (
     format_timestamp,
     reject_unknown_params,
 )
-from dashboard.api.timestamps import FORMATS
+from dashboard.api.timestamps import FORMATS, SentTime
 from dashboard.base_path import API_ROOT
 from dashboard.queries.problems.details import build_problem_details
 from dashboard.queries.problems.filters import Filters, filter_by_owner
@@ -108,7 +108,7 @@ class ProblemSilence(StrictSchema):
     """A silence to create for a problem."""
 
     reason: Text = Field(min_length=1, max_length=2000)
-    ends: str = Field(max_length=40, description=f"{FORMATS}.")
+    ends: SentTime = Field(max_length=40, description=f"{FORMATS}.")
     scope: acting.SilenceScope = Field(
         acting.SilenceScope.PROBLEM, description="Only the problem, or all problems of its object, vhost or broker."
     )

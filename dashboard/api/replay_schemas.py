@@ -13,13 +13,14 @@ from brokers.messages.replay.spec import FAILURE_PERCENT
 from dashboard.actions.replay_request import LONGEST_TEXT
 from dashboard.api.broker_names import BrokerId, SentBrokerId
 from dashboard.api.confirmation import Confirmable
+from dashboard.api.quantities import Count, accept_text
 from dashboard.api.schemas import Moment, Number, PageQuery, SentId, StrictSchema, Text, format_timestamp
-from dashboard.api.timestamps import FORMATS
+from dashboard.api.timestamps import FORMATS, SentTime
 from dashboard.queries.messages.replay_outcome import Outcome
 from dashboard.queries.replays.ledger import BY_NAME, NAMES, LedgerMessage
 from dashboard.queries.replays.visible_replays import Replay
 
-Positive = Annotated[int, Field(strict=True, ge=1, le=2**53)]
+Positive = Annotated[int, Field(strict=True, ge=1, le=2**53), accept_text()]
 Digest = Annotated[str, Field(pattern="^[0-9a-f]{32}$")]
 StateName = Literal["queued", "running", "waiting", "paused", "done", "failed", "cancelled"]
 OutcomeName = Literal[
@@ -68,13 +69,13 @@ class Filters(StrictSchema):
     source_queue: Text = Field(
         default_factory=str, min_length=1, max_length=255, description="The queue that first dead-lettered the message."
     )
-    died_after: str = Field(
+    died_after: SentTime = Field(
         default_factory=str,
         min_length=1,
         max_length=40,
         description=f"Last dead-lettered at or after this time. {FORMATS}.",
     )
-    died_before: str = Field(
+    died_before: SentTime = Field(
         default_factory=str, min_length=1, max_length=40, description=f"Last dead-lettered before this time. {FORMATS}."
     )
     text: Text = Field(
@@ -104,8 +105,10 @@ class NewReplay(Confirmable):
     to_vhost: Text | None = Field(None, description="The target vhost. Defaults to the source vhost.")
     to_broker_id: SentBrokerId | None = Field(None, description="The target broker. Defaults to the source broker.")
     first: Positive | None = Field(None, description="Replay only this many messages from the head of the queue.")
-    rate: float | None = Field(None, gt=0, le=1_000_000, description="The maximum number of messages per second.")
-    canary: int = Field(
+    rate: Annotated[float | None, accept_text("/s", whole=False)] = Field(
+        None, gt=0, le=1_000_000, description="The maximum number of messages per second."
+    )
+    canary: Count = Field(
         0, strict=True, ge=0, le=2**31, description="Send a test batch of this many messages, then wait for `resume`."
     )
     stop_after: Positive | None = Field(None, description="Stop after this many messages could not be delivered.")

@@ -14,6 +14,7 @@ from dashboard.accounts.rights import Role
 from dashboard.actions import retention as acting
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.problems import ProblemError
+from dashboard.api.quantities import Days, Hours
 from dashboard.api.schemas import Moment, Text, format_timestamp, reject_unknown_params
 from dashboard.queries.retention.page import (
     ResolutionDiskUsage,
@@ -31,10 +32,10 @@ class RetentionFields(Schema):
     A coarser resolution must be kept at least as long as a finer one. Omitted fields keep their current values.
     """
 
-    raw_h: int | None = Field(None, description="Hours to keep every poll.")
-    minute_d: int | None = Field(None, description="Days to keep 1-minute values (mean, minimum and maximum).")
-    ten_minutes_d: int | None = Field(None, description="Days to keep 10-minute values.")
-    hour_d: int | None = Field(None, description="Days to keep 1-hour values.")
+    raw_h: Hours | None = Field(None, description="Hours to keep every poll.")
+    minute_d: Days | None = Field(None, description="Days to keep 1-minute values (mean, minimum and maximum).")
+    ten_minutes_d: Days | None = Field(None, description="Days to keep 10-minute values.")
+    hour_d: Days | None = Field(None, description="Days to keep 1-hour values.")
 
 
 class RetentionChange(RetentionFields):
@@ -112,7 +113,7 @@ def set_retention(request: HttpRequest, broker_id: int, body: RetentionChange) -
     return _serialize_retention_plan(build_retention_plan(planned.broker, planned.retention))
 
 
-def _build_retention_plan(request: HttpRequest, broker_id: int, fields: dict[str, object]) -> RetentionPlan:
+def _build_retention_plan(request: HttpRequest, broker_id: int, fields: dict[str, int]) -> RetentionPlan:
     """Estimate how much disk space the requested retention would use, and what history it would delete.
 
     Raises ProblemError (422) if the settings are invalid.

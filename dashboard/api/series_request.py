@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 from enum import StrEnum
+from typing import Annotated
 
 from ninja import Schema
 from pydantic import Field
@@ -13,9 +14,10 @@ from brokers.clock import HOUR_MS
 from brokers.metrics.registry import list_metric_names
 from brokers.series.metrics import Kind
 from brokers.series.read import DEFAULT_POINTS
-from dashboard.api import timestamps
+from brokers.units.times import parse_time_ms
 from dashboard.api.metric_names import list_default_metrics
 from dashboard.api.problems import ProblemError
+from dashboard.api.quantities import accept_text
 from dashboard.api.schemas import Text
 
 MOST_POINTS = 3_000
@@ -71,7 +73,7 @@ class SeriesQuery(Schema):
     )
     from_: str = Field("", alias="from", description="RFC 3339 or Unix seconds. Defaults to an hour before `to`.")
     to: str = Field("", description="RFC 3339 or Unix seconds. Defaults to now.")
-    step: float | None = Field(
+    step: Annotated[float | None, accept_text("s", whole=False)] = Field(
         None,
         ge=1,
         le=_LONGEST_STEP_S,
@@ -194,11 +196,11 @@ def parse_time_range(
     errors: dict[str, str] = {}
     end_ms = start_ms = now_ms
     try:
-        end_ms = timestamps.parse_timestamp(to) if to else now_ms
+        end_ms = parse_time_ms(to) if to else now_ms
     except ValueError as error:
         errors["to"] = str(error)
     try:
-        start_ms = timestamps.parse_timestamp(from_) if from_ else max(0, end_ms - usual_ms)
+        start_ms = parse_time_ms(from_) if from_ else max(0, end_ms - usual_ms)
     except ValueError as error:
         errors["from"] = str(error)
     if not errors and start_ms >= end_ms:

@@ -22,6 +22,7 @@ from brokers.teams.document import (
 )
 from brokers.teams.models import Team
 from brokers.teams.ownership import OwnedBy, Owners, load_owners
+from brokers.teams.pattern_warnings import list_pattern_warnings
 from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role
 from dashboard.actions import teams as acting
@@ -57,6 +58,12 @@ class TeamItem(TeamDocument):
     queue_count: int = Field(description="How many of the queues that you can see the team owns.")
     changed_at: Moment
     changed_by: str
+
+
+class SavedTeam(TeamItem):
+    """A team that was just saved."""
+
+    warnings: list[str] = Field(description="Patterns that match nothing.")
 
 
 class OwnershipQuery(PageQuery):
@@ -107,7 +114,7 @@ def list_teams(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
     )
 
 
-@router.post("/teams", operation_id="add_team", response={201: TeamItem}, summary="Add a team")
+@router.post("/teams", operation_id="add_team", response={201: SavedTeam}, summary="Add a team")
 def add_team(request: HttpRequest, response: HttpResponse, body: TeamDocument) -> Status[dict[str, Any]]:
     """Add a team. Requires the administrator role on all brokers."""
     reject_unknown_params(request)
@@ -116,7 +123,7 @@ def add_team(request: HttpRequest, response: HttpResponse, body: TeamDocument) -
     except acting.InvalidTeamError as error:
         raise ProblemError(422, errors=error.errors) from error
     response.headers["Location"] = f"{API_ROOT}/teams/{team.pk}"
-    return Status(HTTPStatus.CREATED, _serialize_team(VisibleTeams(get_api_rights(request)), team))
+    return Status(HTTPStatus.CREATED, _serialize_saved_team(request, team))
 
 
 @router.get("/teams/{id:team_id}", operation_id="get_team", response=TeamItem, summary="Get a team")
@@ -127,7 +134,7 @@ def get_team(request: HttpRequest, team_id: int) -> dict[str, Any]:
     return _serialize_team(directory, directory.get_or_404(team_id))
 
 
-@router.put("/teams/{id:team_id}", operation_id="replace_team", response=TeamItem, summary="Update a team")
+@router.put("/teams/{id:team_id}", operation_id="replace_team", response=SavedTeam, summary="Update a team")
 def replace_team(request: HttpRequest, team_id: int, body: TeamDocument) -> dict[str, Any]:
     """Replace a team. Requires the administrator role on all brokers."""
     reject_unknown_params(request)
@@ -137,7 +144,7 @@ def replace_team(request: HttpRequest, team_id: int, body: TeamDocument) -> dict
         )
     except acting.InvalidTeamError as error:
         raise ProblemError(422, errors=error.errors) from error
-    return _serialize_team(VisibleTeams(get_api_rights(request)), team)
+    return _serialize_saved_team(request, team)
 
 
 @router.delete("/teams/{id:team_id}", operation_id="delete_team", response={204: None}, summary="Delete a team")
@@ -221,6 +228,11 @@ def _serialize_team(directory: VisibleTeams, team: Team) -> dict[str, Any]:
         "changed_at": format_timestamp(team.changed_ms),
         "changed_by": team.changed_by,
     }
+
+
+def _serialize_saved_team(request: HttpRequest, team: Team) -> dict[str, Any]:
+    warnings = list_pattern_warnings(team_to_document(team).queues)
+    return _serialize_team(VisibleTeams(get_api_rights(request)), team) | {"warnings": warnings}
 
 
 def _serialize_ownership(owners: Owners, broker: Broker, vhost: str, name: str) -> OwnershipItem:

@@ -17,6 +17,7 @@ from dashboard.accounts.guards import get_broker_and_require_role, get_broker_or
 from dashboard.accounts.rights import Role
 from dashboard.actions import usage as acting
 from dashboard.api.auth import get_api_actor, get_api_rights
+from dashboard.api.quantities import Days
 from dashboard.api.schemas import Moment, StrictSchema, Text, format_timestamp, reject_unknown_params
 from dashboard.queries.access.usage import load_usage_status
 
@@ -62,7 +63,7 @@ class UserUsageQuery(Schema):
 
     user: Text = Field(max_length=255)
     vhost: Text = Field(max_length=255)
-    days: int = Field(PERIOD_MS // DAY_MS, ge=1, le=400)
+    days: Days = Field(PERIOD_MS // DAY_MS, ge=1, le=400)
 
 
 class ObservedUseItem(Schema):

@@ -32,6 +32,7 @@ from dashboard.accounts.audit import ActionOutcome, ActionRefusedError
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Rights, Role
 from dashboard.actions import messages
+from dashboard.api.quantities import Count, Hours
 from dashboard.assistants.caller import CALLER, ToolCallError, build_queue_api_path, mark_as_untrusted
 from dashboard.queries.access.all_brokers import OBJECT_OPERATIONS, check_access_on_all_brokers, list_visible_brokers
 from dashboard.queries.find.objects import search_objects
@@ -186,7 +187,7 @@ def dead_letters(broker: str) -> str:
     return mark_as_untrusted([*lines, asker.build_url(reverse("pages:broker_dead_letters", args=[row.pk]))])
 
 
-def failed_messages(broker: str, vhost: str, queue: str, count: int = 500) -> str:
+def failed_messages(broker: str, vhost: str, queue: str, count: Count = 500) -> str:
     """Group the first messages in a dead-letter queue by cause of failure, with an example of each.
 
     The messages are read and then requeued, which marks them as redelivered. In some quorum queues, each read counts
@@ -265,7 +266,7 @@ def who_may(operation: str, name: str, user: str = "") -> str:
     return mark_as_untrusted([*lines, asker.build_url(reverse("pages:access_everywhere"))])
 
 
-def changes(hours: int = 24) -> str:
+def changes(hours: Hours = 24) -> str:
     """List recent changes made through Warren, newest first. Omits sign-ins and peeks."""
     asker = CALLER.get()
     since = clock.now() - dt.timedelta(hours=max(1, min(hours, 24 * 31)))

@@ -20,7 +20,9 @@ from urllib.parse import quote, unquote, urlencode
 
 from brokers.series.metrics import Kind
 from brokers.series.top import By
+from brokers.units.quantities import parse_whole_quantity
 from dashboard.charts.chart_metrics import get_chartable_metrics
+from dashboard.charts.window import parse_url_time_ms
 from dashboard.ids import parse_id
 
 Part = TypeVar("Part")
@@ -158,17 +160,15 @@ def parse_chart_url(params: Mapping[str, Sequence[str]], zone: dt.tzinfo = dt.UT
     if compare and compare not in COMPARES:
         problems.append("Invalid comparison. You can compare with yesterday or last week.")
         compare = ""
-    step = _get_last_param_value(params, "step")
-    if step and not (step.isascii() and step.isdigit() and len(step) <= 8 and int(step) > 0):
+    step = _parse_step_seconds(_get_last_param_value(params, "step"))
+    if step is None:
         problems.append("The step must be a whole number of seconds. Using the default step.")
-        step = ""
+        step = 0
     window = {name: _get_last_param_value(params, name) for name in ("range", "from", "to") if params.get(name)}
     window |= {
         name: normalize_timestamp(window[name], zone, latest=name == "to") for name in ("from", "to") if name in window
     }
-    return ChartUrl(
-        tuple(sources[:MOST_SERIES]), tuple(tops[:MOST_TOPS]), compare, window, int(step or 0), tuple(problems)
-    )
+    return ChartUrl(tuple(sources[:MOST_SERIES]), tuple(tops[:MOST_TOPS]), compare, window, step, tuple(problems))
 
 
 def parse_top_ranking_form(fields: Mapping[str, str]) -> tuple[TopRanking | None, str]:
@@ -187,22 +187,20 @@ def parse_top_ranking_form(fields: Mapping[str, str]) -> tuple[TopRanking | None
 
 
 def normalize_timestamp(text: str, zone: dt.tzinfo, *, latest: bool = False) -> str:
-    """Convert an ISO 8601 time to Unix milliseconds, as a string. Return any other text unchanged.
-
-    When daylight saving time ends, the same local time occurs twice. In that case, the earlier time is used, or the
-    later one if `latest` is true.
-    """
-    if text.isdigit() or len(text) > 40:
-        return text
+    """Convert a time to Unix milliseconds. Invalid text is returned unchanged, for `parse_window` to report."""
     try:
-        at = dt.datetime.fromisoformat(text.replace(" ", "+") if "T" in text else text)
-        if at.tzinfo is None:
-            # For a time skipped by daylight saving time, the two folds are in reverse order.
-            first, second = (at.replace(tzinfo=zone, fold=fold) for fold in (0, 1))
-            at = max(first, second, key=dt.datetime.timestamp) if latest else first
-        return str(int(at.timestamp() * 1000))
-    except (ValueError, OverflowError):
+        return str(parse_url_time_ms(text, zone, latest=latest))
+    except ValueError:
         return text
+
+
+def _parse_step_seconds(text: str) -> int | None:
+    """Return the step, 0 for the default, or None if the text is invalid."""
+    try:
+        step = parse_whole_quantity(text, "seconds")
+    except ValueError:
+        return None if text else 0
+    return step if 0 < step < 10**8 else None
 
 
 def _parse_repeated_param(texts: Sequence[str], parse: Callable[[list[str]], Part], problems: list[str]) -> list[Part]:

@@ -5,10 +5,14 @@
 
 from __future__ import annotations
 
+import datetime as dt
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 from brokers.clock import DAY_MS, HOUR_MS
+from brokers.units.durations import format_rule_duration, parse_duration
+from brokers.units.times import parse_time_ms
 
 # Each range's label and length in ms (None means all history), by its name in the URL.
 RANGES: dict[str, tuple[str, int | None]] = {
@@ -92,12 +96,32 @@ def parse_window(params: Mapping[str, str], now_ms: int, oldest_ms: int | None, 
         elif start is not None and end is not None:
             return build_fixed_window(start, end, now_ms, least_ms)
         return build_rolling_window(DEFAULT_RANGE, now_ms, oldest_ms, problem, least_ms)
-    name = params.get("range", DEFAULT_RANGE)
-    if name not in RANGES:
+    name = normalize_range(params.get("range", DEFAULT_RANGE))
+    if not name:
         return build_rolling_window(
             DEFAULT_RANGE, now_ms, oldest_ms, "Unknown time range. Showing the last hour.", least_ms
         )
     return build_rolling_window(name, now_ms, oldest_ms, least_ms=least_ms)
+
+
+def normalize_range(text: str) -> str:
+    """Return the name of a rolling range, such as `24h` for `1 day`, or "" if the text isn't one."""
+    if text in RANGES:
+        return text
+    try:
+        span_ms = round(parse_duration(text, "ms")) * 1000
+    except ValueError:
+        return ""
+    if not (text[-1].isalpha() and SHORTEST_MS <= span_ms <= _LONGEST_MS):
+        return ""
+    return next(
+        (name for name, (_, preset_ms) in RANGES.items() if preset_ms == span_ms), format_rule_duration(span_ms)
+    )
+
+
+def get_range(name: str) -> tuple[str, int | None]:
+    """Return the label and the length in milliseconds of a normalized range."""
+    return RANGES.get(name) or (name, round(parse_duration(name) * 1000))
 
 
 def build_rolling_window(name: str, now_ms: int, oldest_ms: int | None, problem: str = "", least_ms: int = 0) -> Window:
@@ -105,7 +129,7 @@ def build_rolling_window(name: str, now_ms: int, oldest_ms: int | None, problem:
 
     The window is shortened if the stored history doesn't go back that far.
     """
-    span = RANGES[name][1]
+    span = get_range(name)[1]
     stored = now_ms - oldest_ms if oldest_ms is not None else 0
     if span is None:
         span = min(max(stored, RANGES["5m"][1] or 0), _LONGEST_MS)
@@ -140,7 +164,15 @@ def choose_step_ms(span_ms: int, least_ms: int = 0) -> int:
     return -(-span_ms // MAX_POINTS)
 
 
+def parse_url_time_ms(text: str, zone: dt.tzinfo | None = None, *, latest: bool = False) -> int:
+    """Parse a time in a page's URL or form. Links contain Unix milliseconds, but ten digits are Unix seconds."""
+    if re.fullmatch(r"[0-9]{1,16}", text) and len(text) != 10:
+        return int(text)
+    return parse_time_ms(text, zone, latest=latest)
+
+
 def _parse_timestamp(text: str) -> int | None:
-    if not (text.isascii() and text.isdigit() and len(text) <= 16):
+    try:
+        return parse_url_time_ms(text)
+    except ValueError:
         return None
-    return int(text)

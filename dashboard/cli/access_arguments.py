@@ -7,6 +7,7 @@ import re
 from typing import Final
 
 from brokers.rabbitmq.permissions.question import OPERATIONS
+from dashboard.cli.quantities import build_int_type
 
 SEVERITIES: Final = ("notice", "warning", "critical")
 _VERSION: Final = re.compile(r"[0-9]+(\.[0-9]+)*([-+~].*)?", re.ASCII)
@@ -54,7 +55,7 @@ def add_access_arguments(parser: argparse.ArgumentParser) -> None:
     edit.add_argument("--dry-run", action="store_true", help="only show what would change")
     edit.add_argument(
         "--expected-messages",
-        type=int,
+        type=build_int_type(),
         metavar="N",
         help="change nothing if the vhosts to delete hold more than N messages, or an unknown number",
     )

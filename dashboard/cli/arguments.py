@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from argparse import ArgumentParser, ArgumentTypeError
+from argparse import ArgumentParser
 from collections.abc import Callable
 from typing import Final
 
 from dashboard.cli.access_arguments import add_access_arguments
+from dashboard.cli.quantities import build_float_type, build_int_type
 
 ALL_MESSAGES: Final = 1_000_000_000
 CONNECTION_HELP: Final = (
@@ -59,7 +60,9 @@ def _add_search_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("--broker", help=f"{_BROKER} (default: all brokers)")
     parser.add_argument("--vhost", help="only queues in this vhost")
     parser.add_argument("--queue", help="only this dead-letter queue and its archive")
-    parser.add_argument("--count", type=_parse_positive, default=20, help="the most messages to print (default: 20)")
+    parser.add_argument(
+        "--count", type=build_int_type(positive=True), default=20, help="the most messages to print (default: 20)"
+    )
     parser.add_argument("--json", action="store_true", help="print the REST API response")
 
 
@@ -73,11 +76,15 @@ def _add_readiness_arguments(parser: ArgumentParser) -> None:
 def _add_messages_arguments(parser: ArgumentParser) -> None:
     verbs = parser.add_subparsers(dest="verb", required=True)
     peek = verbs.add_parser("peek", aliases=["look"], help="print the first messages in a queue without removing them")
-    peek.add_argument("--count", type=int, metavar="N", default=10, help="number of messages (default: 10)")
+    peek.add_argument(
+        "--count", type=build_int_type(), metavar="N", default=10, help="number of messages (default: 10)"
+    )
     export = verbs.add_parser(
         "export", help="print all messages in a queue, in the format that `messages publish` reads"
     )
-    export.add_argument("--count", type=int, metavar="N", default=ALL_MESSAGES, help="only the first N messages")
+    export.add_argument(
+        "--count", type=build_int_type(), metavar="N", default=ALL_MESSAGES, help="only the first N messages"
+    )
     for reading in (peek, export):
         _add_object_name_arguments(reading, "queue")
         reading.add_argument("--json", action="store_true", help=_ALWAYS_JSON)
@@ -116,21 +123,21 @@ def _add_replay_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("--key", help="the routing key for --to-exchange (default: each message's own key)")
     parser.add_argument("--to-vhost", metavar="VHOST", help="the target vhost (default: the source vhost)")
     parser.add_argument("--to-broker", metavar="BROKER", help="the target broker (default: the source broker)")
-    parser.add_argument("--first", type=int, metavar="N", help="only the first N messages")
-    parser.add_argument("--rate", type=float, metavar="R", help="at most R messages per second")
+    parser.add_argument("--first", type=build_int_type(), metavar="N", help="only the first N messages")
+    parser.add_argument("--rate", type=build_float_type("/s"), metavar="R", help="at most R messages per second")
     parser.add_argument(
         "--often", action="store_true", help="include messages that were already replayed 3 or more times"
     )
     parser.add_argument("--pause-on-failures", action="store_true", help="pause if too many messages fail again")
     parser.add_argument(
         "--max-backlog",
-        type=_parse_positive,
+        type=build_int_type(positive=True),
         metavar="N",
         help="keep at most N replayed messages waiting in a target queue",
     )
     parser.add_argument(
         "--wait",
-        type=_parse_positive,
+        type=build_int_type("seconds", positive=True),
         metavar="SECONDS",
         help="after sending, wait this long for consumers to process the messages, and exit with 1 unless they did",
     )
@@ -192,7 +199,7 @@ def _add_definitions_arguments(parser: ArgumentParser) -> None:
     load.add_argument("--delete-extra", action="store_true", help="also delete objects that exist only on the broker")
     load.add_argument(
         "--expected-messages",
-        type=int,
+        type=build_int_type(),
         metavar="N",
         help="allow deletions and policy changes that delete up to N messages",
     )
@@ -218,9 +225,3 @@ PARSERS: Final[dict[str, Callable[[ArgumentParser], None]]] = {
     "teams": _add_teams_arguments,
     "access": add_access_arguments,
 }
-
-
-def _parse_positive(text: str) -> int:
-    if not text.isdecimal() or not 0 < int(text) <= 10**9:
-        raise ArgumentTypeError("enter a whole number from 1 to 1000000000")
-    return int(text)

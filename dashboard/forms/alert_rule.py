@@ -1,4 +1,4 @@
-"""The form for an alert rule. Thresholds are entered in the metric's display unit, and the duration in minutes."""
+"""The form for an alert rule. Thresholds are entered in the metric's display unit or with a unit."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ from brokers.alerts.document import (
 from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, AlertSeverity, Rule
 from brokers.alerts.recurring import can_mute_as_recurring
 from brokers.alerts.rules_file import get_field_errors
-from brokers.clock import MINUTE_MS
 from brokers.series.metrics import Kind
-from brokers.units.durations import format_rule_duration, parse_duration_seconds
+from brokers.units.durations import format_rule_duration
+from brokers.units.quantities import parse_quantity
 from brokers.usual.read import has_usual_range
 from dashboard.accounts.rights import Role
 from dashboard.formats import format_display_name
@@ -49,7 +49,6 @@ _FORM_NAMES = {"above": "threshold", "below": "threshold", "is": "threshold", "k
 # The form fields that are copied to the document unchanged.
 _PLAIN = ("name", "broker", "vhost", "object", "note", "severity", "notify", "dead_letters")
 _ROUTING = ("notify_owners", "escalate_to", "mute_recurring")
-_DECIMAL = {"inputmode": "decimal"}
 # Choosing an object type, a metric or a comparison replaces the fields that depend on it.
 _MEASURE_ATTRS = {
     "hx-get": reverse_lazy("pages:alert_rule_compare"),
@@ -60,7 +59,7 @@ _MEASURE_ATTRS = {
 }
 _USUAL = "_usual"
 # The usual range consists of 10-minute averages, so shorter spikes exceed it all the time.
-_DEFAULT_MINUTES, _USUAL_MINUTES = "5", "10"
+_DEFAULT_FOR, _USUAL_FOR = "5m", "10m"
 
 
 class RuleForm(Form):
@@ -78,8 +77,8 @@ class RuleForm(Form):
     vhost = fields.Text(example="all", attrs={"class": "grow mono", "maxlength": 255})
     broker = fields.Text(example="all", attrs={"class": "grow mono", "maxlength": 200})
     dead_letters = fields.Checkbox("Dead-letter queues only")
-    threshold = fields.Text(attrs={"aria-label": "Threshold", **_DECIMAL})
-    clear = fields.Text(example="the threshold", attrs=_DECIMAL)
+    threshold = fields.Text(attrs={"aria-label": "Threshold"})
+    clear = fields.Text(example="the threshold")
     severity = fields.OpenChoice(choices=AlertSeverity.choices, widget=forms.RadioSelect({"class": "vh"}))
     notify = forms.Field(required=False, widget=forms.CheckboxSelectMultiple)
     notify_owners = fields.Checkbox("The owning team")
@@ -123,7 +122,7 @@ class RuleForm(Form):
             "compare": fields.OpenChoice(choices=sides, attrs={"class": "grow", **_MEASURE_ATTRS}),
             "predict": fields.OpenChoice(choices=_PREDICT | {predict: _PREDICT.get(predict, f"Forecast in {predict}")}),
             "is": forms.Field(required=False, widget=forms.CheckboxSelectMultiple(choices=list(_STATES.items()))),
-            "for": fields.Text(attrs=_DECIMAL),
+            "for": fields.Minutes(default_ms=0, attrs={"class": "grow"}),
         }
         self.has_owners, self.can_recur = self.kind in IN_VHOSTS, can_mute_as_recurring(self.kind, self.measure)
         self.full_clean()
@@ -147,18 +146,26 @@ class RuleForm(Form):
         for side in ("above", "below"):
             if text := data.get(side, "").strip():
                 data["compare"] = side
-                data["threshold"] = self.scale.format_for_input(float(text)) if _is_number(text) else text
-        threshold, minutes = (
+                data["threshold"] = self._convert_linked_threshold(text)
+        threshold, duration = (
             self.scale.format_for_input(self.scale.default),
-            _USUAL_MINUTES if self.usual else _DEFAULT_MINUTES,
+            _USUAL_FOR if self.usual else _DEFAULT_FOR,
         )
         side = "below" if self.measure == "running" else "above"
-        for name, default in {"compare": side, "threshold": threshold, "for": minutes, "severity": "warning"}.items():
+        for name, default in {"compare": side, "threshold": threshold, "for": duration, "severity": "warning"}.items():
             data.setdefault(name, default)
         # A submitted form omits cleared checkboxes and always has a severity.
         if "severity" not in params:
             data["mute_recurring"] = "on"
         return data
+
+    def _convert_linked_threshold(self, text: str) -> str:
+        try:
+            value = parse_quantity(text, "ratio" if self.usual else get_metric_unit(self.kind, self.measure))
+        except ValueError:
+            # The field shows the text with its error.
+            return text
+        return self.scale.format_for_input(float(value))
 
     def clean_threshold(self) -> float | None:
         """Convert the threshold from the unit that the form shows to the metric's base unit, such as bytes."""
@@ -169,24 +176,18 @@ class RuleForm(Form):
         return self._parse_threshold("clear") if self.compares == "number" and self.cleaned_data["clear"] else None
 
     def clean_for(self) -> float:
-        """Parse the duration into seconds. A number without a unit means minutes."""
-        text = self.cleaned_data["for"] or "0"
-        if self.stored and self._is_field_unchanged("for"):
-            return self.stored.for_ms / 1000
-        try:
-            return float(text) * 60 if _is_number(text) else parse_duration_seconds(text)
-        except ValueError as error:
-            raise forms.ValidationError(str(error)) from None
+        """Convert the duration to seconds."""
+        return float(self.cleaned_data["for"] / 1000)
 
     def _parse_threshold(self, name: str) -> float:
         if self.stored and self._is_field_unchanged(name):
             for exact in (self.stored.clear,) if name == "clear" else (self.stored.above, self.stored.below):
                 if exact is not None:
                     return exact
-        text = fields.strip_thousands_separators(self.cleaned_data[name].removesuffix(self.scale.suffix).strip())
-        if not _is_number(text):
-            raise forms.ValidationError("Use a period for decimals, such as 1.5." if "," in text else "Enter a number.")
-        return float(text) / self.scale.factor
+        try:
+            return self.scale.parse_input(self.cleaned_data[name])
+        except ValueError as error:
+            raise forms.ValidationError(str(error)) from None
 
     def _is_field_unchanged(self, name: str) -> bool:
         """Return whether the user left a field unchanged, in which case its exact stored value is kept."""
@@ -242,6 +243,12 @@ class RuleForm(Form):
         if self.compares == "states":
             return {"is": data["is"]}
         if self.compares == "flag":
+            if self.stored and (self.stored.measure, _get_comparison_choice(self.stored)) == (self.measure, side):
+                return {
+                    side: getattr(self.stored, side),
+                    "clear": self.stored.clear,
+                    "predict": self.initial["predict"],
+                }
             return {side: 1 if side == "below" else 0}
         predict = data["predict"] if self.can_predict else ""
         return {side: data["threshold"], "clear": data["clear"], "predict": predict or 0, "usual": self.usual}
@@ -256,7 +263,7 @@ def clear_dependent_fields(params: QueryDict, changed: str) -> QueryDict:
     if changed != "compare":
         outdated = ["threshold", "clear", "compare", "predict", "is"]
     elif params.get("compare", "").endswith(_USUAL):
-        outdated = ["threshold", "clear", "predict", *(["for"] if params.get("for") == _DEFAULT_MINUTES else [])]
+        outdated = ["threshold", "clear", "predict", *(["for"] if params.get("for") == _DEFAULT_FOR else [])]
     else:
         outdated = ["threshold", "clear"] if params.get("was_usual") else []
     for name in outdated:
@@ -284,7 +291,7 @@ def _build_initial_values(rule: Rule) -> dict[str, Any]:
         "threshold": "" if threshold is None else scale.format_for_input(threshold),
         "clear": "" if rule.clear is None else scale.format_for_input(rule.clear),
         "is": rule.states,
-        "for": f"{rule.for_ms / MINUTE_MS:.4g}",
+        "for": rule.for_ms,
         "predict": format_rule_duration(rule.predict_ms) if rule.predict_ms else "",
     }
 
@@ -322,11 +329,3 @@ def _generate_rule_name(values: Mapping[str, Any], stored: Rule | None) -> str:
     candidates = [name, *(f"{name} ({', '.join(parts[: count + 1])})" for count in range(len(parts)))]
     name = next((one for one in candidates if not others.filter(name=one).exists()), candidates[-1])
     return name if len(name) <= 200 else f"{name[:199]}…"
-
-
-def _is_number(text: str) -> bool:
-    try:
-        number = float(text)
-    except ValueError:
-        return False
-    return abs(number) < 1e300

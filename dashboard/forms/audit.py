@@ -6,25 +6,22 @@ from collections.abc import Mapping
 from datetime import date, datetime, time, timedelta
 from typing import Any
 
-from django import forms
 from django.core.validators import MaxValueValidator, MinValueValidator
 from django.utils import timezone
 
 from dashboard.accounts import audit_queries
 from dashboard.forms.base import Form
-from dashboard.forms.fields import Choice, OpenChoice, Text
+from dashboard.forms.fields import Choice, Date, OpenChoice, Text
 from dashboard.queries.activity.labels import get_action_label
 
 _INVALID_DATE = "Enter a date between 1970 and 2199."
 
 
-def _build_date_field(label: str) -> forms.DateField:
-    return forms.DateField(
+def _build_date_field(label: str) -> Date:
+    return Date(
         label=label,
-        required=False,
-        widget=forms.DateInput({"type": "date"}),
         validators=[MinValueValidator(date(1970, 1, 1)), MaxValueValidator(date(2199, 12, 31))],
-        error_messages=dict.fromkeys(("invalid", "min_value", "max_value"), _INVALID_DATE),
+        error_messages=dict.fromkeys(("min_value", "max_value"), _INVALID_DATE),
     )
 
 

@@ -146,11 +146,13 @@ class BrokerForm(Form):
         "Broker time budget (%)",
         "This setting limits the load that Warren puts on the broker. If polling exceeds this limit, Warren "
         "polls less often.",
+        implied_unit="%",
         error_messages={"invalid": "Enter the time budget as a number."},
     )
     budget_kb_s = WholeNumber(
         "Traffic budget (kB/s)",
         "This limits the bandwidth used for polling. If polling exceeds this limit, Warren polls less often.",
+        implied_unit="kB/s",
         error_messages={"invalid": "Enter the traffic budget as a whole number."},
     )
     prometheus_urls = _UrlsField(

@@ -5,28 +5,22 @@ They default to `required=False`, because most forms leave validation to code th
 
 from __future__ import annotations
 
-import re
+import datetime as dt
 from typing import Any
 
 from django import forms
 from django.utils import timezone
 
 from brokers.units.durations import format_rule_duration, parse_duration_seconds
-from dashboard.charts.chart_url import normalize_timestamp
-from dashboard.ids import parse_whole_number
+from brokers.units.numbers import NotANumberError
+from brokers.units.quantities import parse_quantity, parse_whole_quantity
+from brokers.units.times import parse_date
+from dashboard.charts.window import parse_url_time_ms
 
-_THOUSANDS = re.compile(r"[+-]?[1-9]\d{0,2}(,\d{3})+(\.\d*)?", re.ASCII)
+_MINUTES_HINT = "For example, 90s, 5m or 2h. A number without a unit is minutes."
 KEPT = "Leave blank to keep the saved value"
 # The `attrs` for fields that contain prose, which let the browser check spelling and capitalize.
 PROSE = {"spellcheck": False, "autocapitalize": False}
-
-
-def strip_thousands_separators(text: str) -> str:
-    """Remove thousands separators from a number, so that `1,000` becomes `1000`.
-
-    Text such as `1,5` is left unchanged, so that it fails validation instead of being read as 15.
-    """
-    return text.replace(",", "") if _THOUSANDS.fullmatch(text) else text
 
 
 class _Field(forms.Field):
@@ -91,59 +85,62 @@ class Secret(_Field, forms.CharField):
         """Return None, so that the secret is never rendered."""
 
 
-class WholeNumber(_Field, forms.IntegerField):
-    """An integer field that also accepts thousands separators, as in `1,000`."""
+class _Quantity(_Field):
+    """A field that is cleaned to a number of `unit`, and also accepts other units, as in `10k`, `1h` or `5 GB`.
 
-    widget = forms.TextInput({"inputmode": "numeric"})
+    If the label or the hint already names the unit, pass it as `implied_unit`, which is not displayed.
+    """
 
-    def __init__(self, *args: Any, **kwargs: Any) -> None:
-        super().__init__(*args, **{"widget": self.widget, **kwargs})
+    def __init__(self, *args: Any, implied_unit: str = "", **kwargs: Any) -> None:
+        # A numeric keyboard has no letters for units.
+        super().__init__(*args, **{"widget": forms.TextInput, **kwargs})
+        self.parsed_unit = implied_unit or self.unit
+        self.invalid_message = kwargs.get("error_messages", {}).get("invalid")
 
-    def to_python(self, value: Any) -> int | None:
-        """Parse the number. Non-ASCII digits are rejected, although Python would accept them."""
-        if not str(value).isascii():
-            raise forms.ValidationError(self.error_messages["invalid"], code="invalid")
-        return super().to_python(strip_thousands_separators(value.strip()) if isinstance(value, str) else value)
+    def parse(self, value: object) -> float:
+        return float(parse_quantity(value, self.parsed_unit))
+
+    def to_python(self, value: Any) -> Any:
+        if value is None or not str(value).strip():
+            return None
+        try:
+            return self.parse(value)
+        except NotANumberError as error:
+            raise forms.ValidationError(self.invalid_message or str(error), code="invalid") from None
+        except ValueError as error:
+            raise forms.ValidationError(str(error), code="invalid") from None
 
 
-class Number(_Field, forms.FloatField):
-    """A float field that also accepts thousands separators, as in `1,000.5`."""
+class WholeNumber(_Quantity, forms.IntegerField):
+    """A quantity without fractions."""
 
-    widget = forms.TextInput({"inputmode": "decimal"})
+    def parse(self, value: object) -> int:
+        return parse_whole_quantity(value, self.parsed_unit)
 
-    def __init__(self, *args: Any, **kwargs: Any) -> None:
-        super().__init__(*args, **{"widget": self.widget, **kwargs})
 
-    def to_python(self, value: Any) -> float | None:  # type: ignore[override]
-        return super().to_python(strip_thousands_separators(value.strip()) if isinstance(value, str) else value)
+class Number(_Quantity, forms.FloatField):
+    """A quantity that can have decimals."""
 
 
 class Minutes(_Field):
     """A field for a duration, which is cleaned to milliseconds.
 
-    The user enters a number of minutes, or a number with a unit, such as `90s`. An empty field is cleaned to
+    The field always shows the unit, as a rules file does. A bare number is in minutes, and an empty field is cleaned to
     `default_ms`.
     """
 
     def __init__(self, *args: Any, default_ms: int, **kwargs: Any) -> None:
-        super().__init__(*args, **{"unit": "min", "example": self.prepare_value(default_ms), **kwargs})
+        super().__init__(*args, **{"hint": _MINUTES_HINT, "example": self.prepare_value(default_ms), **kwargs})
         self.default_ms = default_ms
 
     def prepare_value(self, value: Any) -> Any:
-        """Format a duration in milliseconds as whole minutes if possible, or else with a unit, such as `90s`."""
-        if not isinstance(value, int):
-            return value
-        return format_rule_duration(value) if value % 60_000 else str(value // 60_000)
+        return format_rule_duration(value) if isinstance(value, int) else value
 
     def to_python(self, value: Any) -> int:
         """Parse the duration into milliseconds."""
         text = (value or "").strip()
         try:
-            return (
-                round(parse_duration_seconds(f"{text}m" if text[-1].isdigit() else text) * 1000)
-                if text
-                else self.default_ms
-            )
+            return round(parse_duration_seconds(text, "min") * 1000) if text else self.default_ms
         except ValueError as error:
             raise forms.ValidationError(str(error)) from None
 
@@ -165,10 +162,24 @@ class DateTime(_Field):
     def to_python(self, value: Any) -> int | None:
         if not value:
             return None
-        at_ms = parse_whole_number(normalize_timestamp(value, timezone.get_current_timezone(), latest=self.latest))
-        if at_ms is None:
-            raise forms.ValidationError(self.error_messages["invalid"], code="invalid")
-        return at_ms
+        try:
+            return parse_url_time_ms(value, timezone.get_current_timezone(), latest=self.latest)
+        except NotANumberError:
+            raise forms.ValidationError(self.error_messages["invalid"], code="invalid") from None
+        except ValueError as error:
+            raise forms.ValidationError(str(error), code="invalid") from None
+
+
+class Date(_Field):
+    """A field for a day in the user's time zone."""
+
+    widget = forms.TextInput({"type": "date"})
+
+    def to_python(self, value: Any) -> dt.date | None:
+        try:
+            return parse_date(value, timezone.get_current_timezone()) if value else None
+        except ValueError as error:
+            raise forms.ValidationError(str(error), code="invalid") from None
 
 
 class Choice(_Field, forms.ChoiceField):

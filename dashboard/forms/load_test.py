@@ -21,7 +21,9 @@ class LoadTestForm(Form):
         self.fields["queue_type"] = fields.OpenChoice("Queue type", choices=[(name, name) for name in QUEUE_TYPES])
         for name, number in NUMBERS.items():
             errors = dict.fromkeys(("required", "invalid"), number.error_message)
-            self.fields[name] = fields.WholeNumber(number.label, number.hint, required=True, error_messages=errors)
+            self.fields[name] = fields.WholeNumber(
+                number.label, number.hint, implied_unit=number.unit, required=True, error_messages=errors
+            )
         self.fields["label"] = fields.Name("Label", "Optional.", mono=False, attrs={"maxlength": 80})
         self.fields["persistent"] = fields.Checkbox("Persistent messages")
         self.fields["auto_ack"] = fields.Checkbox("Automatic acknowledgments")

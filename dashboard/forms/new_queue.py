@@ -38,7 +38,10 @@ class NewQueueForm(Form):
             if kind not in spec.types:
                 self.errors.pop(spec.name, None)
             elif value not in {None, ""}:
-                self.arguments[spec.name] = spec.parse_value(str(value))
+                try:
+                    self.arguments[spec.name] = spec.parse_value(str(value))
+                except ValueError as error:
+                    self.add_error(spec.name, str(error))
 
     @property
     def argument_groups(self) -> list[tuple[str, list[tuple[Argument, forms.BoundField]]]]:

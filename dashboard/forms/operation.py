@@ -111,7 +111,7 @@ def _build_form_field(spec: Field) -> forms.Field:
         case FieldKind.FLAG:
             return shared.Checkbox(spec.label, hint)
         case FieldKind.NUMBER:
-            return shared.WholeNumber(spec.label, hint)
+            return shared.WholeNumber(spec.label, hint, unit=spec.unit)
         case FieldKind.OBJECT | FieldKind.JSON:
             return _JsonField(spec.label, hint, rows=4, example='{"key": "value"}')
     field = shared.Name(spec.label, hint, mono=spec.name not in {"reason", "description"})

@@ -13,7 +13,10 @@ import msgspec
 from django import forms
 
 from brokers.rabbitmq.operations.arguments import ARGUMENTS
+from brokers.rabbitmq.operations.setting_units import SETTING_UNITS, parse_setting
 from brokers.rabbitmq.structs import Policy
+from brokers.units.counts import parse_count
+from brokers.units.numbers import format_number
 from dashboard.forms.base import Form
 from dashboard.forms.fields import Name, OpenChoice, WholeNumber
 from dashboard.queries.policies.rows import APPLIES_TO
@@ -26,21 +29,33 @@ _BLANK_ROWS = 8
 Pairs = list[tuple[str, str]]
 
 
-def _parse_value(text: str) -> Any:
-    """Parse the text as JSON, or return it unchanged if it isn't valid JSON."""
+def _parse_value(key: str, text: str) -> Any:
+    """Parse the text in its key's unit, or else as JSON or plain text. Raises ValueError."""
+    if key in SETTING_UNITS and not text.startswith('"'):
+        return parse_setting(key, text)
+    if re.fullmatch(r"-?[0-9]+(,[0-9]+)+|-?[0-9]+\.[0-9]{3}", text):
+        number = parse_count(text)
+        return float(number) if "." in text else int(number)
     try:
-        value = json.loads(text.replace(",", "") if re.fullmatch(r"-?[\d,]+", text) else text)
+        value = json.loads(text)
     except (ValueError, RecursionError):
         return text
     return text if value is None else value
 
 
-def _format_value(value: Any) -> str:
+def _format_value(key: str, value: Any) -> str:
     """Format a policy value as text for the form. This is the inverse of `_parse_value`.
 
     A string is quoted if it could be mistaken for another type, such as "10" or "true".
     """
-    is_plain = isinstance(value, str) and value.isprintable() and value and _parse_value(value.strip()) == value
+    if isinstance(value, float) and not value.is_integer():
+        return format_number(value)
+    try:
+        is_plain = (
+            isinstance(value, str) and value.isprintable() and value and _parse_value(key, value.strip()) == value
+        )
+    except ValueError:
+        is_plain = False
     return value if is_plain else json.dumps(value, ensure_ascii=False)
 
 
@@ -59,7 +74,7 @@ class _DefinitionField(forms.Field):
     default_error_messages = {"required": "Enter at least one key and its value."}
 
     def prepare_value(self, value: Mapping[str, Any] | Pairs | None) -> Pairs:
-        rows = [(key, _format_value(one)) for key, one in value.items()] if isinstance(value, Mapping) else value
+        rows = [(key, _format_value(key, one)) for key, one in value.items()] if isinstance(value, Mapping) else value
         return [*(rows or ()), *[("", "")] * _BLANK_ROWS]
 
     def to_python(self, value: Any) -> dict[str, Any]:
@@ -69,7 +84,10 @@ class _DefinitionField(forms.Field):
                 raise forms.ValidationError(f'{key or text}: enter both a key and a value. For an empty value, use "".')
             if key in definition:
                 raise forms.ValidationError(f"{key} is entered twice.")
-            definition[key] = _parse_value(text)
+            try:
+                definition[key] = _parse_value(key, text)
+            except ValueError as error:
+                raise forms.ValidationError(f"{key}: {error}") from None
         return definition
 
 

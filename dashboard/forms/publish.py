@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Final
 
 from django import forms
+from django.utils import timezone
 
 from brokers.messages.publish_checks import PublishRules, check_properties
 from brokers.rabbitmq.amqp.fields import CodecError, Table
@@ -15,6 +17,8 @@ from brokers.rabbitmq.amqp.json_fields import table_from_json, table_to_json
 from brokers.rabbitmq.amqp.properties import Properties, decode_properties, encode_properties
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage
 from brokers.text_encoding import FileError, parse_json
+from brokers.units.quantities import parse_whole_quantity
+from brokers.units.times import parse_time_ms
 from dashboard.actions.message_edits import normalize_newlines_and_nul_characters
 from dashboard.forms.base import Form
 from dashboard.forms.fields import Checkbox, Name, Text
@@ -34,7 +38,6 @@ _MORE: Final = (
 _PROPERTIES: Final = ("content_type", *_MORE)
 _LONGEST: Final = 255
 _PERSISTENT: Final = 2
-_NUMBERS: Final = frozenset({"priority", "timestamp"})
 _NEW: Final = RawMessage(b"", b"", encode_properties(Properties(delivery_mode=1)))
 # Headers and properties go in one AMQP frame, which RabbitMQ limits to 131,072 bytes unless it is set otherwise.
 _MOST_PROPERTIES: Final = 131_000
@@ -116,9 +119,9 @@ class PublishForm(PublishTargetForm):
     type = _build_short_text_field("Type")
     app_id = _build_short_text_field("App ID")
     content_encoding = _build_short_text_field("Content encoding")
-    timestamp = _build_short_text_field("Timestamp", "Unix time in seconds.")
+    timestamp = _build_short_text_field("Timestamp", "Unix seconds, a date and time, or now.")
     priority = _build_short_text_field("Priority", "0 to 255.")
-    expiration = _build_short_text_field("Expiration", "In milliseconds.")
+    expiration = _build_short_text_field("Expiration", "Milliseconds, or a duration such as 5m.")
 
     def __init__(self, data: Mapping[str, Any] | None = None, *, initial: dict[str, Any] | None = None) -> None:
         super().__init__(data, initial=initial)
@@ -145,9 +148,7 @@ class PublishForm(PublishTargetForm):
         }
         self.add_errors(self.find_field_errors(changed))
         changes: dict[str, Any] = {
-            name: None if not text else int(text) if name in _NUMBERS else text.encode()
-            for name, text in changed.items()
-            if name not in self.errors
+            name: _parse_property(name, text) for name, text in changed.items() if name not in self.errors
         }
         if self.cleaned_data["persistent"] != shown["persistent"]:
             changes["delivery_mode"] = _PERSISTENT if self.cleaned_data["persistent"] else 1
@@ -175,11 +176,11 @@ class PublishForm(PublishTargetForm):
     def find_field_errors(self, changed: Mapping[str, str]) -> dict[str, str]:
         """Validate the destination and the changed message properties. Return the errors by field name."""
         errors = self.find_target_errors() | _find_length_errors(changed)
-        if (priority := changed.get("priority")) and not (_is_whole_number(priority) and int(priority) < 256):
-            errors["priority"] = "Enter a whole number from 0 to 255."
-        for name, unit in (("expiration", "milliseconds"), ("timestamp", "seconds since 1970")):
-            if changed.get(name) and not _is_whole_number(changed[name]):
-                errors[name] = f"Enter a whole number of {unit}."
+        for name, text in changed.items():
+            try:
+                _parse_property(name, text)
+            except ValueError as error:
+                errors[name] = str(error)
         return errors
 
 
@@ -218,5 +219,20 @@ def _parse_headers(text: str) -> Table | None:
     return table_from_json(value, "headers") or None
 
 
-def _is_whole_number(text: str) -> bool:
-    return text.isascii() and text.isdigit() and len(text) <= 18
+def _parse_property(name: str, text: str) -> int | bytes | None:
+    """Convert a field's text to the value of a message property. Raises ValueError."""
+    if not text:
+        return None
+    if name == "timestamp":
+        # Any number is sent as it is, because some applications expect milliseconds.
+        is_number = re.fullmatch(r"[0-9]{1,18}", text)
+        return int(text) if is_number else parse_time_ms(text, timezone.get_current_timezone()) // 1000
+    if name == "priority":
+        if not 0 <= (priority := parse_whole_quantity(text)) < 256:
+            raise ValueError("Enter a whole number from 0 to 255.")
+        return priority
+    if name == "expiration":
+        if not 0 <= (expiration := parse_whole_quantity(text, "milliseconds")) < 10**18:
+            raise ValueError("Enter a whole number of milliseconds, or a duration such as 5m.")
+        return str(expiration).encode()
+    return text.encode()

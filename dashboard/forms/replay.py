@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import re
 from collections.abc import Iterable
 from typing import Any, Final
@@ -12,6 +11,7 @@ from django.http import QueryDict
 
 from brokers.messages.replay.spec import DEFAULT_BACKLOG, FAILURE_PERCENT, MessageSelection
 from brokers.registry.models import Broker
+from dashboard.accounts.audit import ActionRefusedError
 from dashboard.actions.replay_request import (
     LONGEST_NAME,
     LONGEST_TEXT,
@@ -67,7 +67,10 @@ class ReplayForm(Form):
         "Test batch (optional)", "Warren sends this many messages first, then pauses until you choose to continue."
     )
     rate = Number(
-        "Rate limit", "Messages per second. Leave blank for no limit.", error_messages={"invalid": RATE_SENTENCE}
+        "Rate limit",
+        "Messages per second. Leave blank for no limit.",
+        implied_unit="/s",
+        error_messages={"invalid": RATE_SENTENCE},
     )
     stop_after = _build_count_field(
         "Failure limit",
@@ -162,10 +165,10 @@ def parse_replay_params(query: QueryDict) -> dict[str, Any]:
 def parse_replay_rate(text: str) -> float | None:
     """Parse the message rate that the user entered when resuming a replay.
 
-    Return None if the text is blank, or NaN if it is not a number.
+    Return None if the text is blank. Raises ActionRefusedError if it is invalid.
     """
     try:
         rate: float | None = ReplayForm.base_fields["rate"].clean(text)
-    except forms.ValidationError:
-        return math.nan
+    except forms.ValidationError as error:
+        raise ActionRefusedError(error.messages[0]) from None
     return rate

@@ -23,7 +23,7 @@ class RetentionForm(Form):
         self.retention = stored
         for one in FIELDS:
             self.fields[one.name] = fields.WholeNumber(
-                one.label, unit=one.unit, attrs={"maxlength": 6}, error_messages={"invalid": one.problem}
+                one.label, unit=one.unit, attrs={"maxlength": 20}, error_messages={"invalid": one.problem}
             )
 
     def clean(self) -> None:

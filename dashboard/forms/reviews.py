@@ -13,7 +13,7 @@ from brokers.reviews.decisions import MAX_COMMENT, DecisionInput
 from brokers.reviews.lifecycle import NewReview
 from brokers.reviews.models import Decision, Entry
 from dashboard.forms.base import Form
-from dashboard.forms.fields import PROSE, Choice, Name, OpenChoice, Text, WholeNumber
+from dashboard.forms.fields import PROSE, Choice, Date, Name, OpenChoice, Text, WholeNumber
 from dashboard.queries.access.levels import PERMISSIONS
 
 DEFAULT_DAYS = 90
@@ -26,7 +26,7 @@ class StartReviewForm(Form):
     vhost = OpenChoice("Vhost")
     days = Choice("Usage period", required=True, choices=[(days, f"Last {days} days") for days in (30, 90, 180, 365)])
     lead = Text("Lead reviewer", max_length=150)
-    due = forms.DateField(label="Due date", required=False, widget=forms.TextInput({"type": "date"}))
+    due = Date("Due date")
 
     def __init__(self, data: Mapping[str, Any] | None, vhosts: Iterable[str], vhost: str, member: str) -> None:
         today = timezone.localdate()

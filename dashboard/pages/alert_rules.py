@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse, QueryDict
 from django.shortcuts import redirect, render
 from django.urls import path
@@ -15,6 +16,7 @@ from brokers import clock
 from brokers.alerts.document import document_to_rule, dump_rule_document, rule_to_document
 from brokers.alerts.models import Channel, Rule
 from brokers.alerts.problems import PROBLEMS
+from brokers.alerts.rule_warnings import list_rule_warnings
 from brokers.alerts.silences import escape_glob
 from brokers.alerts.templates import NUMBERED_TEMPLATES
 from brokers.series.metrics import Kind
@@ -119,6 +121,8 @@ def _save_rule(request: HttpRequest, form: RuleForm, rule: Rule | None) -> HttpR
         acting.save_rule(get_request_actor(request), form.document, rule)
     except ActionRefusedError as error:
         return _render_rule_form(request, form, rule, status=422, problem=str(error))
+    for warning in list_rule_warnings(form.document):
+        messages.warning(request, f"Saved “{form.document.name}”. {warning}")
     return redirect(EditorScope.from_request(request, form.access, form.rule).list_url)
 
 
@@ -164,9 +168,10 @@ def rule_preview_fragment(request: HttpRequest) -> HttpResponse:
 
 def _build_preview_context(form: RuleForm) -> dict[str, object]:
     rule = form.rule
-    if rule is None:
+    if rule is None or form.document is None:
         return {"now": None}
     return {
+        "warnings": list_rule_warnings(form.document),
         "now": preview_rule(rule, form.access.brokers.values(), clock.now_ms()),
         "fires": format_rule_condition(rule),
         "watches": describe_rule_scope(rule),
@@ -217,7 +222,7 @@ def _build_threshold_slider(form: RuleForm, chart: RuleChart) -> dict[str, str]:
     """Return the range, step and value of the threshold slider. The range matches the chart's vertical axis."""
     least, most = chart.bottom * form.scale.factor, chart.top * form.scale.factor
     step = round_up_to_nice_number((most - least) / 200)
-    value = form["threshold"].value().strip() if form.compares == "number" else ""
+    value = form.scale.format_for_input(form.cleaned_data["threshold"]) if form.compares == "number" else ""
     return {"least": f"{least:.10g}", "most": f"{most:.10g}", "step": f"{step:.10g}", "value": value}
 
 

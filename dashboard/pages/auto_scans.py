@@ -13,8 +13,10 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_safe
 
+from brokers.alerts.silences import escape_glob
 from brokers.auto_scans.models import AutoScanRule
 from brokers.registry.models import Broker
+from brokers.registry.pattern_check import PatternCheck
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import require_global_admin
 from dashboard.actions import auto_scans as acting
@@ -50,6 +52,9 @@ def add_rule(request: HttpRequest) -> HttpResponse:
             raise_delivery_counts=values["raise_delivery_counts"],
         )
         messages.success(request, "Enabled automatic scans.")
+        patterns = escape_glob(broker.name), values["vhost"], values["queue"]
+        if warning := PatternCheck().find_warning("queue", *patterns, entry="rule"):
+            messages.warning(request, warning)
         return redirect("pages:auto_scans")
     status = HTTPStatus.UNPROCESSABLE_ENTITY if form.is_bound else HTTPStatus.OK
     return render(request, "auto_scans/add.html", {"form": form}, status=status)

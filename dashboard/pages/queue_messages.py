@@ -26,6 +26,7 @@ from brokers.messages.queue_lock import find_leftover_temporary_policy, get_read
 from brokers.messages.scan import PeekFilter, Scan, group_peeked_messages
 from brokers.messages.scans.segments import find_message
 from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
+from brokers.messages.streams import parse_stream_offset
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
@@ -49,7 +50,6 @@ from dashboard.queries.messages.peek_callout import (
     fetch_peek_notice,
     parse_message_count,
     parse_peek_count,
-    parse_stream_start_position,
 )
 from dashboard.queries.queue_page.visible_queue import VisibleQueue
 
@@ -184,7 +184,7 @@ def _peek_messages(
     if queue.detail.type != "stream":
         return acting.scan_messages(actor, broker, queue.vhost, queue.name, count, which)
     try:
-        offset = parse_stream_start_position(begin, timezone.get_current_timezone())
+        offset = parse_stream_offset(begin, timezone.get_current_timezone())
     except ValueError as error:
         sentence = "Enter an offset (1200), a time (2026-11-23 03:04), first or last."
         raise ActionRefusedError(sentence) from error

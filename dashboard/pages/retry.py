@@ -19,7 +19,7 @@ from brokers.topology.graph import Node
 from brokers.topology.layout import Layout, Position
 from brokers.topology.reading import fetch_topology, get_recent_topology
 from brokers.topology.retry import RetryPlan, RetryRefusedError, plan_retry
-from brokers.units.durations import parse_duration_seconds
+from brokers.units.durations import parse_duration_list
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import describe_missing_role, get_broker_or_404, require_vhost_access
 from dashboard.accounts.operation_permissions import can_run_operation
@@ -109,7 +109,7 @@ def _build_retry_diagram_layout(retry: RetryPlan) -> Layout[Node]:
 
 def _parse_delays_ms(text: str) -> list[int]:
     try:
-        return [round(parse_duration_seconds(wait) * 1000) for wait in text.split(",") if wait.strip()]
+        return [round(seconds * 1000) for seconds in parse_duration_list(text)]
     except ValueError as error:
         raise RetryRefusedError(str(error)) from error
 

@@ -18,6 +18,7 @@ from brokers import clock
 from brokers.messages import archiving
 from brokers.messages.scans import store
 from brokers.messages.scans.segments import find_message
+from brokers.messages.streams import parse_stream_offset
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
@@ -29,7 +30,7 @@ from dashboard.forms.content import RevealForm
 from dashboard.ids import parse_whole_number
 from dashboard.queries.messages.message_view import MessageEvent, build_download_url, build_message_view
 from dashboard.queries.messages.messages_page import convert_archive_row_to_raw_message
-from dashboard.queries.messages.peek_callout import parse_peek_count, parse_stream_start_position
+from dashboard.queries.messages.peek_callout import parse_peek_count
 
 
 @never_cache
@@ -87,7 +88,7 @@ def _find_message(request: HttpRequest, broker: Broker, vhost: str, queue: str, 
             raise store.ScanUnavailableError
         return stored.letter, not stored.is_body_truncated
     try:
-        start = parse_stream_start_position(request.GET.get("from", ""), timezone.get_current_timezone())
+        start = parse_stream_offset(request.GET.get("from", ""), timezone.get_current_timezone())
     except ValueError as error:
         raise ActionRefusedError("The stream offset is invalid. Peek again.") from error
     peek = acting.peek_at_messages(

@@ -15,6 +15,7 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 from brokers.alerts.models import Channel
 from brokers.teams.document import TeamDocument
 from brokers.teams.models import Team
+from brokers.teams.pattern_warnings import list_pattern_warnings
 from brokers.teams.teams_file import dump_teams
 from dashboard import formats
 from dashboard.accounts.audit import get_request_actor
@@ -29,10 +30,6 @@ from dashboard.queries.teams.directory import VisibleTeams
 from dashboard.queries.teams.unowned import find_indexes_of_unowned_queues
 
 _ASSIGNED_SHOWN = 100
-_NO_MATCH = (
-    "The pattern was added, but no queue matches it yet. Patterns are case-sensitive, and can’t be regular expressions "
-    "or lists. Use * as a wildcard, as in “orders.*”."
-)
 _dialog = require_http_methods(["GET", "HEAD", "POST"])
 
 
@@ -112,10 +109,8 @@ def add_pattern(request: HttpRequest, team_id: int) -> HttpResponse:
         return {"queues": stored.queues if exists else [*stored.queues, form.pattern]}
 
     if _update_team(request, team, form, append_pattern):
-        directory = VisibleTeams(get_request_rights(request))
-        rows = queries.build_queue_pattern_rows(directory, directory.get_or_404(team_id))
-        if not any(row.owned or row.overridden for row in rows if row.pattern.key == form.pattern.key):
-            messages.warning(request, _NO_MATCH)
+        for warning in list_pattern_warnings([form.pattern]):
+            messages.warning(request, f"Added the pattern. {warning}")
         return redirect("pages:team", team_id)
     return _render_team_dialog(request, "add_pattern", form, team)
 

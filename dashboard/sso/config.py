@@ -14,6 +14,8 @@ from urllib.parse import parse_qsl, urlsplit
 
 from django.core.exceptions import ImproperlyConfigured
 
+from dashboard.environment import parse_int_setting
+
 _DISCOVERY_PATH = "/.well-known/openid-configuration"
 _AUTH_METHODS = ("client_secret_basic", "client_secret_post")
 _RESERVED_PARAMS = {
@@ -174,9 +176,9 @@ def _read_header_name(values: Mapping[str, str], name: str, default: str) -> str
 
 def _read_positive_int(values: Mapping[str, str], name: str, default: int) -> int:
     text = values.get(name, str(default))
-    if not re.fullmatch(r"[1-9][0-9]{0,4}", text):
+    if not 0 < (number := parse_int_setting(name, text)) <= 99_999:
         raise ImproperlyConfigured(f"{name} is {text!r}; it must be a whole number from 1 to 99999.")
-    return int(text)
+    return number
 
 
 def _split_list(text: str) -> tuple[str, ...]:

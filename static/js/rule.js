@@ -11,7 +11,8 @@ function setThreshold(value) {
   line.setAttribute("y", String(line.ownerSVGElement.getBoundingClientRect().height * (1 - fraction)));
   const text = `${Number(value).toLocaleString("en-US")} ${slider.dataset.threshold}`.trim();
   for (const label of document.querySelectorAll("[data-threshold-text]")) label.textContent = text;
-  document.getElementById("f-threshold").value = value;
+  // The server refuses a count of 1.125 as ambiguous, and accepts 1.1250.
+  document.getElementById("f-threshold").value = /\.\d{3}$/.test(value) ? `${value}0` : value;
 }
 
 function dispatchChange() {

@@ -12,7 +12,7 @@ import pytest
 from brokers.metrics.registry import Form, list_metrics
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
-from dashboard.api import timestamps
+from brokers.units.times import parse_time_ms
 from tests.api.conftest import Api, check_problem, fill
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 from tests.support.cases import all_cases
@@ -212,4 +212,4 @@ def test_hidden_objects_look_like_missing_ones(admin: Api, limited: Api, shop: B
     ],
 )
 def test_timestamps_are_parsed_in_all_supported_formats(text: str, ms: int) -> None:
-    assert timestamps.parse_timestamp(text) == ms
+    assert parse_time_ms(text) == ms

@@ -104,7 +104,7 @@ def test_times_are_parsed_in_the_viewer_time_zone() -> None:
     assert normalize_timestamp("2026-07-01T12:30", madrid) == str(int(local.timestamp() * 1000))
     assert normalize_timestamp("2026-07-01T10:30:00Z", madrid) == str(int(local.timestamp() * 1000))
     assert normalize_timestamp("2026-07-01T12:30:00 02:00", dt.UTC) == str(int(local.timestamp() * 1000))
-    assert normalize_timestamp("yesterday", madrid) == "yesterday"
+    assert normalize_timestamp("someday", madrid) == "someday"
 
 
 @all_cases(

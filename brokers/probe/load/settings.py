@@ -22,6 +22,7 @@ class NumberSetting:
     least: int
     most: int
     hint: str
+    unit: str = ""
 
     @property
     def error_message(self) -> str:
@@ -32,11 +33,13 @@ class NumberSetting:
 NUMBERS = {
     "producers": NumberSetting("Producers", ("-x", "--producers"), 1, 16, "One process each."),
     "consumers": NumberSetting("Consumers", ("-y", "--consumers"), 0, 16, "One process each."),
-    "rate": NumberSetting("Rate", ("-r", "--rate"), 0, 1_000_000, "Messages/s per producer. 0 = unlimited."),
-    "size": NumberSetting("Size", ("-s", "--size"), 8, 1 << 20, "Bytes per message."),
+    "rate": NumberSetting(
+        "Rate", ("-r", "--rate"), 0, 1_000_000, "Messages/s per producer. 0 = unlimited.", "messages/s"
+    ),
+    "size": NumberSetting("Size", ("-s", "--size"), 8, 1 << 20, "Bytes per message.", "bytes"),
     "window": NumberSetting("Confirms", ("-c", "--confirm"), 0, 100_000, "Max. unconfirmed messages. 0 = off."),
     "prefetch": NumberSetting("Prefetch", ("-q", "--qos"), 0, 65_535, "Messages per consumer. 0 = unlimited."),
-    "seconds": NumberSetting("Duration", ("-z", "--time"), 1, 600, "Seconds."),
+    "seconds": NumberSetting("Duration", ("-z", "--time"), 1, 600, "Seconds.", "seconds"),
 }
 
 

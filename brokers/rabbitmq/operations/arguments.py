@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from brokers.rabbitmq.operations.setting_units import SETTING_UNITS, parse_setting
 from brokers.rabbitmq.policy import parse_version_numbers
 
 CLASSIC, QUORUM, STREAM = "classic", "quorum", "stream"
@@ -26,7 +27,7 @@ _FAILS, _FILLS, _READS, _PLACE = "Dead-lettering", "Limits", "Consumers", "Repli
 class Argument:
     """An optional queue argument, such as `x-message-ttl`, and how to present it in a form.
 
-    `unit` is the unit of a numeric value. `choices` lists the allowed values, if they are limited.
+    `choices` lists the allowed values, if they are limited.
     """
 
     name: str
@@ -34,7 +35,6 @@ class Argument:
     says: str
     group: str
     types: tuple[str, ...] = (CLASSIC, QUORUM)
-    unit: str = ""
     choices: tuple[str, ...] = ()
     text: bool = False
     since: tuple[int, int] = (3, 10)
@@ -45,18 +45,17 @@ class Argument:
         """The argument's name in a policy definition."""
         return self.name.removeprefix("x-")
 
+    @property
+    def unit(self) -> str:
+        return SETTING_UNITS.get(self.key, "")
+
     def parse_value(self, text: str) -> Any:
         """Convert text to the value that RabbitMQ expects. Raises ValueError with an error message."""
         if self.choices:
             if text not in self.choices:
                 raise ValueError(f"Choose one of: {', '.join(self.choices)}.")
             return {"true": True, "false": False}.get(text, text)
-        if self.text:
-            return text
-        try:
-            return int(text.replace(",", "").replace(" ", ""))
-        except ValueError:
-            raise ValueError("Enter a whole number.") from None
+        return parse_setting(self.key, text) if self.key in SETTING_UNITS else text
 
 
 ARGUMENTS: Final = (
@@ -98,14 +97,12 @@ ARGUMENTS: Final = (
     Argument(
         name="x-max-length",
         label="Max length",
-        unit="messages",
         says="The maximum number of ready messages.",
         group=_FILLS,
     ),
     Argument(
         name="x-max-length-bytes",
         label="Max size",
-        unit="bytes",
         says="The maximum total size of the stored messages.",
         group=_FILLS,
         types=(CLASSIC, QUORUM, STREAM),
@@ -120,7 +117,6 @@ ARGUMENTS: Final = (
     Argument(
         name="x-message-ttl",
         label="Message TTL",
-        unit="ms",
         says="Expired messages are dead-lettered or dropped.",
         group=_FILLS,
     ),
@@ -135,7 +131,6 @@ ARGUMENTS: Final = (
     Argument(
         name="x-stream-max-segment-size-bytes",
         label="Segment size",
-        unit="bytes",
         says="Old messages are deleted one segment at a time.",
         group=_FILLS,
         types=(STREAM,),
@@ -157,7 +152,6 @@ ARGUMENTS: Final = (
     Argument(
         name="x-expires",
         label="Queue TTL",
-        unit="ms",
         says="The queue is deleted after being unused for this long.",
         group=_READS,
     ),

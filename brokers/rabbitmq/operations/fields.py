@@ -152,6 +152,7 @@ UPSTREAM = (
         label="Expires",
         says="If the link goes down, the upstream broker keeps buffered messages for this many milliseconds.",
         key="value.expires",
+        unit="ms",
         kind=FieldKind.NUMBER,
         default=None,
     ),

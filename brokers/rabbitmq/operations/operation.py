@@ -67,6 +67,7 @@ class Field:
     - `replaces` lists conflicting keys, which are removed from the body when this field is set.
     - `identifies` marks a field that helps to identify the object but is not in the URL.
     - `secret` marks a field whose value must never be displayed.
+    - `unit` is the unit of a number, such as `ms`.
     """
 
     name: str
@@ -80,6 +81,7 @@ class Field:
     replaces: tuple[str, ...] = ()
     identifies: bool = False
     secret: bool = False
+    unit: str = ""
 
     @property
     def is_required(self) -> bool:

@@ -15,6 +15,7 @@ from brokers.probe.load.settings import NUMBERS, LoadTestSettings
 from brokers.probe.load.tally import LoadFigures
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.actions import load_tests
+from dashboard.cli.quantities import build_int_type
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import convert_db_errors_to_command_errors, get_broker_by_name
 from dashboard.queries.probe.load_formatting import describe_planned_load_test, list_load_test_warnings
@@ -35,7 +36,13 @@ class Command(WarrenCommand):
         add("--vhost", default="/", help="the vhost for the temporary queue")
         for name, number in NUMBERS.items():
             says = f"{number.label}. {number.hint} Default: %(default)s."
-            add(*number.flags, dest=name, type=int, default=getattr(LoadTestSettings(), name), help=says)
+            add(
+                *number.flags,
+                dest=name,
+                type=build_int_type(number.unit),
+                default=getattr(LoadTestSettings(), name),
+                help=says,
+            )
         add("-a", "--autoack", dest="auto_ack", action="store_true", help="consume without acknowledgments")
         add("-f", "--flag", choices=["persistent"], help="publish persistent messages")
         add("-d", "--id", dest="label", default="", help="a label for this run")

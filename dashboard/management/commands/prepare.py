@@ -10,6 +10,7 @@ from django.conf import settings
 from django.db import OperationalError, connection
 
 from brokers import clock
+from dashboard.cli.quantities import build_float_type
 from dashboard.install.preparation import collect_static_files_if_changed, prepare_installation
 from dashboard.management.service_command import ServiceCommand
 from dashboard.supervisor.start_checks import CannotStartError, convert_storage_errors_to_start_errors
@@ -23,7 +24,11 @@ class Command(ServiceCommand):
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument(
-            "--wait", type=float, default=0, metavar="SECONDS", help="how long to wait for the database to start"
+            "--wait",
+            type=build_float_type("seconds"),
+            default=0,
+            metavar="SECONDS",
+            help="how long to wait for the database to start",
         )
         parser.add_argument(
             "--files-only",

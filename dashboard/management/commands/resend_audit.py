@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from argparse import ArgumentParser
-from datetime import UTC, date, datetime, time
+from datetime import UTC, datetime, time
 from typing import Any
 
 from django.conf import settings
 from django.core.management.base import CommandError
 
+from brokers.units.times import parse_date
 from dashboard.accounts.audit import act, get_command_line_actor
 from dashboard.accounts.models import AuditEntry
 from dashboard.management.base import WarrenCommand
@@ -30,7 +31,7 @@ class Command(WarrenCommand):
         entries = AuditEntry.objects.all()
         if since:
             try:
-                entries = entries.filter(at__gte=datetime.combine(date.fromisoformat(since), time.min, UTC))
+                entries = entries.filter(at__gte=datetime.combine(parse_date(since), time.min, UTC))
             except ValueError:
                 raise CommandError("--since must be a date, such as 2026-11-24.") from None
         with act(get_command_line_actor(), "audit.resend", needs=None, intent={"since": since}) as done:

@@ -13,6 +13,7 @@ from dashboard.accounts import tokens
 from dashboard.accounts.audit import act, get_command_line_actor
 from dashboard.accounts.models import ApiToken, Role, User
 from dashboard.actions import people
+from dashboard.cli.quantities import build_int_type
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import (
     convert_db_errors_to_command_errors,
@@ -30,7 +31,9 @@ class Command(WarrenCommand):
         create = verbs.add_parser("create", help="create a token and print it on its own line")
         create.add_argument("--user", required=True, help="the user who owns the token")
         create.add_argument("--name", default="command line", help="what the token is for")
-        create.add_argument("--days", type=int, default=0, help="days until the token expires; 0 for no expiration")
+        create.add_argument(
+            "--days", type=build_int_type("days"), default=0, help="days until the token expires; 0 for no expiration"
+        )
         create.add_argument(
             "--role",
             choices=Role.values,

@@ -13,6 +13,7 @@ from brokers.access import history
 from brokers.access.models import AccessChange, AccessSeen
 from brokers.access.records import Change
 from brokers.registry.models import Broker
+from brokers.units.times import parse_time
 from dashboard import formats
 from dashboard.queries.access_edits.descriptions import ChangeDescription, describe_change
 
@@ -126,9 +127,9 @@ def _build_time_range_links(start: str, end: str, zone: dt.tzinfo, now: dt.datet
 def _parse_time_range(start: str, end: str, zone: dt.tzinfo, now: dt.datetime) -> tuple[tuple[int, int], str]:
     """Parse two local times and return ((start, end) in Unix milliseconds, error message)."""
     try:
-        began = dt.datetime.fromisoformat(start).replace(tzinfo=zone) if start else _EPOCH
-        ended = dt.datetime.fromisoformat(end).replace(tzinfo=zone) if end else now
-    except (ValueError, OverflowError):
+        began = parse_time(start, zone) if start else _EPOCH
+        ended = parse_time(end, zone, latest=True) if end else now
+    except ValueError:
         return (0, 0), "Enter a date and time such as 2026-12-24T18:00."
     if began >= ended:
         return (0, 0), "The start time must be before the end time."

@@ -9,9 +9,12 @@ from dataclasses import dataclass
 
 from django.db.models import Count, Q
 
+from brokers.alerts.document import rule_to_document
 from brokers.alerts.models import OPEN, Alert, AlertPhase, Channel, Rule, Watch
+from brokers.alerts.rule_warnings import list_rule_warnings
 from brokers.clock import WEEK_MS
 from brokers.registry.models import Broker
+from brokers.registry.pattern_check import PatternCheck
 from brokers.series.metrics import Kind
 from brokers.teams.ownership import load_owners
 from brokers.teams.routing import choose_notification_channels
@@ -46,6 +49,7 @@ class RuleRow:
     icon: str
     # False if the rule is enabled but no channel receives its alerts.
     is_heard: bool
+    warnings: list[str]
 
     @property
     def tone(self) -> str:
@@ -69,7 +73,7 @@ def build_rule_rows(rules: Iterable[Rule], now_ms: int, broker_id: int | None = 
         for rule_id, at_ms in by_rule.items():
             known_ms[int(rule_id)] = max(known_ms[int(rule_id)], at_ms)
     rows, channels = [], list(Channel.objects.filter(enabled=True))
-    owners = [None, *load_owners().teams.values()]
+    owners, check = [None, *load_owners().teams.values()], PatternCheck()
     for rule in rules:
         knows = max(known_ms[rule.pk], rule.changed_ms) > now_ms - _UNKNOWN_MS
         word, icon = _get_state_label_and_icon(rule, counts.get(rule.pk, Counter()), knows=knows)
@@ -86,6 +90,7 @@ def build_rule_rows(rules: Iterable[Rule], now_ms: int, broker_id: int | None = 
                 word,
                 icon,
                 is_heard,
+                list_rule_warnings(rule_to_document(rule), check) if rule.enabled else [],
             )
         )
     return sorted(rows, key=lambda row: not counts.get(row.rule.pk))

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from fractions import Fraction
 
 from brokers.alerts.compiled_rule import STALENESS, CompiledRule
 from brokers.alerts.document import get_metric_unit
 from brokers.alerts.problems import PROBLEMS
 from brokers.metrics.registry import Form, get_metric_definition, list_metrics
 from brokers.series.metrics import Kind
+from brokers.units.numbers import format_number
+from brokers.units.quantities import parse_quantity
 from dashboard import formats
 
 # The most commonly used metrics are listed first, in this order.
@@ -57,7 +60,11 @@ class ThresholdUnit:
 
     def format_for_input(self, value: float) -> str:
         """Convert a stored value to the text shown in the form field."""
-        return f"{value * self.factor:.10g}"
+        return format_number(float(f"{value * self.factor:.10g}"))
+
+    def parse_input(self, text: str) -> float:
+        """Convert the text in the form field to the value to store. Raises ValueError."""
+        return float(parse_quantity(text, self.suffix) / Fraction(self.factor))
 
 
 _SCALES = {

@@ -11,7 +11,7 @@ from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.charts.chart_metrics import get_chartable_metrics
 from dashboard.charts.chart_url import BYS, ChartSeries, TopRanking
-from dashboard.charts.window import RANGES, Window
+from dashboard.charts.window import Window, get_range
 from dashboard.formats import format_display_name
 from dashboard.queries.metrics.facts import VisibleBrokerState
 
@@ -67,7 +67,9 @@ def format_top_n_title(top_list: TopRanking, broker: str, window: Window, *, see
         kind = f"{kind} that you can see"
     word = get_chartable_metrics(top_list.kind)[top_list.measure].word
     span = (
-        RANGES[window.range][0] if window.range else formats.format_duration((window.end_ms - window.start_ms) / 1000)
+        get_range(window.range)[0]
+        if window.range
+        else formats.format_duration((window.end_ms - window.start_ms) / 1000)
     )
     return f"Top {top_list.number} {kind} {of} by {word} ({BYS[top_list.by]} over {span})"
 

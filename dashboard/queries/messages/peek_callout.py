@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import datetime as dt
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -10,10 +9,10 @@ from brokers.messages.peek_descriptions import describe_peek, is_peek_harmless
 from brokers.messages.peek_planning import PeekMethod, PeekPlan, QueueProperties
 from brokers.messages.peek_planning import build_peek_plan as plan_of
 from brokers.messages.peeking import fetch_live_counts, prepare_peek
-from brokers.messages.streams import Start
 from brokers.messages.unacked import HOW_TO_FREE, count_messages_held_by_consumers, describe_unacked_messages
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
+from brokers.units.counts import parse_whole_count
 
 USUAL: Final = 500
 # The most messages that a page reads at once, because the user has to wait for them.
@@ -133,21 +132,11 @@ def parse_peek_count(text: str, usual: int = USUAL) -> int:
 
 def parse_message_count(text: str, otherwise: int = 0) -> int:
     """Parse a number of messages, returning `otherwise` if the text is invalid."""
-    digits = text.strip()
-    return int(digits) if digits.isascii() and digits.isdigit() and len(digits) < 12 else otherwise
-
-
-def parse_stream_start_position(text: str, zone: dt.tzinfo) -> Start:
-    """Parse a stream position: `first`, `last`, an offset, or a time in `zone`. Raises ValueError."""
-    text = text.strip()
-    if text in {"", "first"}:
-        return None
-    if text == "last":
-        return "last"
-    if text.isascii() and text.isdigit() and len(text) < 19:
-        return int(text)
-    at = dt.datetime.fromisoformat(text)
-    return at if at.tzinfo else at.replace(tzinfo=zone)
+    try:
+        count = parse_whole_count(text)
+    except ValueError:
+        return otherwise
+    return count if 0 <= count < 10**11 else otherwise
 
 
 def _get_notice_severity(plan: PeekPlan) -> str:

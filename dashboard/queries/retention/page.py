@@ -119,7 +119,7 @@ def build_retention_plan(broker: Broker, retention: Retention) -> RetentionPlan:
     return RetentionPlan(broker, retention, stored, (raw, *levels[1:]), measure_disk_usage(broker.pk), predicted.total)
 
 
-def parse_retention_form(fields: Mapping[str, object], otherwise: Retention) -> tuple[Retention, dict[str, str]]:
+def parse_retention_form(fields: Mapping[str, int | None], otherwise: Retention) -> tuple[Retention, dict[str, str]]:
     """Parse the retention form. Return the settings and an error message for each invalid field.
 
     If a field is missing from the form, its value is taken from `otherwise`.
@@ -127,11 +127,11 @@ def parse_retention_form(fields: Mapping[str, object], otherwise: Retention) -> 
     values = asdict(otherwise)
     errors: dict[str, str] = {}
     for field in FIELDS:
-        text = str(fields.get(field.name, values[field.name])).strip()
-        if not (text.isascii() and text.isdecimal()) or not 0 < int(text[:20]) <= field.max_value:
+        value = fields.get(field.name, values[field.name])
+        if value is None or not 0 < value <= field.max_value:
             errors[field.name] = field.problem
         else:
-            values[field.name] = int(text)
+            values[field.name] = value
     retention = Retention(**values)
     if not errors:
         try:

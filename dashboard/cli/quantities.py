@@ -1,0 +1,33 @@
+"""Argument types for options with a unit, such as `--first 10k` and `--wait 5m`."""
+
+from __future__ import annotations
+
+from argparse import ArgumentTypeError
+from collections.abc import Callable
+
+from brokers.units.quantities import parse_quantity, parse_whole_quantity
+
+_MOST = 10**9
+
+
+def build_int_type(unit: str = "", *, positive: bool = False) -> Callable[[str], int]:
+    def parse(text: str) -> int:
+        try:
+            number = parse_whole_quantity(text, unit)
+        except ValueError as error:
+            raise ArgumentTypeError(str(error)) from None
+        if positive and not 0 < number <= _MOST:
+            raise ArgumentTypeError(f"enter a whole number from 1 to {_MOST}")
+        return number
+
+    return parse
+
+
+def build_float_type(unit: str) -> Callable[[str], float]:
+    def parse(text: str) -> float:
+        try:
+            return float(parse_quantity(text, unit))
+        except ValueError as error:
+            raise ArgumentTypeError(str(error)) from None
+
+    return parse
