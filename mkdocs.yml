@@ -88,6 +88,7 @@ nav:
   - Reference:
       - settings.md
       - measures.md
+      - units.md
       - reference/commands.md
       - reference/api.md
       - glossary.md

@@ -87,11 +87,13 @@ def _parse_threshold(value: object, info: ValidationInfo) -> object:
     if value is None or kind is None or "usual" not in info.data or not is_alertable_metric(kind, measure):
         return None
     try:
-        return float(parse_quantity(value, "ratio" if info.data["usual"] else get_metric_unit(kind, measure)))
+        number = parse_quantity(value, "ratio" if info.data["usual"] else get_metric_unit(kind, measure))
     except ValueError as error:
         if isinstance(value, str) and "%" in value and measure in _RATIO_METRICS and not info.data["usual"]:
             raise ValueError(f"{error} For a percentage, use the metric {_RATIO_METRICS[measure]}.") from None
         raise
+    # Stored rules have 99.9% as 99.9 / 100, which isn't quite 0.999. Changing a threshold resolves its alerts.
+    return float(number * 100) / 100 if "%" in str(value) else float(number)
 
 
 def _sort_states(names: Iterable[str]) -> list[str]:
@@ -183,16 +185,18 @@ class RuleDocument(BaseModel):
 
     @model_validator(mode="after")
     def _fits(self) -> RuleDocument:
-        for wrong in (
+        if wrong := next(filter(None, self._list_errors()), ""):
+            raise ValueError(wrong)
+        return self
+
+    def _list_errors(self) -> tuple[str, ...]:
+        return (
             self._get_metric_error(),
             self._get_usual_range_option_error(),
             self._get_condition_error(),
             self._get_incompatible_options_error(),
             self._get_notification_options_error(),
-        ):
-            if wrong:
-                raise ValueError(wrong)
-        return self
+        )
 
     def _get_metric_error(self) -> str:
         if is_alertable_metric(self.kind, self.measure):

@@ -11,7 +11,8 @@ from brokers.units.numbers import NotANumberError, check_magnitude, normalize_te
 
 _MULTIPLES: Final = {"": 1, "k": 10**3, "thousand": 10**3, "m": 10**6, "million": 10**6, "g": 10**9, "billion": 10**9}
 _SUFFIX: Final = re.compile(
-    rf"({'|'.join(_MULTIPLES)}) ?(?:(?:message|msg|queue|consumer|connection|channel|exchange|node|vhost)s?)?",
+    rf"({'|'.join(_MULTIPLES)}) ?"
+    r"(?:(?:message|msg|queue|consumer|connection|channel|exchange|node|vhost)s?(?: ready)?)?",
     re.IGNORECASE | re.ASCII,
 )
 _PER: Final = re.compile(r"(.*?)(?: ?/ ?| per )([a-z]+)", re.IGNORECASE)

@@ -23,7 +23,7 @@ UNIT_SECONDS: Final = {
     for name in names.split()
 }
 LONGEST_S: Final = 366 * 86_400
-_UNIT: Final = re.compile(r"([A-Za-z]*)( and | ?)")
+_UNIT: Final = re.compile(r"(?:-(?=[a-z]))?([A-Za-z]*)(?: and | ?)")
 _CLOCK: Final = re.compile(r"([0-9]+):([0-5]?[0-9])(?::([0-5]?[0-9](?:\.[0-9]+)?))?")
 _EXPECTED: Final = "Enter a duration such as 90s, 5m, 2h or 7d."
 
@@ -55,7 +55,7 @@ def parse_duration_seconds(value: object, bare: str = "s") -> float:
 
 def parse_duration_list(text: str) -> list[float]:
     """Parse waiting times into seconds. Commas separate them, and so do spaces if that is the only possible reading."""
-    if match := re.search(r"(?<![0-9])([0-9]+),([0-9]+ ?[A-Za-z]+|0[0-9]+)", text):
+    if match := re.search(r"(?<![0-9])([0-9]+),([0-9]+ ?[A-Za-z]+|0[0-9]+)|\A[0-9]+,[0-9]\Z", text.strip()):
         raise ValueError(
             f"{match[0]:.40} is ambiguous. Use a period for decimals, and give each duration a unit, such as 1.5s, 30s."
         )

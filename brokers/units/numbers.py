@@ -12,8 +12,8 @@ LARGEST: Final = 2**64
 _LONGEST_TEXT: Final = 100
 # Copied text can contain a typographic minus sign and invisible formatting characters.
 _TYPOGRAPHY: Final = {0x2212: "-"} | dict.fromkeys((0x200B, 0x200E, 0x200F, 0x2060, 0x2068, 0x2069, 0xFEFF))
-# Warren prints these marks before estimates, and before values that would round to zero.
-_ESTIMATE: Final = re.compile(r"\A(?:[~≈≥] ?|about |<(?=0\.01(?:/s)?\Z|(?:0\.)?1(?:%| m?s\Z)))")
+# Warren prints these marks before estimates, and before values that would round to 0 or 100%.
+_ESTIMATE: Final = re.compile(r"\A(-?)(?:[~≈≥] ?|about |>(?=99(?:\.9)?%)|<(?=0\.01(?:/s)?\Z|(?:0\.)?1(?:%| m?s\Z)))")
 _NUMBER: Final = re.compile(r"([+-]?)([.,]?[0-9](?:[.,_'’ ]?[0-9])*\.?)([eE][+-]?[0-9]{1,3}(?![0-9]))? ?")
 _DIGITS: Final = re.compile(r"(?:[0-9_]*|[1-9][0-9]{0,2}([,'’ ])[0-9]{3}(?:\1[0-9]{3})*)(?:\.[0-9_]*)?")
 _PERIOD_GROUPS: Final = re.compile(r"[1-9][0-9]{0,2}(?:\.[0-9]{3})+")
@@ -52,7 +52,7 @@ def normalize_text(value: object) -> str:
     text = " ".join(value.translate(_TYPOGRAPHY).split()) if isinstance(value, str) else ""
     if len(text) > _LONGEST_TEXT:
         raise NotANumberError(f"Enter at most {_LONGEST_TEXT} characters.")
-    return _ESTIMATE.sub("", text)
+    return _ESTIMATE.sub(r"\1", text)
 
 
 def read_number(text: str, expected: str) -> Number:

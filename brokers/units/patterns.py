@@ -30,14 +30,15 @@ def explain_pattern_mistake(pattern: str, entry: str = "pattern") -> str:
         return "Remove the space at its start or end."
     if pattern.startswith("!"):
         return "A pattern can't exclude names. Write the names to include, with * for any text."
-    if _REGEX_SIGNS.search(pattern):
+    # `orders.*` is also the usual way to write a glob.
+    is_regex = pattern.startswith(".*") or _REGEX_SIGNS.search(pattern.replace(".*", ""))
+    if is_regex:
         reason, globs = "Patterns are globs, not regular expressions.", suggest_globs(pattern)
-        # `orders.*` is also the usual way to write a glob.
-        if not pattern.startswith(".") and not _REGEX_SIGNS.search(pattern.replace(".*", "")):
-            reason = "In a glob, a period matches only a period."
     elif "," in pattern:
         reason = "A pattern can't list names."
         globs = _expand_alternatives(re.sub(r" ?, ?", "|", _BRACES.sub(r"(\1)", pattern)))
+    elif ".*" in pattern:
+        reason, globs = "In a glob, a period matches only a period.", [pattern.replace(".*", "*")]
     elif "#" in pattern or "%" in pattern:
         reason, globs = (
             "The wildcards are * and ?.",
@@ -62,7 +63,8 @@ def suggest_globs(expression: str) -> list[str]:
 
 
 def _expand_alternatives(expression: str) -> list[str]:
-    pending, expanded = [expression], []
+    pending = [expression]
+    expanded: list[str] = []
     for _ in range(8 * _MOST_GLOBS):
         text = pending.pop(0)
         if (group := _GROUP.search(text)) and not group[1].startswith("?"):

@@ -31,11 +31,11 @@ def parse_quantity(value: object, unit: str) -> Fraction:
 def parse_whole_quantity(value: object, unit: str = "") -> int:
     """Parse a value into a whole number of `unit`.
 
-    A size is rounded if that changes it by less than 1%, because `2.2 KiB` is not a whole number of bytes.
+    A size is rounded by up to 5%, because `2.2 KiB` is not a whole number of bytes, nor `10 MB` of MiB.
     """
     number = parse_quantity(value, unit)
     is_converted = normalize_text(value)[-1].isalpha()
-    if is_converted and _get_size_unit(unit) and abs(number - round(number)) * 100 < abs(number):
+    if is_converted and _get_size_unit(unit) and abs(number - round(number)) * 20 < abs(number):
         return round(number)
     if is_converted and unit and number.denominator != 1:
         raise ValueError(f"That is {format_number(round(float(number), 4))} {unit}. Enter a whole number of {unit}.")

@@ -100,7 +100,7 @@ def _read_date_and_time(text: str, zone: dt.tzinfo) -> tuple[dt.datetime, str]:
     if match is None:
         if text and (text in _DAYS or _NAMED_DATE.fullmatch(text)):
             return dt.datetime.combine(_read_date(text, zone), dt.time.min), ""
-        return dt.datetime.fromisoformat(text.upper()), ""
+        return dt.datetime.fromisoformat(text.upper().replace(" ", "+") if "t" in text else text.upper()), ""
     offset = f"{match['sign'] or '+'}{match['offset']}" if match["offset"] else "Z" if match["utc"] else ""
     hour, rest = match["time"].split(":", 1)
     time = dt.time.fromisoformat(f"{hour:0>2}:{rest}{offset}")

@@ -13,6 +13,7 @@ from brokers.access.plans.plan_runner import get_plan_state
 from brokers.access.plans.plan_storage import MOST_EFFECTS, load_plan_preview
 from dashboard.actions.access_confirmation import get_name_required_to_confirm
 from dashboard.api.confirmation import Confirmable
+from dashboard.api.quantities import Count
 from dashboard.api.schemas import Moment, StrictSchema, Text, format_timestamp
 from dashboard.queries.access_edits.refusal_watch import check_refusal_watch
 
@@ -36,7 +37,7 @@ class EditGiven(StrictSchema):
     write: Text | None = None
     read: Text | None = None
     tags: list[Text] | None = None
-    limits: dict[str, int | None] | None = Field(
+    limits: dict[str, Count | None] | None = Field(
         None, description="Limits by name, such as `max-connections`. Null removes a limit."
     )
     description: Text | None = None

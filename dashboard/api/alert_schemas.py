@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Literal, cast
 
 from ninja import Schema
-from pydantic import Field, model_validator
+from pydantic import Field
 
 from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.document import RuleDocument, rule_to_document
@@ -34,15 +34,18 @@ class RuleItem(RuleDocument):
     """An alert rule."""
 
     id: int
+    # Only requests have thresholds as text.
+    above: float | None = None
+    below: float | None = None
+    clear: float | None = Field(None, description="The value at which the alert resolves.")
     error: str = Field(description="The error from the last evaluation. Empty if the evaluation succeeded.")
     self_service: bool = Field(description="An operator created the rule, so operators in its scope can edit it.")
     changed_at: Moment
     changed_by: str
 
-    @model_validator(mode="after")
-    def _fits(self) -> RuleDocument:
-        """Return a stored rule even if it would be refused today, so that a client can correct it."""
-        return self
+    def _list_errors(self) -> tuple[str, ...]:
+        """Accept a stored rule even if it would be refused today, so that a client can read and correct it."""
+        return ()
 
 
 class SavedRule(RuleItem):

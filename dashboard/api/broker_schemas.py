@@ -25,6 +25,7 @@ from brokers.series.metrics import METRICS, Kind, MetricType
 from dashboard.actions.brokers import load_settings
 from dashboard.actions.connection import StepReport
 from dashboard.api.metric_names import list_default_metrics
+from dashboard.api.quantities import accept_text
 from dashboard.api.schemas import (
     Figures,
     FigureValues,
@@ -42,6 +43,7 @@ from dashboard.queries.overview.totals import compute_backlog_growth
 
 S = TypeVar("S", bound=Schema)
 
+_UNITS = {"cadence_s": "seconds", "budget_percent": "%", "budget_kb_s": "kB/s"}
 _HINTS = get_type_hints(BrokerInput, include_extras=True)
 # The API types for the settings' Python types.
 _JSON: dict[object, object] = {str: Text, tuple[str, ...]: list[Text]}
@@ -61,7 +63,8 @@ def add_settings_to_request_schema(*needed: str) -> Callable[[type[S]], type[S]]
         if name in SECRETS:
             written = f"{info.description or ''} Write-only.".strip()
             more = Field(description=written, json_schema_extra={"writeOnly": True})
-        fields[name] = (Annotated[kind, info, more], usual)
+        parser = accept_text(_UNITS[name], whole=kind is int) if name in _UNITS else None
+        fields[name] = (Annotated[kind, info, more, parser], usual)
     return lambda shape: _extend_schema(shape, fields)
 
 

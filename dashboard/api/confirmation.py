@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Final, Self
+from typing import Annotated, Final, Self
 
 from ninja import Schema
 from pydantic import Field
 
 from dashboard.accounts.audit import Actor
+from dashboard.api.quantities import accept_text
 from dashboard.api.schemas import StrictSchema
 from dashboard.confirmations.contract import Consent, issue_confirmation_token
 from dashboard.confirmations.preview import Preview
@@ -17,7 +18,7 @@ class Confirmable(StrictSchema):
     """Base class for requests that can delete messages. It adds the dry-run and confirmation fields."""
 
     dry_run: bool = Field(default=False, description="Change nothing, and return a `preview` instead.")
-    expected_messages: int | None = Field(
+    expected_messages: Annotated[int | None, accept_text()] = Field(
         default=None,
         ge=0,
         description=(

@@ -22,6 +22,7 @@ from dashboard.api.confirmation import CONFIRMATION_FIELDS, PreviewOut
 from dashboard.api.extra_fields import OperationBody, check_extra_fields
 from dashboard.api.openapi import build_openapi_error_response, remove_field_default
 from dashboard.api.problems import ProblemError
+from dashboard.api.quantities import accept_text_in_operation
 from dashboard.api.schemas import reject_unknown_params
 from dashboard.confirmations.preview import Preview
 
@@ -89,7 +90,7 @@ def build_operation_schema(operation: Operation) -> type[Schema]:
     """Build the request body schema for an operation."""
     fields: dict[str, Any] = {}
     for field in operation.fields:
-        kind = Literal[field.choices] if field.choices else _TYPES[field.kind]
+        kind = Literal[field.choices] if field.choices else accept_text_in_operation(_TYPES[field.kind], field)
         says = field.says or f"{field.label}."
         usual = ... if field.is_required else field.default
         if field.is_required and operation.keeps_omitted and field not in operation.identifying_fields:

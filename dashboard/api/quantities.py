@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from functools import partial
+from typing import Annotated, Any
 
-from pydantic import BeforeValidator
+from pydantic import AfterValidator, BeforeValidator
 
+from brokers.rabbitmq.operations.operation import Field, FieldKind
+from brokers.rabbitmq.operations.setting_units import parse_settings
 from brokers.units.quantities import parse_quantity, parse_whole_quantity
 
 
@@ -18,6 +21,13 @@ def accept_text(unit: str = "", *, whole: bool = True) -> BeforeValidator:
         return parse_whole_quantity(value, unit) if whole else float(parse_quantity(value, unit))
 
     return BeforeValidator(convert)
+
+
+def accept_text_in_operation(kind: Any, field: Field) -> Any:
+    """Return the type of an operation's field, extended to accept units in numbers, queue arguments and policies."""
+    if field.settings_prefix is not None:
+        return Annotated[kind, AfterValidator(partial(parse_settings, prefix=field.settings_prefix))]
+    return Annotated[kind, accept_text(field.unit)] if field.kind is FieldKind.NUMBER else kind
 
 
 Count = Annotated[int, accept_text()]

@@ -128,6 +128,6 @@ def test_history_page_shows_changes_and_diffs(any_place: BrokerSandbox) -> None:
         shown = browser.get(page + query).content.decode()
         assert "^a$" in shown
         assert "<b>billing</b>" not in shown
-    assert "Enter a date and time" in browser.get(f"{page}?from=yesterday").content.decode()
+    assert "Enter a date and time" in browser.get(f"{page}?from=someday").content.decode()
     empty = make_broker("empty")
     assert "has not read" in browser.get(f"/brokers/{empty.pk}/access/history").content.decode()

@@ -51,7 +51,7 @@ def test_queue_page_links_to_a_prefilled_rule_form(shop, admin):
     admin.post(f"/alerts/rules/{rule.pk}", ASKED | {"name": "Slow", "for": "90s"})
     rule.refresh_from_db()
     assert (rule.name, rule.above, rule.for_ms, rule.enabled) == ("Slow", 120, 90_000, False)
-    assert 'value="1.5"' in admin.get(f"/alerts/rules/{rule.pk}").content.decode()
+    assert 'value="1m30s"' in admin.get(f"/alerts/rules/{rule.pk}").content.decode()
     admin.post(f"/alerts/rules/{rule.pk}/delete")
     assert not Rule.objects.exists()
 
@@ -86,10 +86,10 @@ def test_rule_form_can_run_a_backtest(shop, admin):
 
 def test_rule_form_shows_validation_errors(shop, admin):
     for wrong, sentence in (
-        ({"threshold": "many"}, "Enter a number."),
+        ({"threshold": "many"}, "Enter a number, such as"),
         ({"threshold": "1,5"}, "Use a period for decimals, such as 1.5."),
-        ({"threshold": "0,500"}, "Use a period for decimals, such as 1.5."),
-        ({"clear": "0,5"}, "Use a period for decimals, such as 1.5."),
+        ({"threshold": "0,500"}, "Use a period for decimals, such as 0.500."),
+        ({"clear": "0,5"}, "Use a period for decimals, such as 0.5."),
         ({"for": "soon"}, "Enter a duration such as 90s, 5m, 2h or 7d."),
         ({"clear": "200"}, "(clear) must not be higher"),
         ({"notify": "nobody"}, "There is no channel 'nobody'."),

@@ -275,7 +275,7 @@ def test_polling_budget_can_be_read_and_changed(admin: Api, shop: Broker) -> Non
     [
         ({"budget_percent": 0}, "budget_percent"),
         ({"budget_percent": 51}, "budget_percent"),
-        ({"budget_percent": "2"}, "budget_percent"),
+        ({"budget_percent": "2 GB"}, "budget_percent"),
         ({"budget_percent": None}, "budget_percent"),
         ({"budget_kb_s": 9}, "budget_kb_s"),
         ({"budget_kb_s": 100_001}, "budget_kb_s"),

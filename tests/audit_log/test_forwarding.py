@@ -132,7 +132,7 @@ def test_delivered_entries_can_be_resent(webhook: Receiver) -> None:
     call_command("resend_audit", since=f"{timezone.now() - timedelta(days=1):%Y-%m-%d}")
     assert {entry.subject or entry.action for entry in get_unforwarded_entries()} == {"new", "audit.resend"}
     with pytest.raises(CommandError, match="must be a date"):
-        call_command("resend_audit", since="yesterday")
+        call_command("resend_audit", since="someday")
 
 
 def test_forwarding_to_a_private_network_must_be_explicitly_allowed(webhook: Receiver, settings: Any) -> None:

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import time
 from dataclasses import asdict
+from urllib.parse import urlencode
 
 import pytest
+from django.http import QueryDict
 from django.test import Client
 from hypothesis import given
 from hypothesis import strategies as st
@@ -16,7 +18,8 @@ from brokers.series.metrics import Kind
 from brokers.series.models import Span
 from brokers.series.retention import Retention, get_broker_retention, validate_retention
 from dashboard.accounts.models import AuditEntry, Role, User
-from dashboard.queries.retention.page import FIELDS, build_retention_plan, parse_retention_form
+from dashboard.forms.retention import RetentionForm
+from dashboard.queries.retention.page import FIELDS, build_retention_plan
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.cases import all_cases
 
@@ -150,7 +153,8 @@ def test_invalid_value_shows_a_field_error(admin: Client, shop: Broker, fields: 
 
 @given(st.fixed_dictionaries({one.name: st.one_of(st.integers(-2, 500).map(str), st.text()) for one in FIELDS}))
 def test_form_handles_arbitrary_input(fields: dict[str, str]) -> None:
-    retention, errors = parse_retention_form(fields, Retention())
+    form = RetentionForm(Retention(), QueryDict(urlencode(fields)))
+    errors, retention = form.errors, form.retention
     assert set(errors) <= set(asdict(retention))
     if not errors:
         validate_retention(retention)

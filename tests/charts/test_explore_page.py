@@ -316,7 +316,7 @@ def test_zooming_does_not_shift_the_peak(viewer: Client) -> None:
             assert peaks == [step + 240_000]
 
 
-@pytest.mark.parametrize("window", [{"from": "2", "to": "1"}, {"from": "now"}, {"range": "1 year"}])
+@pytest.mark.parametrize("window", [{"from": "2", "to": "1"}, {"from": "now"}, {"range": "1 month"}])
 def test_csv_export_rejects_invalid_time_range(viewer: Client, window: dict[str, str]) -> None:
     answer = viewer.get(
         build_chart_url("/csv", format_series("ready", "queue", make_polled_broker(), "mine", "orders"), **window)

@@ -48,12 +48,12 @@ def test_an_error_replaces_the_hint():
     form.add_errors({"rate": "Too fast.", "other": "No such broker."})
     rate = form["rate"].as_field_group()
     assertInHTML(
-        '<input type="text" name="rate" value="x" inputmode="numeric" class="input" id="f-rate" autocomplete="off" '
+        '<input type="text" name="rate" value="x" class="input" id="f-rate" autocomplete="off" '
         'autocapitalize="none" spellcheck="false" aria-invalid="true" aria-describedby="f-rate-e">',
         rate,
     )
     assert 'id="f-rate-e"' in rate
-    assert "Enter a whole number." in rate
+    assert "Enter a number, such as" in rate
     assert "Per second" not in rate
     assert "Too fast." not in rate
     assert form.non_field_errors() == ["No such broker."]

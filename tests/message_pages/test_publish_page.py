@@ -100,8 +100,8 @@ def test_invalid_input_shows_field_error_and_is_preserved(here: Broker, vhost: s
         ({"headers": '{"CC": "dead"}'}, "The CC header must be an array"),
         ({"headers": '{"a": "' + "x" * 140_000 + '"}'}, "limit of 128 KiB"),
         ({"priority": "256"}, "Enter a whole number from 0 to 255."),
-        ({"timestamp": "today"}, "Enter a whole number of seconds since 1970."),
-        ({"expiration": "1 s"}, "Enter a whole number of milliseconds."),
+        ({"timestamp": "soon"}, "Enter a time"),
+        ({"expiration": "1,5"}, "1,5 is ambiguous."),
     ):
         answer = client.post(build_url(here, vhost), good | wrong)
         page = answer.content.decode()

@@ -215,7 +215,7 @@ def test_a_stream_is_read_from_an_offset(here: Broker, vhost: str, shop: Shop) -
     assert "at offset 17 of the stream" in page
     assert "line 19" in page
     assert "line 16" not in page
-    wrong = client.post(build_queue_url(here, vhost, "log"), {"do": "look", "from": "yesterday"})
+    wrong = client.post(build_queue_url(here, vhost, "log"), {"do": "look", "from": "someday"})
     assert wrong.status_code == 422
     assert "Enter an offset" in wrong.content.decode()
 

@@ -104,7 +104,7 @@ def test_declaring_an_exchange_can_be_undone(shop: Broker, admin: Client, any_br
     [
         ({"name": ""}, "This field is required."),
         ({"name": "é" * 128}, "Enter at most 255 bytes."),
-        ({"priority": "high"}, "Enter a whole number."),
+        ({"priority": "high"}, "Enter a number, such as"),
         ({"definition": "max-length: 5"}, "Invalid JSON at line 1, column 1."),
         ({"definition": "[5]"}, "Enter a JSON object."),
         ({"apply_to": "vhosts"}, "Choose one of: all, queues,"),

@@ -62,7 +62,7 @@ def test_vhost_administrator_sees_the_reason_for_a_rabbitmq_error(new_queue: Ope
     [
         ({"name": ""}, "This field is required."),
         ({"name": "q" * 256}, "Enter at most 255 bytes."),
-        ({"x-message-ttl": "5 s"}, "Enter a whole number."),
+        ({"x-message-ttl": "1,5"}, "1,5 is ambiguous."),
         ({"x-overflow": "explode"}, "Choose one of the options."),
         ({"x-message-ttl": "-1"}, "shop rejected the request"),
     ],

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 from django.test import Client
 
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
+from tests.api.conftest import make_api_client
 from tests.collect.conftest import Poll, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker, make_user
@@ -41,7 +44,7 @@ def test_new_policy_is_previewed_saved_and_listed(shop, admin, any_broker, vhost
         ({"value": ""}, "max-length: enter both a key and a value."),
         ({"key": "", "value": ""}, "Enter at least one key"),
         ({"key": ["expires", "expires"], "value": ["1", "2"]}, "expires is entered twice."),
-        ({"priority": "high"}, "Enter a whole number."),
+        ({"priority": "high"}, "Enter a number, such as"),
     ):
         assert message in form.press("Save", **{**entered, **wrong}).text
     listed = form.press("Save", **entered)
@@ -107,3 +110,22 @@ def test_going_back_from_the_confirmation_keeps_the_draft(shop, admin, any_broke
     back = admin.get(confirmation.links["Back"])
     assert back.context["form"].get_entered_policy().keys == {"max-length": 0, "expires": 900000}
     assert Page(back).fields("Save").items() >= {"vhost": vhost, "name": "cap", "pattern": "^mails$"}.items()
+
+
+@pytest.mark.slow
+def test_values_with_units_reach_the_broker_as_numbers(shop, admin, any_broker, vhost):
+    base, api = f"/brokers/{shop.pk}", make_api_client(make_user("ada", Role.ADMINISTRATOR))
+    typed = {"message-ttl": "1h", "max-length": "10k", "max-length-bytes": "512Mi", "max-age": "2 weeks"}
+    expected = {"message-ttl": 3_600_000, "max-length": 10_000, "max-length-bytes": 2**29, "max-age": "14D"}
+    form, policy = Page.open(admin, f"{base}/policy/edit"), {"vhost": vhost, "pattern": "^none"}
+    assert "1,5 is ambiguous" in form.press("Save", **policy, name="form", key="message-ttl", value="1,5").text
+    form.press("Save", **policy, name="form", key=list(typed), value=list(typed.values()))
+    assert "/policies" in Page.open(admin, f"{base}/policy/edit", vhost=vhost, policy="form").press("Save").address
+    assert api.status(f"{base}/operations/policy.set", "POST", policy | {"name": "api", "definition": typed}) == 200
+    for name in ("form", "api"):
+        assert any_broker.api("GET", f"policies/{vhost}/{name}")["definition"] == expected
+
+    Page.open(admin, f"{base}/queues/new", vhost=vhost).press("Declare queue", name="ttl", **{"x-message-ttl": "1 hr"})
+    assert any_broker.api("GET", f"queues/{vhost}/ttl")["arguments"]["x-message-ttl"] == 3_600_000
+    retry = Page.open(admin, f"{base}/topology/retry", vhost=vhost, queue="mails", waits="5s 30s 5m")
+    assert re.findall(r'message-ttl": (\d+)', retry.text) == ["5000", "30000", "300000"]

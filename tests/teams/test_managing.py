@@ -43,8 +43,8 @@ def test_team_is_created_edited_and_deleted_through_pages(admin: Client) -> None
     assert admin.post(f"{url}/patterns/new", {}).status_code == 422
     for name in ("pay.*", "mail", "mail"):
         admin.post(f"{url}/patterns/new", {"name": name})
-    assert "no queue matches" not in admin.get(url).content.decode()
-    assert "no queue matches" in admin.post(f"{url}/patterns/new", {"name": "^pay"}, follow=True).content.decode()
+    assert "Use &quot;pay*&quot;" not in admin.get(url).content.decode()
+    assert "Use &quot;pay*&quot;" in admin.post(f"{url}/patterns/new", {"name": "^pay"}, follow=True).content.decode()
     admin.post(f"{url}/members/new", {"username": "ada"})
     for name in ("mail", "^pay"):
         admin.post(f"{url}/remove", {"broker": "", "vhost": "", "name": name})

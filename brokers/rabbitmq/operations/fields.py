@@ -27,6 +27,7 @@ QUEUE = (
         name="arguments",
         label="Arguments",
         says="Optional arguments, such as `x-queue-type`.",
+        settings_prefix="x-",
         kind=FieldKind.OBJECT,
         default={},
     ),
@@ -92,6 +93,7 @@ POLICY = (
         name="definition",
         label="Definition",
         says="Enter the policy definition, such as max-length or message-ttl.",
+        settings_prefix="",
         kind=FieldKind.OBJECT,
     ),
 )

@@ -68,6 +68,7 @@ class Field:
     - `identifies` marks a field that helps to identify the object but is not in the URL.
     - `secret` marks a field whose value must never be displayed.
     - `unit` is the unit of a number, such as `ms`.
+    - `settings_prefix` marks an object of queue settings, whose keys are policy keys with this prefix.
     """
 
     name: str
@@ -82,6 +83,7 @@ class Field:
     identifies: bool = False
     secret: bool = False
     unit: str = ""
+    settings_prefix: str | None = None
 
     @property
     def is_required(self) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import Final
+from typing import Any, Final
 
 from brokers.units.quantities import parse_whole_quantity
 
@@ -23,6 +23,18 @@ SETTING_UNITS: Final = {
 # RabbitMQ's own notation, in which M means months.
 _MAX_AGE: Final = re.compile(r"[0-9]+[YMDhms]")
 _AGE_SECONDS: Final = {"D": 86_400, "h": 3600, "m": 60, "s": 1}
+
+
+def parse_settings(settings: dict[str, Any], *, prefix: str) -> dict[str, Any]:
+    """Return the settings with text converted for each key that has a unit. Raises ValueError."""
+    parsed = dict(settings)
+    for key in SETTING_UNITS:
+        if isinstance(text := settings.get(prefix + key), str):
+            try:
+                parsed[prefix + key] = parse_setting(key, text)
+            except ValueError as error:
+                raise ValueError(f"{prefix}{key}: {error}") from None
+    return parsed
 
 
 def parse_setting(key: str, text: str) -> int | str:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from fractions import Fraction
 
 from brokers.alerts.compiled_rule import STALENESS, CompiledRule
 from brokers.alerts.document import get_metric_unit
@@ -64,7 +63,7 @@ class ThresholdUnit:
 
     def parse_input(self, text: str) -> float:
         """Convert the text in the form field to the value to store. Raises ValueError."""
-        return float(parse_quantity(text, self.suffix) / Fraction(self.factor))
+        return float(parse_quantity(text, self.suffix)) / self.factor
 
 
 _SCALES = {

@@ -8,6 +8,7 @@ from brokers.alerts.models import Alert, Rule
 from brokers.lag.state import ConsumerState
 from brokers.metrics.registry import get_metric_definition
 from brokers.series.metrics import Kind
+from brokers.units.numbers import format_number
 from dashboard import formats
 
 # Larger values mean "never", because infinity can't be stored in the database.
@@ -160,7 +161,8 @@ def format_ratio_to_baseline(multiple: float) -> str:
     """Format a value as a multiple of the metric's usual level, such as `2.5× usual`."""
     if multiple < 1:
         return f"{formats.format_percent(multiple)} of usual"
-    return f"{formats.format_count(multiple) if multiple >= 10 else f'{multiple:.3g}'}× usual"
+    whole = formats.format_exact_count(multiple) or formats.format_count(multiple)
+    return f"{whole if multiple >= 10 else f'{multiple:.3g}'}× usual"
 
 
 def format_metric_value(rule: Rule, value: float) -> str:
@@ -185,7 +187,7 @@ def format_metric_value(rule: Rule, value: float) -> str:
             return f"{formats.format_rate(value)}/s"
         case "offsets":
             return f"{formats.format_count(value)} messages"
-    return f"{value:,g}" if math.isfinite(value) and value % 1 else formats.format_count(value)
+    return format_number(float(f"{value:g}")) if abs(value) < 1000 and value % 1 else formats.format_count(value)
 
 
 def _format_seconds(name: str, value: float) -> str:
