@@ -86,7 +86,7 @@ def test_rule_form_can_run_a_backtest(shop, admin):
 
 def test_rule_form_shows_validation_errors(shop, admin):
     for wrong, sentence in (
-        ({"threshold": "many"}, "Enter a number, such as"),
+        ({"threshold": "many"}, "Enter a duration such as"),
         ({"threshold": "1,5"}, "Use a period for decimals, such as 1.5."),
         ({"threshold": "0,500"}, "Use a period for decimals, such as 0.500."),
         ({"clear": "0,5"}, "Use a period for decimals, such as 0.5."),

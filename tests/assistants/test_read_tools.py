@@ -228,6 +228,7 @@ def test_recent_changes_exclude_sign_ins_and_peeks(assistant: Assistant) -> None
     assert "Changes: 1.\nChanges by other users are listed only where you have the administrator role." in own
     assert "queue.purge . Refused." in own
     assert "Changes: 1.\n- " in everything
+    assert assistant.ask("changes", hours="1 day") == everything
 
 
 def test_read_only_token_cannot_increase_delivery_counts(broker: TestBroker, vhost: str) -> None:

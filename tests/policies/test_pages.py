@@ -120,7 +120,7 @@ def test_values_with_units_reach_the_broker_as_numbers(shop, admin, any_broker, 
     form, policy = Page.open(admin, f"{base}/policy/edit"), {"vhost": vhost, "pattern": "^none"}
     assert "1,5 is ambiguous" in form.press("Save", **policy, name="form", key="message-ttl", value="1,5").text
     form.press("Save", **policy, name="form", key=list(typed), value=list(typed.values()))
-    assert "/policies" in Page.open(admin, f"{base}/policy/edit", vhost=vhost, policy="form").press("Save").address
+    assert "/policies" in Page.open(admin, f"{base}/policy/edit", vhost=vhost, name="form").press("Save").address
     assert api.status(f"{base}/operations/policy.set", "POST", policy | {"name": "api", "definition": typed}) == 200
     for name in ("form", "api"):
         assert any_broker.api("GET", f"policies/{vhost}/{name}")["definition"] == expected

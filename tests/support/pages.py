@@ -75,6 +75,8 @@ class _Parser(HTMLParser):
         self.links: dict[str, str] = {}
         self.buttons: dict[str, tuple[_Form, dict[str, str]]] = {}
         self._form = _Form("")
+        # A button can name a form that comes later in the page.
+        self._forms_by_id: dict[str, _Form] = {}
         # For each tag, the attributes of its last opened element and the index where its text starts.
         self._begun: dict[str, tuple[dict[str, str], int]] = {}
 
@@ -83,7 +85,8 @@ class _Parser(HTMLParser):
         self.words.append("" if tag in _INLINE else " ")
         self._begun[tag] = given, len(self.words)
         if tag == "form":
-            self._form = _Form(given.get("action", ""))
+            self._form = self._forms_by_id.setdefault(given["id"], _Form("")) if "id" in given else _Form("")
+            self._form.action = given.get("action", "")
         elif tag == "input" and _is_submitted(given):
             fields, name, value = self._form.fields, given["name"], given.get("value", "")
             earlier = fields.get(name, [])
@@ -95,7 +98,8 @@ class _Parser(HTMLParser):
             self.links.setdefault(given.get("aria-label") or _join_words(self.words[start:]), given["href"])
         elif tag == "button":
             own = {given["name"]: given.get("value", "")} if "name" in given else {}
-            self.buttons.setdefault(_join_words(self.words[start:]), (self._form, own))
+            form = self._forms_by_id.setdefault(given["form"], _Form("")) if "form" in given else self._form
+            self.buttons.setdefault(_join_words(self.words[start:]), (form, own))
         elif tag == "textarea":
             self._form.fields[given["name"]] = "".join(self.words[start:]).strip()
         elif tag == "option" and "select" in self._begun:

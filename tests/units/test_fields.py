@@ -21,6 +21,7 @@ from tests.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 
 
+@pytest.mark.slow
 @pytest.mark.django_db
 def test_api_accepts_unix_seconds_as_numbers_and_quantities_as_text() -> None:
     api, broker = make_api_client(make_user("root", Role.ADMINISTRATOR)), make_broker()
