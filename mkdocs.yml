@@ -69,6 +69,7 @@ nav:
       - Containers: repository/docker/README.md
       - kubernetes.md
       - infrastructure.md
+      - outbound-proxy.md
       - backup.md
       - troubleshooting.md
   - Secure:

@@ -13,6 +13,7 @@ from django.contrib.messages import constants as message_levels
 from django.core.exceptions import ImproperlyConfigured
 
 from brokers.alerts.address_guard import Network, parse_networks
+from brokers.outbound_proxy.config import OutboundProxy, configure_proxy
 from dashboard import environment as env
 from dashboard.audit_log.destination import Destination, parse_destination
 from dashboard.data_folder import DATABASE, FILES_DIR, get_data_dir
@@ -35,6 +36,13 @@ def _read_base_path() -> str:
 def _read_allowed_notification_networks() -> tuple[Network, ...]:
     try:
         return parse_networks(env.get_text("WARREN_NOTIFY_NETWORKS"))
+    except ValueError as error:
+        raise ImproperlyConfigured(str(error)) from None
+
+
+def _configure_outbound_proxy() -> OutboundProxy | None:
+    try:
+        return configure_proxy(env.get_text)
     except ValueError as error:
         raise ImproperlyConfigured(str(error)) from None
 
@@ -75,6 +83,7 @@ WARREN_METRICS_VHOSTS = env.get_int("WARREN_METRICS_VHOSTS", 50)
 WARREN_LEAST_ROOM_MB = env.get_int("WARREN_LEAST_ROOM_MB", 64)
 # Private networks that notifications may go to.
 WARREN_NOTIFY_NETWORKS = _read_allowed_notification_networks()
+WARREN_OUTBOUND_PROXY = _configure_outbound_proxy()
 # Hours between reminders for an alert that is still firing. 0 disables reminders.
 WARREN_REMIND_HOURS = env.get_int("WARREN_REMIND_HOURS", 4)
 # If set, this URL is called every minute, so that an external monitor notices when Warren is down.

@@ -120,6 +120,21 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
             "A URL that Warren calls every minute, so that you [notice if Warren is down](notifications.md)",
         ),
     ),
+    "Outbound proxy": (
+        Setting(
+            "WARREN_OUTBOUND_PROXY",
+            "The [proxy](outbound-proxy.md) for notifications, audit webhooks and identity providers: "
+            "`http://user:password@host:port`",
+        ),
+        Setting(
+            "WARREN_OUTBOUND_NO_PROXY", "Domains and networks to reach directly, such as `corp.example,10.0.0.0/8`"
+        ),
+        Setting(
+            "WARREN_OUTBOUND_PROXY_DOMAINS",
+            "Domains that webhooks and Alertmanager channels may use although Warren "
+            "[can't check their addresses](outbound-proxy.md#private-networks)",
+        ),
+    ),
     "Sign-in": (
         Setting("WARREN_ADMIN_PASSWORD", "Password of the first administrator, `admin`", "Generated and printed once"),
         Setting(

@@ -123,6 +123,14 @@ def resolve_host(host: str, port: int, timeout: float) -> list[Address]:
     raise socket.gaierror(socket.EAI_AGAIN, f"no response from the resolver within {timeout:.1f} s")
 
 
+def try_resolve_host(host: str) -> list[str]:
+    """Return a host's IP addresses, or none if the lookup fails or is slow, as it often is behind a proxy."""
+    try:
+        return [str(address[0]) for _, address in resolve_host(host.rstrip("."), 0, 2.0)]
+    except (socket.gaierror, UnicodeError):
+        return []
+
+
 def is_cloud_metadata_address(address: str) -> bool:
     """Return whether an IP address belongs to a cloud provider's instance metadata service."""
     ip = ipaddress.ip_address(address.partition("%")[0])

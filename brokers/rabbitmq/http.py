@@ -16,6 +16,7 @@ import requests
 from urllib3.exceptions import HTTPError
 from urllib3.response import BaseHTTPResponse
 
+from brokers.outbound_proxy.config import get_proxy_for
 from brokers.rabbitmq.deadline_sockets import CALL
 from brokers.rabbitmq.endpoint import Endpoint, format_host_port
 from brokers.rabbitmq.errors import ErrorKind, ResponseError
@@ -86,10 +87,12 @@ class Client:
     Pass `signed_in=False` to send requests without credentials, for example to a Prometheus endpoint.
     """
 
-    def __init__(self, endpoint: Endpoint, limits: Limits | None = None, *, signed_in: bool = True) -> None:
+    def __init__(
+        self, endpoint: Endpoint, limits: Limits | None = None, *, signed_in: bool = True, proxied: bool = False
+    ) -> None:
         self.endpoint = endpoint
         self.limits = limits or Limits()
-        self._session = open_session(endpoint)
+        self._session = open_session(endpoint, proxied=proxied)
         self._headers = {"User-Agent": "Warren"}
         if signed_in:
             self._headers.update(_build_basic_auth_header(endpoint))
@@ -298,7 +301,8 @@ def get_token_cache(client: OAuthClient) -> TokenCache:
 
     def send_token_request(headers: Mapping[str, str], form: bytes) -> tuple[int, bytes]:
         parts = urlsplit(client.url)
-        with Client(Endpoint(f"{parts.scheme}://{parts.netloc}", ca_pem=client.ca_pem), _TOKEN_LIMITS) as provider:
+        endpoint = Endpoint(f"{parts.scheme}://{parts.netloc}", ca_pem=client.ca_pem)
+        with Client(endpoint, _TOKEN_LIMITS, proxied=get_proxy_for(client.url) is not None) as provider:
             answer = provider.request("POST", client.url, body=form, headers=headers)
         return answer.status, answer.body
 

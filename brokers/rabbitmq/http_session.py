@@ -11,18 +11,20 @@ from typing import Any
 import requests
 from requests.adapters import HTTPAdapter
 
+from brokers.outbound_proxy.adapter import ProxyAdapter, ProxyError
 from brokers.rabbitmq import tls
-from brokers.rabbitmq.deadline_sockets import DeadlinePools
+from brokers.rabbitmq.deadline_sockets import DeadlinePools, is_cloud_metadata_address, try_resolve_host
 from brokers.rabbitmq.endpoint import Endpoint
+from brokers.rabbitmq.errors import ErrorKind, UnreachableError
 
 
-def open_session(endpoint: Endpoint) -> requests.Session:
+def open_session(endpoint: Endpoint, *, proxied: bool = False) -> requests.Session:
     """Return a session for the endpoint. Raises BadEndpointError if a certificate or key is invalid."""
     session = _Session()
     # A proxy or netrc from the environment could send credentials to hosts that the user didn't configure.
     session.trust_env = False
     session.headers.clear()
-    adapter = _Adapter(endpoint)
+    adapter = _ProxiedAdapter(endpoint) if proxied else _Adapter(endpoint)
     session.mount("http://", adapter)
     session.mount("https://", adapter)
     return session
@@ -69,3 +71,21 @@ class _Adapter(HTTPAdapter):
 
     def cert_verify(self, conn: Any, url: Any, verify: Any, cert: Any) -> None:
         """Do nothing, because the TLS context already holds all certificate settings."""
+
+
+class _ProxiedAdapter(ProxyAdapter, _Adapter):
+    """Applies the same deadlines, TLS settings and blocked addresses through the outbound proxy."""
+
+    def send(self, request: requests.PreparedRequest, *args: Any, **options: Any) -> requests.Response:
+        host = self._endpoint.host
+        if any(map(is_cloud_metadata_address, try_resolve_host(host))):
+            raise UnreachableError(ErrorKind.NO_ROUTE, f"{host} is a cloud metadata service.", "Check the URL.")
+        try:
+            return super().send(request, *args, **options)
+        except ProxyError as error:
+            raise UnreachableError(ErrorKind.NO_ROUTE, str(error), "Check the proxy.") from None
+
+    def proxy_manager_for(self, proxy: str, **settings: Any) -> Any:
+        manager = super().proxy_manager_for(proxy, **settings)
+        manager.pool_classes_by_scheme = self.poolmanager.pool_classes_by_scheme
+        return manager

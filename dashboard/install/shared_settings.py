@@ -21,6 +21,7 @@ def compute_setting_digests() -> dict[str, str]:
         KEYS: "",
         "the Warren version": get_version_string(),
         "the first origin in WARREN_TRUSTED_ORIGINS": settings.PUBLIC_URL,
+        "the outbound proxy": repr(settings.WARREN_OUTBOUND_PROXY),
     }
     for name in ("AUDIT_FORWARD", "BASE_PATH", "HEARTBEAT_URL", "HISTORY_HOURS", "NOTIFY_NETWORKS", "REMIND_HOURS"):
         values[f"WARREN_{name}"] = repr(getattr(settings, f"WARREN_{name}"))

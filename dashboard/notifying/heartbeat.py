@@ -27,7 +27,7 @@ def beat() -> bool:
     try:
         if not url or not has_polled_recently(clock.now_ms()):
             return False
-        summarize_response_or_raise(url, post(url, b"", {}))
+        summarize_response_or_raise(url, post(url, b"", {}, is_from_settings=True))
     except DatabaseError as error:
         logger.warning("Skipped the heartbeat because the database is unavailable: %s", error)
         return False

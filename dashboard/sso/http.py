@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 import requests
 from allauth.socialaccount.adapter import DefaultSocialAccountAdapter
 
+from brokers.outbound_proxy.adapter import ProxyError, ProxySession
 from dashboard.sso.claims import SsoError
 
 # For connecting and for reading.
@@ -26,7 +27,7 @@ class RejectedError(SsoError):
         self.status, self.code = status, code
 
 
-class ProviderSession(requests.Session):
+class ProviderSession(ProxySession):
     """A `requests` session that raises SsoError if a request to the identity provider fails."""
 
     def request(self, method: Any, url: Any, *args: Any, **kwargs: Any) -> requests.Response:
@@ -35,6 +36,8 @@ class ProviderSession(requests.Session):
         kwargs |= {"timeout": _TIMEOUT_S, "allow_redirects": method == "GET"}
         try:
             response = super().request(method, url, *args, **kwargs)
+        except ProxyError as error:
+            raise ProviderDownError(f"Warren can't reach the identity provider. {error}") from error
         except requests.exceptions.SSLError as error:
             raise ProviderDownError(
                 f"Warren can't verify the TLS certificate of the identity provider at {host}. If the provider uses a "

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import ssl
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -58,7 +59,7 @@ def status(code: int, body: bytes = b"", **headers: str) -> Answer:
 
 
 @contextmanager
-def http_receiver(port: int = 0) -> Iterator[Receiver]:
+def http_receiver(port: int = 0, tls: ssl.SSLContext | None = None) -> Iterator[Receiver]:
     """Run an HTTP receiver."""
     found = Receiver()
 
@@ -76,6 +77,8 @@ def http_receiver(port: int = 0) -> Iterator[Receiver]:
         daemon_threads = True
 
     with Server(("127.0.0.1", port), Handler) as server:
+        if tls:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
         found.port = server.server_port
         thread = threading.Thread(target=server.serve_forever, args=(0.01,))
         thread.start()

@@ -1,7 +1,8 @@
 """Makes the network connections that deliver notifications.
 
 Each request is limited to ten seconds and 64 kB of response data, and may only go to an allowed IP address. To keep
-that restriction from being bypassed, the hostname is resolved only once, and proxies and redirects are ignored.
+that restriction from being bypassed, the hostname is resolved only once, and redirects are ignored. See `proxy_guard`
+for requests through the outbound proxy.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
-from http.client import HTTPConnection, HTTPException
+from http.client import HTTPConnection, HTTPException, HTTPResponse
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -23,8 +24,10 @@ from django.conf import settings
 from brokers import clock
 from brokers.alerts.address_guard import explain_why_address_is_blocked
 from brokers.alerts.channels.base import DeliveryError
+from brokers.alerts.channels.proxy_guard import check_proxied_url
+from brokers.outbound_proxy.config import OutboundProxy, get_proxy_for
 from brokers.rabbitmq.deadline_sockets import CALL, DeadlineSocket, DeadlineSSLSocket, connect_socket, resolve_host
-from brokers.rabbitmq.endpoint import format_host_port
+from brokers.rabbitmq.endpoint import bracket_ipv6, format_host_port
 from brokers.rabbitmq.errors import truncate_as_single_line
 from brokers.rabbitmq.network_errors import translate_network_error
 from brokers.rabbitmq.tls import create_verifying_tls_context
@@ -119,19 +122,28 @@ class ReceiverResponse:
     is_web_page: bool = False
 
 
-def post(url: str, body: bytes, headers: Mapping[str, str], tls: str | ssl.SSLContext = "") -> ReceiverResponse:
+def post(
+    url: str, body: bytes, headers: Mapping[str, str], tls: str | ssl.SSLContext = "", *, is_from_settings: bool = False
+) -> ReceiverResponse:
     """Send a POST request and return the response, whatever its status. Raises DeliveryError.
 
-    `tls` is either CA certificates in PEM format or a context from `build_tls_context`.
+    `tls` is either CA certificates in PEM format or a context from `build_tls_context`. `is_from_settings` means that
+    the URL comes from the environment, so no member chose it.
     """
-    parts = urlsplit(url)
+    parts, proxy = urlsplit(url), get_proxy_for(url)
     with enforce_request_limits(url):
+        if proxy:
+            check_proxied_url(url, proxy, is_from_settings=is_from_settings)
         context = None if parts.scheme != "https" else build_tls_context(tls) if isinstance(tls, str) else tls
-        connection = _GuardedConnection(parts.hostname or "", parts.port, context)
+        connection = _GuardedConnection(parts.hostname or "", parts.port, context, proxy)
         try:
             path = f"{parts.path or '/'}{f'?{parts.query}' if parts.query else ''}"
+            if proxy and not context:
+                path, headers = f"http://{connection.authority.removesuffix(':80')}{path}", {**headers, **proxy.headers}
             connection.request("POST", path, body, {"User-Agent": "Warren", **headers, "Connection": "close"})
             response = connection.getresponse()
+            if proxy and response.status == 407:
+                raise DeliveryError(proxy.describe_failure(connection.host, response.status))
             is_html = "html" in response.getheader("Content-Type", "").lower()
             text = _read_body_excerpt(response) if is_html or response.status >= 300 else b""
             excerpt = truncate_as_single_line(text.decode(errors="replace"), 200)
@@ -145,6 +157,9 @@ def post(url: str, body: bytes, headers: Mapping[str, str], tls: str | ssl.SSLCo
 def summarize_response_or_raise(url: str, answer: ReceiverResponse, *, allow_web_page: bool = False) -> str:
     """Return a summary of a 2xx response. Raises DeliveryError for any other status, and for a web page."""
     summary = f"{format_host_port(url)} returned {f'{answer.status} {answer.reason}'.strip()}"
+    if url.startswith("http:") and (proxy := get_proxy_for(url)):
+        # Without a tunnel, the response may be the proxy's own.
+        summary += f" through the proxy {proxy.url}"
     if 200 <= answer.status < 300:
         if not answer.is_web_page:
             return f"{summary}."
@@ -192,12 +207,38 @@ def _read_body_excerpt(response: Any) -> bytes:
 class _GuardedConnection(HTTPConnection):
     """An HTTP connection that only connects to allowed IP addresses."""
 
-    def __init__(self, host: str, port: int | None, secured: ssl.SSLContext | None) -> None:
+    def __init__(
+        self, host: str, port: int | None, secured: ssl.SSLContext | None, proxy: OutboundProxy | None
+    ) -> None:
         self.default_port = 443 if secured else 80
         super().__init__(host, port or self.default_port)
-        self._secured = secured
+        self._secured, self._proxy = secured, proxy
+
+    @property
+    def authority(self) -> str:
+        try:
+            return f"{bracket_ipv6(self.host.encode('idna').decode())}:{self.port}"
+        except UnicodeError:
+            raise DeliveryError("The URL's host name is invalid.", refused=True) from None
 
     def connect(self) -> None:
-        self.sock = open_socket(self.host, self.port)
+        if self._proxy:
+            self._connect_to_proxy(self._proxy)
+        else:
+            self.sock = open_socket(self.host, self.port)
         if self._secured:
             self.sock = self._secured.wrap_socket(self.sock, server_hostname=self.host)
+
+    def _connect_to_proxy(self, proxy: OutboundProxy) -> None:
+        try:
+            self.sock = connect_socket(resolve_host(proxy.host, proxy.port, CONNECT_S), CONNECT_S, _Socket)
+            if not self._secured:
+                return
+            headers = "".join(f"{name}: {value}\r\n" for name, value in proxy.headers.items())
+            self.sock.sendall(f"CONNECT {self.authority} HTTP/1.1\r\nHost: {self.authority}\r\n{headers}\r\n".encode())
+            with HTTPResponse(self.sock, method="CONNECT") as response:
+                response.begin()
+        except (OSError, HTTPException) as error:
+            raise DeliveryError(proxy.describe_failure(self.host, error)) from error
+        if response.status != 200:
+            raise DeliveryError(proxy.describe_failure(self.host, response.status))

@@ -1,4 +1,4 @@
-"""Records the HTTP responses that an Apprise plugin receives, because Apprise doesn't expose their headers."""
+"""Sends an Apprise plugin's requests through the outbound proxy, and records the responses, which Apprise hides."""
 
 from __future__ import annotations
 
@@ -10,20 +10,26 @@ from typing import Any
 
 import requests
 
+from brokers.outbound_proxy.adapter import ProxyError, ProxySession
+
 # Apprise copies the context to its worker threads.
-_responses: ContextVar[list[requests.Response]] = ContextVar("apprise_responses")
+_responses: ContextVar[list[requests.Response | ProxyError]] = ContextVar("apprise_responses")
 
 
 class _RecordingRequests:
     """Stands in for the `requests` module inside a plugin's module."""
 
     def __getattr__(self, name: str) -> Any:
-        original = getattr(requests, name)
         if name not in {"request", "get", "post", "put"}:
-            return original
+            return getattr(requests, name)
 
         def send(*args: Any, **options: Any) -> requests.Response:
-            response: requests.Response = original(*args, **options)
+            try:
+                with ProxySession() as session:
+                    response: requests.Response = getattr(session, name)(*args, **options)
+            except ProxyError as error:
+                _responses.get([]).append(error)
+                raise
             _responses.get([]).append(response)
             return response
 
@@ -31,8 +37,8 @@ class _RecordingRequests:
 
 
 @contextmanager
-def record_responses(plugin: object) -> Iterator[list[requests.Response]]:
-    """Yield a list that collects the plugin's responses within the block."""
+def record_responses(plugin: object) -> Iterator[list[requests.Response | ProxyError]]:
+    """Yield a list that collects the plugin's responses and proxy errors within the block."""
     vars(sys.modules[type(plugin).__module__])["requests"] = _RecordingRequests()
     token = _responses.set([])
     try:

@@ -17,6 +17,7 @@ from brokers.alerts.channels.apprise.settings import Service, describe_destinati
 from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.outgoing import is_permanent_failure, parse_retry_after
 from brokers.alerts.message import Message
+from brokers.outbound_proxy.adapter import ProxyError, ProxySession
 from brokers.rabbitmq.errors import truncate_as_single_line
 
 # A request takes up to 8 s, and a notification's lease lasts 20 s.
@@ -79,15 +80,23 @@ def _send_incident_notification(service: Service, message: Message, incident: st
             title = ""
     with record_responses(plugin) as responses:
         result = apprise.notify(title=title, body=text, notify_type=kind, body_format="text")
-    if result:
-        return
+    if not result:
+        raise _build_delivery_error(name, result, responses)
+
+
+def _build_delivery_error(name: str, result: Any, responses: list[requests.Response | ProxyError]) -> DeliveryError:
+    again_ms = 0
+    for response in responses:
+        if isinstance(response, ProxyError):
+            return DeliveryError(str(response))
+        again_ms = max(again_ms, parse_retry_after(response.headers.get("Retry-After", "")))
     # Apprise's warnings contain no tokens.
     log = " ".join(entry.message for entry in result.logs())
     code = re.search(r"error=(\d{3})", log)
-    raise DeliveryError(
+    return DeliveryError(
         f"{name} did not accept the message: {truncate_as_single_line(log, 400) or 'Apprise gave no reason.'}",
         refused=code is not None and is_permanent_failure(int(code[1])),
-        again_ms=max((parse_retry_after(one.headers.get("Retry-After", "")) for one in responses), default=0),
+        again_ms=again_ms,
     )
 
 
@@ -102,14 +111,17 @@ def _close_opsgenie_or_jira_alert(alerts_url: str, plugin: Any, note: str, name:
     """
     url = f"{alerts_url}/{quote(plugin.alias, safe='')}/close"
     try:
-        answer = requests.post(
-            url,
-            params={"identifierType": "alias"},
-            json={"source": "Warren", "note": truncate_as_single_line(note, 20_000)},
-            headers={"Authorization": f"GenieKey {plugin.apikey}"},
-            timeout=_TIMEOUT_S,
-            allow_redirects=False,
-        )
+        with ProxySession() as session:
+            answer = session.post(
+                url,
+                params={"identifierType": "alias"},
+                json={"source": "Warren", "note": truncate_as_single_line(note, 20_000)},
+                headers={"Authorization": f"GenieKey {plugin.apikey}"},
+                timeout=_TIMEOUT_S,
+                allow_redirects=False,
+            )
+    except ProxyError as error:
+        raise DeliveryError(str(error)) from None
     except requests.RequestException as error:
         raise DeliveryError(f"Could not reach {name}: {type(error).__name__}.") from None
     if answer.status_code >= 300:
