@@ -19,12 +19,25 @@ class ProviderDownError(SsoError):
     """The provider is unreachable or overloaded."""
 
 
-class RejectedError(SsoError):
-    """The provider responded with an error. `code` is the OAuth 2.0 error code, if the response has one."""
+class RateLimitError(ProviderDownError):
+    """The provider is throttling Warren."""
 
-    def __init__(self, message: str, status: int, code: str) -> None:
-        super().__init__(message)
-        self.status, self.code = status, code
+
+class RejectedError(SsoError):
+    """The provider responded with an error. `code` is the OAuth 2.0 error code, if the response has one.
+
+    Never display `description`, which can contain a token.
+    """
+
+    def __init__(self, response: requests.Response) -> None:
+        document = _parse_json_object(response) or {}
+        code = document.get("error")
+        self.status = response.status_code
+        self.code = code[:60] if isinstance(code, str) and code.isprintable() else ""
+        self.description = str(document.get("error_description") or "")
+        self.is_empty = response.content.strip() in {b"", b"{}"}
+        detail = f"HTTP {self.status} ({self.code})" if self.code else f"HTTP {self.status}"
+        super().__init__(f"The identity provider returned {detail} for {urlsplit(response.url).path}.")
 
 
 class ProviderSession(ProxySession):
@@ -46,13 +59,16 @@ class ProviderSession(ProxySession):
         except requests.RequestException as error:
             raise ProviderDownError(f"The identity provider at {host} is not responding. Try again later.") from error
         status = response.status_code
-        if status >= 500 or status == 429:
-            raise ProviderDownError(f"The identity provider at {host} is unavailable (HTTP {status}). Try again later.")
-        if status >= 300:
-            code = _parse_error_code(response)
-            detail = f"HTTP {status} ({code})" if code else f"HTTP {status}"
-            raise RejectedError(f"The identity provider returned {detail} for {urlsplit(url).path}.", status, code)
-        return response
+        if status < 300:
+            return response
+        rejection = RejectedError(response)
+        unavailable = f"The identity provider at {host} is unavailable (HTTP {status}). Try again later."
+        if status == 429:
+            raise RateLimitError(unavailable)
+        # Dex returns 500 with invalid_request for a removed user.
+        if (status >= 500 and rejection.code != "invalid_request") or rejection.code == "temporarily_unavailable":
+            raise ProviderDownError(unavailable)
+        raise rejection
 
 
 class SocialAccountAdapter(DefaultSocialAccountAdapter):  # type: ignore[misc] # allauth has no types
@@ -81,8 +97,3 @@ def _parse_json_object(response: requests.Response) -> dict[str, Any] | None:
     except ValueError:
         return None
     return document if isinstance(document, dict) else None
-
-
-def _parse_error_code(response: requests.Response) -> str:
-    code = (_parse_json_object(response) or {}).get("error")
-    return code[:60] if isinstance(code, str) and code.isprintable() else ""

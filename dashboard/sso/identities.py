@@ -78,6 +78,7 @@ def build_identity_updates(profile: Profile, identity: Identity) -> dict[str, An
         "checked_at": now,
         "check_error": "",
         "revoked": False,
+        "isolated_failures": 0,
     }
     # Some providers send a refresh token only at the first sign-in.
     return fields | (
@@ -89,6 +90,8 @@ def explain_why_session_ended(identity: Identity) -> str:
     """Return a message that tells a member why their session ended."""
     if identity.revoked:
         return "You were signed out because the identity provider ended your session or removed your account."
+    if identity.isolated_failures and not identity.groups:
+        return "You were signed out because the identity provider repeatedly failed to verify your account."
     if not resolve_groups(identity.groups).can_sign_in:
         return "You were signed out because none of your groups has a role in Warren anymore."
     hours = round(settings.WARREN_SSO.max_age.total_seconds() / 3600)

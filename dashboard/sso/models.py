@@ -30,6 +30,11 @@ class Identity(models.Model):
     check_error = models.TextField(blank=True, default="")
     # The provider rejected the refresh token: the user was removed or disabled, or their session there ended.
     revoked = models.BooleanField(default=False)
+    # When the refresh token last worked, and how many checks have failed in a row while other members' succeeded.
+    refreshed_at = models.DateTimeField(null=True)
+    isolated_failures = models.PositiveIntegerField(default=0, db_default=0)
+    # When the provider last issued no refresh token although Warren asked for consent.
+    consent_failed_at = models.DateTimeField(null=True)
 
     class Meta:
         constraints: ClassVar[list[models.BaseConstraint]] = [

@@ -26,13 +26,10 @@ from dashboard.sso.claims import Profile, SsoError
 from dashboard.sso.config import OidcConfig, is_secure_url
 from dashboard.sso.http import RejectedError, get_json
 from dashboard.sso.id_tokens import verify_id_token
+from dashboard.sso.token_errors import RevokedError, classify_token_error
 
 _PROVIDER_ID = "oidc"
 _EXPIRED = "This sign-in attempt expired or was started in another browser. Try again."
-
-
-class RevokedError(SsoError):
-    """The provider no longer accepts a user's refresh token."""
 
 
 def build_redirect_uri(request: HttpRequest) -> str:
@@ -62,16 +59,18 @@ class OidcClient:
         useful = [scope for scope in ("profile", "email", "groups", "offline_access") if scope in supported]
         return list(self.config.scopes or ("openid", *useful))
 
-    def start_authorization(self, request: HttpRequest, next_url: str, link_user_id: int | None = None) -> HttpResponse:
+    def start_authorization(
+        self, request: HttpRequest, next_url: str, link_user_id: int | None = None, *, consent: bool = False
+    ) -> HttpResponse:
         """Start a sign-in by saving its OAuth state in the session and returning a redirect to the provider."""
         nonce = secrets.token_urlsafe(24)
         response: HttpResponse = _Provider(request, self).redirect(
             request,
             "login",
             next_url,
-            data={"nonce": nonce, "link_user_id": link_user_id},
+            data={"nonce": nonce, "link_user_id": link_user_id, "consent": consent},
             scope=self.scopes,
-            auth_params={**self.config.auth_params, "nonce": nonce},
+            auth_params={**self.config.auth_params, "nonce": nonce} | ({"prompt": "consent"} if consent else {}),
         )
         return response
 
@@ -129,15 +128,7 @@ class OidcClient:
         try:
             tokens: dict[str, Any] = self.build_oauth_client(callback_url).get_access_token(code, verifier, extra)
         except RejectedError as error:
-            # Glewlwyd rejects a removed user's refresh token without an error code.
-            if error.code == "invalid_grant" or (extra and error.status == 400 and not error.code):
-                raise RevokedError(str(error)) from error
-            if error.code in {"invalid_client", "unauthorized_client"} or error.status == 401:
-                raise SsoError(
-                    "The identity provider rejected Warren's client credentials. An administrator must check "
-                    "WARREN_OIDC_CLIENT_ID and WARREN_OIDC_CLIENT_SECRET."
-                ) from error
-            raise
+            raise classify_token_error(error, is_refresh=bool(extra)) from error
         except (OAuth2Error, ValueError, KeyError):
             # allauth's message contains the response, which can contain tokens.
             raise SsoError("The identity provider's token response is invalid.") from None

@@ -25,6 +25,8 @@ from dashboard.accounts.views import redirect_to_external_site
 from dashboard.sso import identities
 from dashboard.sso.backend import audit_refused_sign_in, start_session
 from dashboard.sso.claims import Profile, SsoError
+from dashboard.sso.config import OidcConfig
+from dashboard.sso.consent import record_failed_consent, should_ask_for_consent
 from dashboard.sso.oidc import OidcClient, pop_sign_in_state
 from dashboard.sso.proxy import read_profile_from_headers
 
@@ -91,7 +93,12 @@ def callback(request: HttpRequest) -> HttpResponse:
     try:
         state = pop_sign_in_state(request, config)
         next_url = state.get("next") or ""
-        profile = OidcClient(config).finish_authorization(request, state)
+        if state["data"].get("consent"):
+            _finish_consent(request, config, state)
+            return redirect(next_url or resolve_url(settings.LOGIN_REDIRECT_URL))
+        client = OidcClient(config)
+        profile = client.finish_authorization(request, state)
+        needs_consent = should_ask_for_consent(client, profile)
         link_user_id = state["data"]["link_user_id"]
         if link_user_id is None:
             start_session(request, identities.get_or_create_authorized_member(profile))
@@ -101,7 +108,28 @@ def callback(request: HttpRequest) -> HttpResponse:
             return _refuse_sign_in(request, SsoError("Your session ended before the account was linked. Try again."))
     except SsoError as error:
         return _refuse_sign_in(request, error, next_url, profile)
-    return redirect(next_url or resolve_url(settings.LOGIN_REDIRECT_URL))
+    return (
+        client.start_authorization(request, next_url, consent=True)
+        if needs_consent
+        else redirect(next_url or resolve_url(settings.LOGIN_REDIRECT_URL))
+    )
+
+
+def _finish_consent(request: HttpRequest, config: OidcConfig, state: dict[str, Any]) -> None:
+    """Store the refresh token of a member who has just signed in. They stay signed in if there is none."""
+    try:
+        profile = OidcClient(config).finish_authorization(request, state)
+    except SsoError as error:
+        messages.warning(request, f"You're signed in, but Warren can't renew your access in the background. {error}")
+        if request.user.pk and request.GET.get("error") in {"invalid_request", "invalid_scope"}:
+            record_failed_consent(request.user.pk)
+        return
+    user = identities.get_or_create_authorized_member(profile)
+    if user.pk != request.user.pk:
+        # The user chose another account on the consent screen.
+        start_session(request, user)
+    if not profile.refresh_token:
+        record_failed_consent(user.pk)
 
 
 @sensitive_post_parameters()

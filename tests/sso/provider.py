@@ -36,7 +36,7 @@ class Provider:
         }
 
     def reset(self) -> None:
-        self.configure(accounts={}, clock_offset_s=0, refresh_tokens=True)
+        self.configure(accounts={}, clock_offset_s=0, failures={})
 
     def configure(self, **state: Any) -> None:
         self._state |= state

@@ -63,12 +63,21 @@ def authorize(url: str, subject: str) -> str:
 def sign_in(subject: str = "u1", client: Client | None = None, **query: str) -> Page:
     client = client or Client()
     start = client.get("/account/sso/sign-in", {"next": "/account/tokens", **query})
-    return Page(client.get(authorize(start.url, subject), follow=True))
+    url = client.get(authorize(start.url, subject)).url
+    if "prompt=consent" in url:
+        url = client.get(authorize(url, subject)).url
+    assert url.startswith("/"), "Warren asked for consent twice."
+    return Page(client.get(url, follow=True))
+
+
+def sign_in_without_consent(client: Client) -> str:
+    """Return the URL that Warren redirects to after the provider's first response."""
+    return client.get(authorize(client.get("/account/sso/sign-in").url, "u1")).url
 
 
 def recheck_after(**elapsed: int) -> None:
     delta = timedelta(**elapsed)
-    Identity.objects.update(checked_at=F("checked_at") - delta, confirmed_at=F("confirmed_at") - delta)
+    Identity.objects.update(**{name: F(name) - delta for name in ("checked_at", "confirmed_at", "refreshed_at")})
     User.objects.update(access_expires_at=F("access_expires_at") - delta)
     recheck_members()
 
@@ -195,8 +204,8 @@ def test_wrong_client_secret_does_not_revoke_access(provider, settings):
     assert "WARREN_OIDC_CLIENT_SECRET" in Identity.objects.get().check_error
 
 
-def test_member_without_refresh_token_must_sign_in_again(provider):
-    provider.configure(refresh_tokens=False)
+def test_member_without_refresh_token_must_sign_in_again(provider, settings):
+    settings.WARREN_SSO = load_sso_settings(provider.environment | {"WARREN_OIDC_CLIENT_ID": "no-refresh"})
     client, token = sign_in().client, create_api_token("mara")
     assert (
         "no refresh token for 1 member."
@@ -205,7 +214,7 @@ def test_member_without_refresh_token_must_sign_in_again(provider):
     recheck_after(hours=25)
     refused = Client().get("/api/v1/tokens", headers={"Authorization": f"Bearer {token}"})
     assert "suspended until its owner signs in" in refused.json()["detail"]
-    assert sign_in(client=client).path == "/account/tokens"
+    assert sign_in_without_consent(client) == "/"
     assert get_token_status(token) == 200
 
 
@@ -239,7 +248,7 @@ def test_callback_works_once_and_only_in_the_same_browser(provider):
     client = Client()
     callback = authorize(client.get("/account/sso/sign-in", {"next": "https://elsewhere.example/"}).url, "u1")
     assert "started in another browser" in Page(Client().get(callback, follow=True)).text
-    assert client.get(callback).url == "/"
+    assert client.get(authorize(client.get(callback).url, "u1")).url == "/"
     client.logout()
     client.get(callback)
     assert not is_signed_in(client)
@@ -261,3 +270,63 @@ def test_wrong_discovery_url_is_reported(provider, settings):
 
 def test_default_scopes_come_from_the_discovery_document(provider, settings):
     assert OidcClient(settings.WARREN_SSO.oidc).scopes == ["openid", "profile", "email", "groups", "offline_access"]
+
+
+@pytest.mark.slow
+def test_consent_is_requested_until_there_is_a_refresh_token(provider):
+    client = Client()
+    assert "prompt" not in client.get("/account/sso/sign-in").url
+    declined = client.get(authorize(sign_in_without_consent(client), "nobody"), follow=True)
+    assert "can't renew your access" in Page(declined).text
+    assert is_signed_in(client)
+
+    sign_in()
+    assert sign_in_without_consent(client) == "/"
+    assert AuditEntry.objects.filter(action="user.sign_in").count() == 3
+    recheck_after(minutes=6)
+    assert is_signed_in(client)
+    provider.remove_account("u1")
+    recheck_after(minutes=6)
+    assert not is_signed_in(client)
+
+
+@pytest.mark.slow
+def test_no_consent_request_follows_a_sign_in_with_a_refresh_token(provider):
+    client = Client()
+    # This makes the provider issue the token unasked, as Entra ID does.
+    assert client.get(authorize(client.get("/account/sso/sign-in").url + "&prompt=consent", "u1")).url == "/"
+    assert Identity.objects.get().sealed_refresh_token
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("failure", "checks"), [((500, "invalid_request"), 3), ((503, ""), 10)])
+def test_member_who_keeps_failing_alone_loses_access_until_a_check_succeeds(provider, failure, checks):
+    provider.set_account("u2", "noor", "staff")
+    mara, noor, token = sign_in().client, sign_in("u2").client, create_api_token("mara")
+    provider.configure(failures={"u1": failure})
+    for _ in range(checks):
+        assert is_signed_in(mara)
+        recheck_after(minutes=5)
+    assert (is_signed_in(mara), get_token_status(token), is_signed_in(noor)) == (False, 401, True)
+    assert "repeatedly failed to verify" in Page.open(mara, "/").text
+    provider.configure(failures={})
+    recheck_after(minutes=5)
+    assert get_token_status(token) == 200
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "failures",
+    [dict.fromkeys(("u1", "u2"), (500, "invalid_request")), {"u1": (429, "")}, {"u1": (401, "invalid_client")}],
+)
+def test_outage_rate_limit_or_expired_secret_keeps_the_full_grace_period(provider, failures):
+    provider.set_account("u2", "noor", "staff")
+    mara = sign_in().client
+    sign_in("u2")
+    recheck_after(minutes=5)
+    provider.configure(failures=failures)
+    for _ in range(11):
+        sign_in("u2")  # A sign-in doesn't show that refreshing works.
+        recheck_after(minutes=5)
+    assert Identity.objects.get(subject="u1").check_error
+    assert is_signed_in(mara)

@@ -29,12 +29,14 @@ def test_single_sign_on_works_and_explains_its_failures(provider, make_dashboard
     admin, page = new_context().new_page(), new_context().new_page()
     tokens_url = f"{warren.url}/account/tokens"
 
-    def sign_in(account: str) -> Page:
+    def sign_in(account: str, *, consent: bool = False) -> Page:
         page.context.clear_cookies()
         page.goto(tokens_url)
         page.get_by_role("link", name="Sign in with Acme ID").click()
         page.fill("[name=account]", account)
         page.get_by_role("button", name="Log in").click()
+        if consent:
+            page.get_by_role("button", name="Allow").click()
         return page
 
     # The provider is down, and the local administrator still signs in.
@@ -67,7 +69,7 @@ def test_single_sign_on_works_and_explains_its_failures(provider, make_dashboard
     expect(sign_in("u1").get_by_role("alert")).to_contain_text("minutes ahead of Warren's clock")
     for offset_s in (120, -120):
         provider.configure(clock_offset_s=offset_s)
-        expect(sign_in("u1").locator("main")).to_contain_text("operator on all brokers")
+        expect(sign_in("u1", consent=offset_s > 0).locator("main")).to_contain_text("operator on all brokers")
         assert page.url == tokens_url
     provider.configure(clock_offset_s=0)
     page.fill("main [name=name]", "script")

@@ -19,6 +19,10 @@ const provider = new Provider(`http://127.0.0.1:${port}`, {
     client_secret: state.secret,
     redirect_uris: state.redirect_uris,
     grant_types: ["authorization_code", "refresh_token"],
+  }, {
+    client_id: "no-refresh",
+    client_secret: state.secret,
+    redirect_uris: state.redirect_uris,
   }, ...["client_secret_basic", "client_secret_post"].map((method) => ({
     client_id: method,
     client_secret: state.secret,
@@ -43,21 +47,32 @@ const provider = new Provider(`http://127.0.0.1:${port}`, {
     },
   },
   pkce: { required: () => true },
-  issueRefreshToken: () => state.refresh_tokens,
   rotateRefreshToken: true,
-  expiresWithSession: () => false,
   ttl: {
     AccessToken: 600, IdToken: 60, Grant: 3600, Interaction: 3600, RefreshToken: 3600, Session: 3600,
     ClientCredentials: () => state.client_token_s ?? 600,
   },
-  findAccount: (_, sub) => state.accounts[sub] && { accountId: sub, claims: () => ({ sub, ...state.accounts[sub] }) },
+  findAccount(context, sub, token) {
+    if (token?.kind === "RefreshToken") context.state.failure = state.failures[sub];
+    if (context.state.failure || !state.accounts[sub]) return undefined;
+    return { accountId: sub, claims: () => ({ sub, ...state.accounts[sub] }) };
+  },
+});
+
+// `state.failures` maps accounts to the status and error code that replace the response to a refresh.
+provider.use(async (context, next) => {
+  await next();
+  if (context.state.failure) [context.status, context.body] = [context.state.failure[0], { error: context.state.failure[1] }];
 });
 
 // The library's own sign-in form loads a web font.
 async function interact(request, response) {
-  const { params } = await provider.interactionDetails(request, response);
+  const { params, session } = await provider.interactionDetails(request, response);
   const accountId = new URL(request.url, provider.issuer).searchParams.get("account");
-  if (accountId === null) {
+  if (accountId === null && session) {
+    response.setHeader("Content-Type", "text/html");
+    response.end(`<link rel="icon" href="data:,"><form><button name="account" value="${session.accountId}">Allow</button></form>`);
+  } else if (accountId === null) {
     response.setHeader("Content-Type", "text/html");
     response.end('<link rel="icon" href="data:,"><form><input name="account"><button>Log in</button></form>');
   } else if (state.accounts[accountId]) {
@@ -72,7 +87,5 @@ async function interact(request, response) {
 const handle = provider.callback();
 createServer((request, response) => {
   state = read();
-  // Always show the form: ignore the provider's own session.
-  request.headers.cookie = (request.headers.cookie ?? "").replace(/(^|; )_session[^;]*/g, "");
   return request.url.startsWith("/interaction/") ? interact(request, response) : handle(request, response);
 }).listen(Number(port), "127.0.0.1", () => console.log("ready"));
