@@ -24,7 +24,7 @@ _UNIX: Final = re.compile(r"[+-]?[0-9]+(?:\.[0-9]+)?")
 # In both patterns, a space can stand for `+`, because URL decoding turns `+` into a space.
 _RELATIVE: Final = re.compile(r"now|now ?- ?(?P<minus>.+)|(?P<ago>.+) ago|(?:now ?[+ ] ?|in )(?P<plus>.+)")
 _DATE_AND_TIME: Final = re.compile(
-    r"(?:(?P<date>.+?)(?:t|,? (?:at )?))??(?P<time>\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?)"
+    r"(?:(?P<date>(?!.*\dt\d+ ).+?)(?:t|,? (?:at )?))??(?P<time>\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?)"
     r"(?P<utc> ?(?:z|utc|gmt))?(?:(?: ?(?P<sign>[+-])| )(?P<offset>\d\d(?::?[0-5]\d)?))?(?: (?P<name>[a-z]{3,5}))?",
     re.ASCII,
 )
