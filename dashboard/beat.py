@@ -14,6 +14,7 @@ import django
 from celery import beat
 
 from brokers import clock
+from dashboard.install.monitor import record_loop
 
 django.setup()
 
@@ -54,6 +55,7 @@ class Scheduler(beat.Scheduler):
 
     def apply_entry(self, entry: beat.ScheduleEntry, producer: Any = None) -> None:
         """Send the entry's task, unless it has no work to do."""
+        record_loop("beat")
         has_work = _HAS_WORK.get(entry.task or "")
         if has_work is None or _should_send_task(has_work):
             super().apply_entry(entry, producer=producer)

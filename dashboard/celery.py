@@ -11,7 +11,7 @@ from typing import Any
 
 from celery import Celery
 from celery.exceptions import SecurityWarning
-from celery.signals import celeryd_init, task_postrun, worker_ready, worker_shutdown
+from celery.signals import beat_init, celeryd_init, task_postrun, worker_ready, worker_shutdown
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from kombu.transport import TRANSPORT_ALIASES
@@ -20,6 +20,7 @@ from brokers.decoders import warm_up_msgspec_decoders
 from brokers.jobs import QUEUE
 from dashboard.data_folder import describe_unusable_folder
 from dashboard.heap import release_unused_memory
+from dashboard.install.monitor import MonitorStep, start_monitoring
 
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "dashboard.settings")
 
@@ -139,6 +140,12 @@ app.autodiscover_tasks(
 
 
 task_postrun.connect(release_unused_memory)
+app.steps["consumer"].add(MonitorStep)
+
+
+@beat_init.connect
+def _monitor_beat(**_: object) -> None:
+    start_monitoring("beat")
 
 
 @celeryd_init.connect

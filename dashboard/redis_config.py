@@ -69,13 +69,16 @@ def load_redis_config() -> RedisConfig | None:
     database = parts.path.strip("/") or "0"
     if parts.scheme not in {"redis", "rediss"} or not parts.hostname or not database.isdecimal():
         raise ImproperlyConfigured(_INVALID_URL)
+    if ";" in parts.netloc or (not parts.path and "@" in parts.query + parts.fragment):
+        # The password has a character that ends the host, so error messages would show part of the password.
+        raise ImproperlyConfigured(_INVALID_URL)
     query = dict(parse_qsl(parts.query))
     # Kombu would replace all TLS options with the URL's ssl_* parameters.
     tls = _build_tls_options(parts.scheme, {name: query.pop(name) for name in [*query] if name.startswith("ssl_")})
     parts = parts._replace(query=urlencode(query))
     if sentinels:
         return _build_sentinel_config(parts, sentinels, tls)
-    return RedisConfig(f"{parts.hostname}:{port or 6379}", parts.geturl(), dict(_TRANSPORT), tls)
+    return RedisConfig(f"{parts.hostname}:{port or 6379}/{database}", parts.geturl(), dict(_TRANSPORT), tls)
 
 
 def _build_tls_options(scheme: str, parameters: dict[str, str]) -> dict[str, Any] | None:

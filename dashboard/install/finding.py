@@ -1,4 +1,4 @@
-"""The result of one `warren doctor` check."""
+"""The result of an installation check."""
 
 from __future__ import annotations
 
@@ -15,3 +15,6 @@ class Finding:
     subject: str
     sentence: str
     remedy: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.sentence} {self.remedy}".strip()

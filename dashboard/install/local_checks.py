@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import stat
 from collections.abc import Iterator, Mapping
-from difflib import get_close_matches
 from pathlib import Path
 
 from cryptography.fernet import InvalidToken
@@ -17,6 +16,7 @@ from brokers.registry.models import Broker
 from dashboard import environment as env
 from dashboard.data_folder import DATABASE
 from dashboard.install.finding import Finding
+from dashboard.install.setting_names import find_misspelled_settings
 from dashboard.second_factor.keys import list_undecryptable_factors
 from dashboard.settings_catalog import VARIABLES
 
@@ -43,11 +43,7 @@ def _get_setting_name(variable: str) -> str:
 
 
 def _find_setting_problems(environment: Mapping[str, str]) -> Iterator[Finding]:
-    for name in sorted(environment):
-        if name.startswith("WARREN_") and name not in VARIABLES and not name.startswith("WARREN_TEST_"):
-            meant = get_close_matches(name, VARIABLES, 1)
-            remedy = f"Did you mean {meant[0]}?" if meant else "See Settings in the manual."
-            yield Finding("Settings", f"{name} is not a Warren setting and has no effect.", remedy)
+    yield from find_misspelled_settings(environment)
     if settings.DEBUG:
         yield Finding(
             "Settings", "WARREN_DEBUG is enabled, so error pages show code and settings.", "Unset WARREN_DEBUG."

@@ -29,6 +29,8 @@ from dashboard.accounts.audit import act, get_startup_actor
 from dashboard.accounts.rights import Role
 from dashboard.data_folder import FILES_DIR
 from dashboard.install.install_lock import hold_installation_lock
+from dashboard.install.registry import Stage
+from dashboard.install.startup import AFTER_MIGRATING, enforce_checks
 
 # Packages that provide static files. Their versions stand in for the files' content in the fingerprint.
 _PACKAGES = ("django-htmx", "plotly", "django-ninja", "whitenoise")
@@ -54,10 +56,12 @@ def prepare_installation(
     """Bring the installation up to date, and register the brokers at the given URLs.
 
     Several processes can safely call this at once. If `strict` is true and WARREN_BROKER_CONFIG is invalid, creating
-    the first administrator is skipped. Raises OSError or DatabaseError.
+    the first administrator is skipped. Raises OSError, DatabaseError or CannotStartError.
     """
     with hold_installation_lock(say):
         migrated = apply_migrations()
+        # Before anything is encrypted with what may be the wrong key.
+        enforce_checks(Stage.PREPARE if strict else Stage.START, AFTER_MIGRATING)
         collect_static_files_if_changed()
         configured = config.register_brokers_from_config(
             settings.WARREN_BROKER_CONFIG, partial(_audit_broker_registration, config.SETTING)

@@ -70,7 +70,8 @@ def _build_process_check_result(name: str, runs: bool, does: str, different: Seq
     return Finding(
         name,
         f"Not responding. This process {does}.",
-        f"Start one with `{COMMAND} up` or `{COMMAND} run {name}`, and check its log.",
+        f"Start one with `{COMMAND} up` or `{COMMAND} run {name}`, and check its log. All processes need the same "
+        "WARREN_REDIS_URL, including the database number, or the same data folder if Redis isn't used.",
     )
 
 

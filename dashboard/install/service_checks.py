@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from django.db import DEFAULT_DB_ALIAS, DatabaseError, connection, connections
+from collections.abc import Iterator
+
+from django.db import connection
 from django.db.migrations.executor import MigrationExecutor
 
 from brokers import clock
@@ -11,36 +13,56 @@ from dashboard.audit_log.forwarding import get_forwarding_status
 from dashboard.data_folder import COMMAND
 from dashboard.install.finding import Finding
 from dashboard.postgresql import is_behind_connection_pooler
-from dashboard.supervisor.start_checks import describe_database_settings
+from dashboard.supervisor.start_checks import STORAGE_REMEDY, describe_database_settings
 
 # The maximum clock skew. Each machine computes due times and ages with its own clock.
 _MOST_APART_S = 2.0
 
 
+# New migrations only arrive with a restart, so a positive result can be cached.
+_migrated = False
+
+
 def check_database() -> Finding:
-    """Check that the database responds and that its schema matches this version of Warren."""
+    """Check that the database responds. Raises DatabaseError."""
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT 1")
+    route = " through a connection pooler" if is_behind_connection_pooler(connection) else ""
+    return Finding("Database", f"Connected to {describe_database_settings(connection.settings_dict)}{route}.")
+
+
+def describe_database_error(error: Exception) -> Finding:
+    lines = str(error).strip().splitlines() or [type(error).__name__]
+    return Finding(
+        "Database",
+        f"Warren cannot use {describe_database_settings(connection.settings_dict)}: {lines[0]}.",
+        STORAGE_REMEDY
+        if connection.vendor == "sqlite"
+        else "Check that the database server is running, and check the host, user and password in WARREN_DATABASE_URL.",
+    )
+
+
+def check_migrations() -> Finding:
+    """Check that the database has this version's migrations. Raises DatabaseError."""
+    global _migrated  # noqa: PLW0603
+    if not _migrated:
+        executor = MigrationExecutor(connection)
+        _migrated = not executor.migration_plan(executor.loader.graph.leaf_nodes())
+    if _migrated:
+        return Finding("Migrations", "All migrations are applied.")
     named = describe_database_settings(connection.settings_dict)
-    try:
-        executor = MigrationExecutor(connections[DEFAULT_DB_ALIAS])
-        missing = len(executor.migration_plan(executor.loader.graph.leaf_nodes()))
-        unknown = [key for key in executor.loader.applied_migrations if key not in executor.loader.graph.nodes]
-        route = " through a connection pooler" if is_behind_connection_pooler(connection) else ""
-    except DatabaseError as error:
-        lines = str(error).strip().splitlines() or [type(error).__name__]
-        return Finding(
-            "Database",
-            f"Warren cannot use {named}: {lines[0]}.",
-            "Check that the database server is running, and check the host, user and password in WARREN_DATABASE_URL.",
-        )
-    if missing:
-        return Finding("Database", f"{missing} migrations are missing in {named}.", f"Run `{COMMAND} prepare`.")
-    if unknown:
-        return Finding(
-            "Database",
-            f"A newer version of Warren has migrated {named} ({unknown[-1][0]}.{unknown[-1][1]}).",
+    return Finding("Migrations", f"Migrations are missing in {named}.", f"Run `{COMMAND} prepare`.")
+
+
+def check_for_newer_schema() -> Iterator[Finding]:
+    loader = MigrationExecutor(connection).loader
+    if unknown := [key for key in loader.applied_migrations if key not in loader.graph.nodes]:
+        named = describe_database_settings(connection.settings_dict)
+        yield Finding(
+            "Migrations",
+            f"A newer version of Warren has migrated {named} ({'.'.join(unknown[-1])}).",
             "Upgrade this installation to the same version.",
         )
-    return Finding("Database", f"Connected to {named}{route}. The schema is up to date.")
 
 
 def check_clock() -> Finding:

@@ -32,6 +32,7 @@ from dashboard.cells import Cell
 from dashboard.confirmations.allowance import MoreThanConfirmedError
 from dashboard.confirmations.contract import ConfirmationRequiredError
 from dashboard.forms.broker import BrokerForm
+from dashboard.install.redis_status import add_redis_cause
 from dashboard.pages.confirmation import parse_posted_confirmation, render_confirmation_page
 from dashboard.pages.responses import redirect_with_full_page_load
 from dashboard.queries.collector.page import STATES
@@ -58,7 +59,7 @@ def broker_list(request: HttpRequest) -> HttpResponse:
     listed = []
     for broker in Broker.objects.select_related("poll_state").order_by("name"):
         if rights.has_role(Role.ADMINISTRATOR, broker.id):
-            state = get_broker_state(broker, now_ms)
+            state = add_redis_cause(get_broker_state(broker, now_ms))
             word, icon = STATES[state.condition]
             listed.append(BrokerRow(broker, Cell(text=word, state=icon), f"{state.reason} {state.remedy}".strip()))
     if not listed and not rights.is_global_admin:

@@ -6,8 +6,6 @@ import logging
 from dataclasses import asdict, dataclass
 
 from django.contrib.auth.decorators import login_not_required
-from django.db import DatabaseError, connection
-from django.db.migrations.executor import MigrationExecutor
 from django.http import HttpRequest, HttpResponse, JsonResponse
 from django.urls import path
 from django.urls.resolvers import URLPattern
@@ -17,17 +15,13 @@ from django.views.decorators.http import require_safe
 from prometheus_client.exposition import choose_encoder
 
 from brokers import clock
-from brokers.collect.disk import get_disk_space
-from brokers.collect.state import get_broker_state
-from brokers.registry.models import Broker
 from dashboard.accounts.guards import RefusedError, require_role
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.api.auth import Person
 from dashboard.api.problems import ProblemError, build_error_response
-from dashboard.data_folder import COMMAND
+from dashboard.install.registry import Stage, run_checks
 from dashboard.pages.queue_selection import QueueSelection
 from dashboard.pages.warren_metrics import build_prometheus_registry
-from dashboard.queries.collector.page import describe_collector_status
 
 logger = logging.getLogger(__name__)
 
@@ -40,10 +34,6 @@ class ReadinessCheck:
     ok: bool
     required: bool
     sentence: str
-
-
-# New migrations only arrive with a restart, so a positive result can be cached.
-_migrated = False
 
 
 @login_not_required
@@ -60,10 +50,10 @@ def healthz(_request: HttpRequest) -> HttpResponse:
 def readyz(_request: HttpRequest) -> HttpResponse:
     """Return the readiness checks as JSON, with status 200 if the process can serve requests, or else 503.
 
-    The endpoint is public, so the response contains no broker names, hosts or numbers. A failure of the collector,
-    which polls the brokers, is reported but doesn't cause a 503, because pages can still show stored data.
+    The endpoint is public, so the response contains no broker names, hosts or numbers. A failure of Redis or the
+    collector is reported but doesn't cause a 503, because pages can still show stored data.
     """
-    checks = run_readiness_checks(clock.now_ms())
+    checks = _run_readiness_checks()
     ready = all(check.ok for check in checks if check.required)
     return JsonResponse(
         {"ready": ready, "checks": [asdict(check) for check in checks]},
@@ -95,46 +85,15 @@ def prometheus_metrics(request: HttpRequest) -> HttpResponse:
     return HttpResponse(encode(collectors), content_type=content_type)
 
 
-def run_readiness_checks(now_ms: int) -> list[ReadinessCheck]:
-    """Run the readiness checks, stopping early if the database is down or not migrated."""
-    try:
-        with connection.cursor() as cursor:
-            cursor.execute("SELECT 1")
-            cursor.fetchone()
-        checks = [ReadinessCheck("database", True, True, "The database is responding.")]
-        missing = not _is_migrated()
-        checks.append(
-            ReadinessCheck("migrations", False, True, f"Migrations are missing. Run `{COMMAND} migrate`.")
-            if missing
-            else ReadinessCheck("migrations", True, True, "All migrations are applied.")
-        )
-        return checks if missing else [*checks, _check_storage(), _check_collector(now_ms)]
-    except DatabaseError as error:
-        logger.warning("Not ready: the database is not responding (%s).", error)
-        return [ReadinessCheck("database", False, True, "The database is not responding. See Warren's log.")]
-
-
-def _is_migrated() -> bool:
-    global _migrated  # noqa: PLW0603
-    if not _migrated:
-        executor = MigrationExecutor(connection)
-        _migrated = not executor.migration_plan(executor.loader.graph.leaf_nodes())
-    return _migrated
-
-
-def _check_storage() -> ReadinessCheck:
-    if get_disk_space().is_low:
-        return ReadinessCheck(
-            "storage", False, False, "The database's disk is nearly full. Polling is stopped until there is space."
-        )
-    return ReadinessCheck("storage", True, False, "There is enough disk space.")
-
-
-def _check_collector(now_ms: int) -> ReadinessCheck:
-    states = [get_broker_state(broker, now_ms) for broker in Broker.objects.select_related("poll_state")]
-    word, _ = describe_collector_status(states, max((state.since_ms or 0 for state in states), default=0))
-    well = not any(state.collector_stopped for state in states)
-    return ReadinessCheck("collector", well, False, f"Collector: {word.text.lower()}.")
+def _run_readiness_checks() -> list[ReadinessCheck]:
+    results = {}
+    for check, finding in run_checks(Stage.WEB_PROBE):
+        failed, required = bool(finding.remedy), Stage.WEB_PROBE in check.fails
+        if failed and required:
+            logger.warning("Not ready: %s", finding)
+        sentence = check.public[failed] if check.public else finding.sentence
+        results[check.name] = ReadinessCheck(check.name, not failed, required, sentence)
+    return [*results.values()]
 
 
 urlpatterns: list[URLPattern] = [

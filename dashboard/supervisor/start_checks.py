@@ -8,14 +8,13 @@ import os
 import socket
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
 from django.conf import settings
 from django.db import DatabaseError
 
-_REMEDY = (
+STORAGE_REMEDY = (
     "Check free disk space and write permissions. To use another folder or database, set WARREN_DATA_DIR or "
     "WARREN_DATABASE_URL."
 )
@@ -61,15 +60,6 @@ def require_available_port(host: str, port: int) -> None:
         ) from error
 
 
-def require_redis_package() -> None:
-    """Raise CannotStartError if Redis is configured but the redis package is not installed."""
-    if settings.WARREN_REDIS and find_spec("redis") is None:
-        raise CannotStartError(
-            "WARREN_REDIS_URL is set, but the Python package redis is not installed. Install redis in Warren's "
-            "environment, or install Warren as warren[machines]."
-        )
-
-
 @contextmanager
 def convert_storage_errors_to_start_errors() -> Iterator[None]:
     """Re-raise database and file errors from the `with` block as CannotStartError."""
@@ -78,12 +68,13 @@ def convert_storage_errors_to_start_errors() -> Iterator[None]:
     except DatabaseError as error:
         lines = str(error).strip().splitlines() or [type(error).__name__]
         raise CannotStartError(
-            f"Warren cannot use {describe_database_settings(settings.DATABASES['default'])}: {lines[0]}.\n{_REMEDY}"
+            f"Warren cannot use {describe_database_settings(settings.DATABASES['default'])}: {lines[0]}.\n"
+            f"{STORAGE_REMEDY}"
         ) from error
     except OSError as error:
         why = f"{error.strerror or error} ({error.filename})" if error.filename else str(error.strerror or error)
         raise CannotStartError(
-            f"Warren cannot use its data folder {settings.WARREN_DATA_DIR}: {why}.\n{_REMEDY}"
+            f"Warren cannot use its data folder {settings.WARREN_DATA_DIR}: {why}.\n{STORAGE_REMEDY}"
         ) from error
 
 

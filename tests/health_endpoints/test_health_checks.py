@@ -20,7 +20,7 @@ from brokers.registry.models import Broker
 from brokers.series.models import Span
 from dashboard.accounts import tokens
 from dashboard.accounts.models import Role, User
-from dashboard.pages import health_checks
+from dashboard.install import service_checks
 from tests.support.builders import append_snapshot, make_broker, make_user
 
 pytestmark = pytest.mark.django_db
@@ -28,9 +28,9 @@ pytestmark = pytest.mark.django_db
 
 @pytest.fixture(autouse=True)
 def _asked_anew() -> Iterator[None]:
-    health_checks._migrated = False
+    service_checks._migrated = False
     yield
-    health_checks._migrated = False
+    service_checks._migrated = False
 
 
 def scrape(user: User | None, **headers: str) -> HttpResponse:
@@ -65,6 +65,7 @@ def test_readyz_passes_without_brokers_or_workers() -> None:
     assert {name: check["ok"] for name, check in parse_checks(answer).items()} == {
         "database": True,
         "migrations": True,
+        "keys": True,
         "storage": True,
         "collector": True,
     }

@@ -53,7 +53,8 @@ def test_healthy_report_has_one_line_per_component(any_broker: TestBroker) -> No
     out = StringIO()
     call_command("doctor", stdout=out)
     *lines, _, verdict = out.getvalue().splitlines()
-    parts = ["Settings", "Data folder", "Database", "Redis", "Keys", "Clock", "web", "worker", "jobs", "beat", "shop"]
+    parts = ["Settings", "Data folder", "Database", "Redis", "Migrations", "Keys", "Clock"]
+    parts += ["web", "worker", "jobs", "beat", "shop"]
     assert [line.partition(":")[0] for line in lines] == [f"ok     {part}" for part in parts]
     assert verdict == "All checks passed."
     assert not Job.objects.exists()

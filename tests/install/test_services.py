@@ -14,7 +14,7 @@ from pytest_django import DjangoDbBlocker
 from dashboard.backup.databases import open_temporary_connection
 from dashboard.install import install_lock, shared_settings, web_checks
 from dashboard.install.finding import Finding
-from dashboard.install.redis_check import check_redis
+from dashboard.install.redis_check import check_certificate_verification, check_redis
 from dashboard.postgresql import is_behind_connection_pooler
 from dashboard.redis_config import load_redis_config
 from tests.support import services
@@ -40,7 +40,8 @@ def test_redis_certificate_is_verified(settings: Any, tmp_path: Path) -> None:
     with services.redis_server(certificates) as server:
         assert check(server.port).sentence.endswith("over TLS. The certificate is verified.")
         assert "Set WARREN_REDIS_CA_FILE" in check(server.port, WARREN_REDIS_CA_FILE="").remedy
-        assert "Remove ssl_cert_reqs" in check(server.port, query="?ssl_cert_reqs=none", WARREN_REDIS_CA_FILE="").remedy
+        assert not check(server.port, query="?ssl_cert_reqs=none", WARREN_REDIS_CA_FILE="").remedy
+        assert "Remove ssl_cert_reqs" in next(check_certificate_verification()).remedy
         assert "username and password" in check(server.port, "hunter2").remedy
         wrong_master = {"WARREN_REDIS_URL": "rediss://other", "WARREN_REDIS_SENTINELS": f"127.0.0.1:{server.port}"}
         assert "WARREN_REDIS_SENTINELS" in check(server.port, **wrong_master).remedy

@@ -151,6 +151,14 @@ def redis_server(certificates: Path, *lines: str, is_sentinel: bool = False) -> 
         yield service
 
 
+@contextmanager
+def plain_redis(port: int, *lines: str) -> Iterator[Service]:
+    """Run a Redis without TLS, and kill it at the end."""
+    config = "\n".join(["bind 127.0.0.1", f"port {port}", 'save ""', *lines])
+    with _run_service("redis-server", config, port, "{}") as service:
+        yield service
+
+
 _TLS_FILES = {"ca-cert": "ca", "cert": "cert", "key": "key"}
 
 

@@ -7,18 +7,19 @@ from argparse import ArgumentParser
 from typing import Any
 
 from django.conf import settings
-from django.db import OperationalError, connection
 
-from brokers import clock
 from dashboard.cli.quantities import build_float_type
 from dashboard.install.preparation import collect_static_files_if_changed, prepare_installation
+from dashboard.install.registry import Stage
+from dashboard.install.startup import BEFORE_MIGRATING, enforce_checks
 from dashboard.management.service_command import ServiceCommand
 from dashboard.supervisor.start_checks import CannotStartError, convert_storage_errors_to_start_errors
 
 
 class Command(ServiceCommand):
     help = (
-        "Migrate the database, collect static files, create the first administrator and register the brokers in "
+        "Check the settings, keys and Redis, "
+        "migrate the database, collect static files, create the first administrator and register the brokers in "
         "WARREN_BROKERS. Run this before starting a new version. It is safe to run on several machines at once."
     )
 
@@ -28,7 +29,7 @@ class Command(ServiceCommand):
             type=build_float_type("seconds"),
             default=0,
             metavar="SECONDS",
-            help="how long to wait for the database to start",
+            help="how long to wait for the database and Redis",
         )
         parser.add_argument(
             "--files-only",
@@ -43,7 +44,7 @@ class Command(ServiceCommand):
                 if files_only:
                     collect_static_files_if_changed()
                     return
-                _wait_for_database(wait)
+                enforce_checks(Stage.PREPARE, BEFORE_MIGRATING, wait_s=wait)
                 done = prepare_installation(settings.WARREN_BROKERS, self.stdout.write, strict=True)
         except CannotStartError as error:
             self.stderr.write(str(error))
@@ -54,16 +55,3 @@ class Command(ServiceCommand):
         if done.invalid_config:
             # Fails a Helm upgrade before any pod is replaced.
             sys.exit(1)
-
-
-def _wait_for_database(seconds: float) -> None:
-    end = clock.monotonic() + seconds
-    while True:
-        try:
-            connection.ensure_connection()
-        except OperationalError:
-            if clock.monotonic() >= end:
-                raise
-            clock.sleep(0.5)
-        else:
-            return

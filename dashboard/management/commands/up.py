@@ -12,6 +12,8 @@ from django.db import connections
 from dashboard import environment as env
 from dashboard.data_folder import BASE_DIR
 from dashboard.install import preparation
+from dashboard.install.registry import Stage
+from dashboard.install.startup import BEFORE_MIGRATING, enforce_checks
 from dashboard.management.service_command import ServiceCommand
 from dashboard.supervisor.plan import Child, ProcessPlan, build_child_environment, write_plan_to_pipe
 from dashboard.supervisor.processes import (
@@ -25,7 +27,6 @@ from dashboard.supervisor.start_checks import (
     convert_storage_errors_to_start_errors,
     lock_data_folder,
     require_available_port,
-    require_redis_package,
 )
 
 
@@ -43,7 +44,7 @@ class Command(ServiceCommand):
             with convert_storage_errors_to_start_errors():
                 lock_data_folder(settings.WARREN_DATA_DIR)
                 require_available_port(settings.WARREN_HOST, settings.WARREN_PORT)
-                require_redis_package()
+                enforce_checks(Stage.START, BEFORE_MIGRATING)
                 self.prepare()
                 welcome = self._update_installation()
         except CannotStartError as error:

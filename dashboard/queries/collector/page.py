@@ -14,6 +14,7 @@ from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells, View, hash_static_content
 from dashboard.data_folder import COMMAND
+from dashboard.install.redis_status import UNAVAILABLE, add_redis_cause, find_redis_cause, get_redis_outage
 from dashboard.queries.collector.broker_polling import PollingSummary, build_polling_summary
 
 STATES = {
@@ -72,7 +73,7 @@ def build_collector_page(rights: Rights, now_ms: int) -> CollectorPage:
     """
     rows = list(Broker.objects.select_related("poll_state").order_by("name"))
     visible = [row for row in rows if rights.can_see_whole_broker(row.id)]
-    states = {row.id: get_broker_state(row, now_ms) for row in visible}
+    states = {row.id: add_redis_cause(get_broker_state(row, now_ms)) for row in visible}
     brokers = tuple(
         CollectorRow(row.id, row.name, states[row.id], _summarize_broker_polling(row, now_ms)) for row in visible
     )
@@ -83,6 +84,8 @@ def build_collector_page(rights: Rights, now_ms: int) -> CollectorPage:
     if hidden and not visible:
         # Brokers exist, but this user may not see their polling status.
         running, sentence = Cell(hidden=True), ""
+    elif (visible or rights.is_global_admin) and (outage := get_redis_outage()):
+        running, sentence = Cell(text=UNAVAILABLE, state="critical"), str(outage)
     cells: Cells = {
         "page.collector": running,
         "page.collector.says": Cell(text=sentence),
@@ -109,9 +112,10 @@ def describe_collector_status(states: Sequence[BrokerState], last_ms: int) -> tu
     if ahead is not None:
         return Cell(text="Clock set back", state="critical"), f"{ahead.reason} {ahead.remedy}"
     if stopped == len(active):
+        advice = find_redis_cause(active[0]) or f"Start it with {COMMAND} up."
         return (
             Cell(text="Stopped", state="critical"),
-            f"The collector is not running, so no broker is being polled. Start it with {COMMAND} up.",
+            f"The collector is not running, so no broker is being polled. {advice}",
         )
     if stopped:
         waiting = (

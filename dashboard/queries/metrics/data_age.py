@@ -17,6 +17,7 @@ from brokers.rabbitmq.errors import ErrorKind
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights, Role
 from dashboard.cells import Cell, Cells, View, hash_static_content
+from dashboard.install.redis_status import UNAVAILABLE, add_redis_cause, find_redis_cause, get_redis_outage
 
 # A page that covers all brokers names at most this many.
 _NAMED = 3
@@ -51,12 +52,14 @@ class StaleDataWarning:
     - `others`: the number of additional affected brokers that didn't fit in the list.
     - `broker_id`: the page's broker, if the page shows only one.
     - `read_ms`: when that broker's rates and consumer counts were last polled.
+    - `shared_cause`: a label for a problem in Warren that affects all brokers.
     """
 
     brokers: tuple[StaleBroker, ...]
     others: int = 0
     broker_id: int | None = None
     read_ms: Mapping[str, int] = field(default_factory=dict)
+    shared_cause: str = ""
 
     @property
     def oldest_ms(self) -> int | None:
@@ -87,6 +90,7 @@ class StaleDataWarning:
         """A hash of the warning's static content. If the hash changes, the warning is rendered again."""
         return hash_static_content(
             self.others,
+            self.shared_cause,
             list(self.read_ms),
             [(broker.id, broker.at_ms is None, broker.cause, broker.more) for broker in self.brokers],
         )
@@ -122,15 +126,17 @@ def build_stale_data_warning(
     is intentional.
     """
     conditions = {Condition.LATE, Condition.UNREACHABLE, *([Condition.PAUSED] if broker_id else [])}
-    late, read = [], {}
+    late, read, shared_cause = [], {}, ""
     for row in rows:
         if rights.can_see_broker(row.pk) and broker_id in {None, row.pk}:
             state = get_broker_state(row, now_ms)
-            if state.condition in conditions:
-                late.append(_build_stale_broker(rights, row, state))
+            if state.condition in conditions or find_redis_cause(state):
+                late.append(_build_stale_broker(rights, row, add_redis_cause(state)))
+                if state.collector_stopped and get_redis_outage():
+                    shared_cause = UNAVAILABLE
             elif broker_id:
                 read = _get_last_read_times(row)
-    return StaleDataWarning(tuple(late[:_NAMED]), max(0, len(late) - _NAMED), broker_id, read)
+    return StaleDataWarning(tuple(late[:_NAMED]), max(0, len(late) - _NAMED), broker_id, read, shared_cause)
 
 
 def _get_last_read_times(row: Broker) -> dict[str, int]:

@@ -34,6 +34,7 @@ from brokers.series.latest_snapshot import SPARK_STEP_MS, LatestMetrics, LatestS
 from brokers.series.metrics import RATES, SELDOM, Kind
 from brokers.series.rates import GAP_CADENCES, compute_rates_with_forward_fill, forward_fill_gauge
 from dashboard.accounts.rights import Rights
+from dashboard.install.redis_status import add_redis_cause
 from dashboard.queries.batch import run_query_once_per_batch
 
 
@@ -182,7 +183,7 @@ def _build_visible_broker_state(
     rights: Rights, broker: Broker, begun: Mapping[tuple[str, str], int], now_ms: int
 ) -> VisibleBrokerState:
     sees_all_vhosts = rights.can_see_whole_broker(broker.id)
-    state = get_broker_state(broker, now_ms)
+    state = add_redis_cause(get_broker_state(broker, now_ms))
     poll = getattr(broker, "poll_state", None)
     capabilities = decode_capabilities(poll.capabilities) if poll is not None else None
     bare = VisibleBrokerState(
