@@ -4,62 +4,31 @@ name: warren-production
 # Optional variables use Warren's defaults when unset.
 x-warren: &warren
   image: ${WARREN_IMAGE:-warren}
+  extends: {file: compose.settings.yaml, service: settings}
+  env_file:
+    - {path: .env, required: false}
   environment:
     WARREN_SECRET_KEYS: ${WARREN_SECRET_KEYS:?Set it to a key that `warren make_key` prints}
-    WARREN_DATABASE_URL: postgres://warren:${POSTGRES_PASSWORD:?Choose a password for the database}@postgres/warren
+    WARREN_DATABASE_URL: ${WARREN_DATABASE_URL:-postgres://warren:${POSTGRES_PASSWORD}@postgres/warren}
     WARREN_REDIS_URL: ${WARREN_REDIS_URL:-redis://redis:6379/0}
-    WARREN_ALLOWED_HOSTS: ${WARREN_DOMAIN:?Set it to the public host name of Warren}
+    WARREN_ALLOWED_HOSTS: ${WARREN_DOMAIN:?Set it to the public host name of Warren} ${WARREN_ALLOWED_HOSTS:-}
     # Also the base URL for links in notifications.
-    WARREN_TRUSTED_ORIGINS: https://${WARREN_DOMAIN}:${WARREN_HTTPS_PORT:-443}
+    WARREN_TRUSTED_ORIGINS: https://${WARREN_DOMAIN}:${WARREN_HTTPS_PORT:-443} ${WARREN_TRUSTED_ORIGINS:-}
     WARREN_HTTPS: "1"
     WARREN_PROXIES: ${WARREN_PROXIES:-1}
-    WARREN_ADMIN_PASSWORD: ${WARREN_ADMIN_PASSWORD:-}
-    WARREN_BROKERS: ${WARREN_BROKERS:-}
-    WARREN_BROKER_CONFIG: ${WARREN_BROKER_CONFIG:-}
-    WARREN_HISTORY_HOURS: ${WARREN_HISTORY_HOURS:-}
-    WARREN_LEAST_ROOM_MB: ${WARREN_LEAST_ROOM_MB:-}
-    WARREN_BASE_PATH: ${WARREN_BASE_PATH:-}
-    WARREN_REDIS_CA_FILE: ${WARREN_REDIS_CA_FILE:-}
-    WARREN_REDIS_CERT_FILE: ${WARREN_REDIS_CERT_FILE:-}
-    WARREN_REDIS_KEY_FILE: ${WARREN_REDIS_KEY_FILE:-}
-    WARREN_REDIS_SENTINELS: ${WARREN_REDIS_SENTINELS:-}
-    WARREN_REDIS_SENTINEL_PASSWORD: ${WARREN_REDIS_SENTINEL_PASSWORD:-}
-    WARREN_LOG_FORMAT: ${WARREN_LOG_FORMAT:-}
-    WARREN_LOG_LEVEL: ${WARREN_LOG_LEVEL:-}
-    WARREN_OIDC_AUTH_PARAMS: ${WARREN_OIDC_AUTH_PARAMS:-}
-    WARREN_OIDC_CLIENT_ID: ${WARREN_OIDC_CLIENT_ID:-}
-    WARREN_OIDC_CLIENT_SECRET: ${WARREN_OIDC_CLIENT_SECRET:-}
-    WARREN_OIDC_DISCOVERY_URL: ${WARREN_OIDC_DISCOVERY_URL:-}
-    WARREN_OIDC_GROUPS_CLAIM: ${WARREN_OIDC_GROUPS_CLAIM:-}
-    WARREN_OIDC_NAME: ${WARREN_OIDC_NAME:-}
-    WARREN_OIDC_RECHECK_MINUTES: ${WARREN_OIDC_RECHECK_MINUTES:-}
-    WARREN_OIDC_SCOPES: ${WARREN_OIDC_SCOPES:-}
-    WARREN_OIDC_TOKEN_AUTH_METHOD: ${WARREN_OIDC_TOKEN_AUTH_METHOD:-}
-    WARREN_OIDC_USERNAME_CLAIM: ${WARREN_OIDC_USERNAME_CLAIM:-}
-    WARREN_PASSWORD_SIGN_IN: ${WARREN_PASSWORD_SIGN_IN:-}
-    WARREN_PROXY_AUTH_GROUPS_HEADER: ${WARREN_PROXY_AUTH_GROUPS_HEADER:-}
-    WARREN_PROXY_AUTH_GROUPS_SEPARATOR: ${WARREN_PROXY_AUTH_GROUPS_SEPARATOR:-}
-    WARREN_PROXY_AUTH_NAME_HEADER: ${WARREN_PROXY_AUTH_NAME_HEADER:-}
-    WARREN_PROXY_AUTH_NETWORKS: ${WARREN_PROXY_AUTH_NETWORKS:-}
-    WARREN_PROXY_AUTH_SIGN_OUT_URL: ${WARREN_PROXY_AUTH_SIGN_OUT_URL:-}
-    WARREN_PROXY_AUTH_USER_HEADER: ${WARREN_PROXY_AUTH_USER_HEADER:-}
-    WARREN_SSO_MAX_AGE_HOURS: ${WARREN_SSO_MAX_AGE_HOURS:-}
-    WARREN_METRICS_QUEUES: ${WARREN_METRICS_QUEUES:-}
-    WARREN_METRICS_VHOSTS: ${WARREN_METRICS_VHOSTS:-}
-    WARREN_NOTIFY_NETWORKS: ${WARREN_NOTIFY_NETWORKS:-}
-    WARREN_OUTBOUND_PROXY: ${WARREN_OUTBOUND_PROXY:-}
-    WARREN_OUTBOUND_NO_PROXY: ${WARREN_OUTBOUND_NO_PROXY:-}
-    WARREN_OUTBOUND_PROXY_DOMAINS: ${WARREN_OUTBOUND_PROXY_DOMAINS:-}
-    WARREN_REMIND_HOURS: ${WARREN_REMIND_HOURS:-}
-    WARREN_HEARTBEAT_URL: ${WARREN_HEARTBEAT_URL:-}
-    WARREN_REQUIRE_SECOND_FACTOR: ${WARREN_REQUIRE_SECOND_FACTOR:-}
-    WARREN_SESSION_IDLE_MINUTES: ${WARREN_SESSION_IDLE_MINUTES:-}
-    WARREN_SESSION_MAX_HOURS: ${WARREN_SESSION_MAX_HOURS:-}
-    WARREN_AUDIT_FORWARD: ${WARREN_AUDIT_FORWARD:-}
-    WARREN_AUDIT_FORWARD_AUTHORIZATION: ${WARREN_AUDIT_FORWARD_AUTHORIZATION:-}
-    WARREN_AUDIT_FORWARD_CA_FILE: ${WARREN_AUDIT_FORWARD_CA_FILE:-}
-    WARREN_AUDIT_FORWARD_CERT_FILE: ${WARREN_AUDIT_FORWARD_CERT_FILE:-}
-    WARREN_AUDIT_FORWARD_KEY_FILE: ${WARREN_AUDIT_FORWARD_KEY_FILE:-}
+    # These are for Compose, other containers or the command-line client. Warren treats an empty variable as unset.
+    POSTGRES_PASSWORD: ""
+    WARREN_CERTIFICATE: ""
+    WARREN_DOMAIN: ""
+    WARREN_HTTP_PORT: ""
+    WARREN_HTTPS_PORT: ""
+    WARREN_IMAGE: ""
+    WARREN_TOKEN: ""
+    WARREN_URL: ""
+    # The proxy and the image depend on these values.
+    WARREN_HOST: 0.0.0.0
+    WARREN_PORT: "8000"
+    WARREN_STATIC_DIR: /opt/warren/pages/static
     # Needs no volume, because all persistent data is in the database. /tmp is writable by any user.
     WARREN_DATA_DIR: /tmp/warren
   read_only: true
@@ -69,10 +38,10 @@ x-warren: &warren
   security_opt: [no-new-privileges]
   restart: unless-stopped
 
-x-no-page: &no-page
-  <<: *warren
-  healthcheck:
-    disable: true
+x-probe: &probe
+  interval: 10s
+  timeout: 8s
+  start_period: 120s
 
 services:
   proxy:
@@ -99,9 +68,11 @@ services:
 
   # Creates the tables and the first administrator. The other services wait for it to finish.
   prepare:
-    <<: *no-page
+    <<: *warren
     command: [prepare, --wait, "120"]
     restart: "no"
+    healthcheck:
+      disable: true
 
   # Two services of each type, so that an upgrade can replace one at a time without interrupting pages or polling.
   web: &web
@@ -109,16 +80,25 @@ services:
     command: [run, web]
 
   worker: &worker
-    <<: *no-page
+    <<: *warren
     command: [run, worker]
+    healthcheck:
+      <<: *probe
+      test: [CMD, python, -m, dashboard.install.probe, ready, worker]
 
   jobs: &jobs
-    <<: *no-page
+    <<: *warren
     command: [run, jobs]
+    healthcheck:
+      <<: *probe
+      test: [CMD, python, -m, dashboard.install.probe, ready, jobs]
 
   beat: &beat
-    <<: *no-page
+    <<: *warren
     command: [run, beat]
+    healthcheck:
+      <<: *probe
+      test: [CMD, python, -m, dashboard.install.probe, ready, beat]
 
   web-2: *web
   worker-2: *worker
@@ -130,7 +110,7 @@ services:
     environment:
       POSTGRES_USER: warren
       POSTGRES_DB: warren
-      POSTGRES_PASSWORD: ${POSTGRES_PASSWORD}
+      POSTGRES_PASSWORD: ${POSTGRES_PASSWORD:?Choose a password for the bundled database}
     volumes:
       - database:/var/lib/postgresql/data
     read_only: true

@@ -9,11 +9,13 @@ from typing import Any
 
 import pytest
 import yaml
+from cryptography.fernet import Fernet
 
 from brokers.registry.config import register_brokers_from_config
 from brokers.registry.models import Broker
 from brokers.registry.services import load_broker_settings
 from dashboard.settings_catalog import VARIABLES
+from tests.install.separate_processes import manage, run_python
 from tests.kubernetes.control_plane import PACKAGES, Tools, control_plane
 from tests.support import conda
 from tests.support.downloads import UnavailableError, skip_unavailable
@@ -23,6 +25,7 @@ pytestmark = pytest.mark.slow
 ROOT = Path(__file__).resolve().parents[2]
 CHART = str(ROOT / "docker/helm/warren")
 PRODUCTION = str(ROOT / "docker/helm/examples/production.yaml")
+IMAGE = ("--set", "image.repository=warren")
 
 
 @pytest.fixture
@@ -34,7 +37,7 @@ def tools(tmp_path: Path) -> Tools:
 
 
 def render(tools: Tools, values: dict[str, Any], *options: str) -> dict[str, Any]:
-    output = tools.run("helm", "template", "warren", CHART, *options, "--values", "-", stdin=values).stdout
+    output = tools.run("helm", "template", "warren", CHART, *IMAGE, *options, "--values", "-", stdin=values).stdout
     return {f"{one['kind']}/{one['metadata']['name']}": one for one in yaml.safe_load_all(output) if one}
 
 
@@ -52,9 +55,14 @@ def test_chart_meets_the_restricted_pod_security_standard(tools: Tools) -> None:
     with control_plane(tools):
         levels = [f"pod-security.kubernetes.io/{mode}=restricted" for mode in ("enforce", "warn")]
         tools.run("kubectl", "label", "namespace", "default", *levels)
-        assert tools.run("helm", "install", "warren", CHART).stderr == ""
+        assert tools.run("helm", "install", "warren", CHART, *IMAGE).stderr == ""
         assert tools.run("helm", "upgrade", "warren", CHART, "--set", "image.tag=next").stderr == ""
         assert list_names("deployments") == {"warren"}
+        assert "warren restore" in tools.run("helm", "upgrade", "warren", CHART, "--set", "maintenance=true").stdout
+        notes = tools.run("helm", "upgrade", "warren", CHART, "--set", "settings.WARREN_COLOR=red").stdout
+        assert "WARNING: WARREN_COLOR is not a Warren setting" in notes
+        assert "WARNING: image.repository is not set" in notes
+        assert "sleep" not in json.dumps(get("deployments"))
 
         # No controller would complete the migration Job, so the test creates it instead of Helm.
         scaled = ["--values", PRODUCTION, "--set", "metrics.serviceMonitor.enabled=false"]
@@ -63,9 +71,15 @@ def test_chart_meets_the_restricted_pod_security_standard(tools: Tools) -> None:
         assert tools.run("helm", "upgrade", "warren", CHART, *scaled, "--no-hooks").stderr == ""
         assert list_names("deployments") == {"warren-web", "warren-worker", "warren-jobs", "warren-beat"}
         assert list_names("persistentvolumeclaims") == {"warren"}
+        assert tools.run("helm", "upgrade", "warren", CHART, *scaled, "--set", "maintenance=true").stderr == ""
+        assert [one["metadata"]["name"] for one in get("deployments") if one["spec"]["replicas"]] == ["warren"]
+        tools.run("helm", "rollback", "warren")
+        assert [one["spec"]["replicas"] for one in get("deployments")] == [2, 2, 2, 2]
 
         # The check does report violations.
-        unsafe = tools.run("helm", "install", "unsafe", CHART, "--set", "securityContext.allowPrivilegeEscalation=true")
+        unsafe = tools.run(
+            "helm", "install", "unsafe", CHART, *IMAGE, "--set", "securityContext.allowPrivilegeEscalation=true"
+        )
         assert "would violate PodSecurity" in unsafe.stderr
 
 
@@ -109,6 +123,11 @@ def test_invalid_values_are_rejected(tools: Tools) -> None:
     broker = {"name": "orders", "url": "http://orders"}
     cases: list[tuple[dict[str, Any], str]] = [
         ({"replicas": 2}, "replicas"),
+        ({"image": {}}, "Set image.repository"),
+        ({"settings": {"WARREN_PASSWORD_SIGNIN": 0}}, "Did you mean WARREN_PASSWORD_SIGN_IN?"),
+        ({"settings": {"WARREN_REQUIRE_2FA": "viewer"}}, "Did you mean WARREN_REQUIRE_SECOND_FACTOR?"),
+        ({"secretSettings": {"WARREN_OIDC_SECRET": {"name": "a", "key": "b"}}}, "mean WARREN_OIDC_CLIENT_SECRET?"),
+        ({"commonLabels": {"app.kubernetes.io/name": "x"}}, "Remove it from commonLabels"),
         ({"url": "warren.example.org"}, "/url"),
         ({"url": "https://tools.example.org/.warren"}, "/url"),
         ({"image": {"repository": "registry.example.org:5000/warren:1.0.0"}}, "Remove the tag"),
@@ -118,7 +137,8 @@ def test_invalid_values_are_rejected(tools: Tools) -> None:
         ({"settings": {"WARREN_DATABASE_URL": "postgres://db"}}, "Use the value `database`"),
         ({"brokers": [broker, broker]}, 'Two brokers are named "orders"'),
     ]
-    for values, expected in cases:
+    for changes, expected in cases:
+        values = {"image": {"repository": "warren"}} | changes
         result = tools.run("helm", "template", CHART, "--values", "-", stdin=values, check=False)
         assert result.returncode == 1
         assert expected in result.stderr
@@ -127,3 +147,82 @@ def test_invalid_values_are_rejected(tools: Tools) -> None:
 def test_default_image_tag_is_the_current_version() -> None:
     chart = yaml.safe_load(Path(CHART, "Chart.yaml").read_text())
     assert chart["appVersion"] == tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
+
+
+def get_pod(workload: dict[str, Any]) -> dict[str, Any]:
+    return workload["spec"]["template"]["spec"]
+
+
+@pytest.mark.parametrize("option", ["--is-upgrade", "--set=image.pullPolicy=Never", "--set=image.tag=dev"])
+def test_locally_loaded_image_needs_no_repository(tools: Tools, option: str) -> None:
+    assert 'image: "warren:' in tools.run("helm", "template", CHART, option).stdout
+
+
+def test_new_broker_changes_a_regular_resource_but_restarts_no_pod(tools: Tools) -> None:
+    before, after = (
+        render(tools, {"brokers": brokers}, "--no-hooks", "--values", PRODUCTION)["Deployment/warren-web"]
+        for brokers in ([], [{"name": "orders", "url": "http://orders"}])
+    )
+    assert before["metadata"] != after["metadata"]
+    assert before["spec"] == after["spec"]
+
+
+def test_extension_values(tools: Tools) -> None:
+    extra, secret = {"name": "extra", "image": "extra"}, {"name": "company", "key": "a"}
+    values = {
+        "sidecars": [extra],
+        "initContainers": [extra],
+        "commonLabels": {"team": "ops"},
+        "deploymentAnnotations": {"reload": "true"},
+        "secretSettings": {"REQUESTS_CA_BUNDLE": secret, "HTTPS_PROXY": secret},
+    }
+    objects = render(tools, values, "--values", PRODUCTION)
+    assert {one["metadata"]["labels"]["team"] for one in objects.values()} == {"ops"}
+    worker, job = objects["Deployment/warren-worker"], get_pod(objects["Job/warren-migrate"])
+    assert worker["metadata"]["annotations"]["reload"] == "true"
+    assert worker["spec"]["template"]["metadata"]["labels"]["team"] == "ops"
+    assert "team" not in worker["spec"]["selector"]["matchLabels"]
+    warren, sidecar = get_pod(worker)["containers"]
+    assert (sidecar, job["initContainers"], len(job["containers"])) == (extra, [extra], 1)
+    assert {"name": "REQUESTS_CA_BUNDLE", "value": "/etc/warren/secrets/company/a"} in warren["env"]
+    assert {"name": "HTTPS_PROXY", "valueFrom": {"secretKeyRef": secret}} in warren["env"]
+
+
+def test_rendered_probes_fail_without_a_process(tools: Tools, tmp_path: Path) -> None:
+    objects = render(tools, {}, "--values", PRODUCTION)
+    for name in ("worker", "jobs", "beat"):
+        for probe in ("livenessProbe", "readinessProbe"):
+            _python, *arguments = get_pod(objects[f"Deployment/warren-{name}"])["containers"][0][probe]["exec"][
+                "command"
+            ]
+            status, output = run_python({"WARREN_DATA_DIR": str(tmp_path)}, *arguments)
+            assert status == 1
+            assert f"No {name} process is running" in output
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("scaled_out", [False, True])
+def test_restore_with_the_maintenance_pods_settings(
+    tools: Tools, tmp_path: Path, scaled_out: bool, request: pytest.FixtureRequest
+) -> None:
+    values: dict[str, Any] = {"maintenance": True}
+    if scaled_out:
+        values |= {name: {"existingSecret": "all"} for name in ("secretKeys", "database", "redis")}
+        folder = tmp_path / "etc/warren/secrets/all"
+        folder.mkdir(parents=True)
+        (folder / "secret-keys").write_bytes(Fernet.generate_key())
+        (folder / "uri").write_text(request.getfixturevalue("postgres").create_database())
+        (folder / "url").write_text(f"redis+socket://{tmp_path}/stopped.sock")
+    objects = render(tools, values)
+    assert "Job/warren-migrate" not in objects
+    [running] = [one for one in objects.values() if one["kind"] == "Deployment" and one["spec"]["replicas"]]
+    assert "Probe" not in json.dumps(running)
+    assert ("persistentVolumeClaim" in get_pod(running)["volumes"][0]) is not scaled_out
+    given = {name: f"{tmp_path}{value}" if value[0] == "/" else value for name, value in environment(running).items()}
+    manage(given, "migrate")
+    manage(given, "user", "add", "earlier", "--service")
+    manage(given, "backup", str(tmp_path / "backup"))
+    manage(given, "user", "add", "later", "--service")
+    manage(given, "restore", "--replace", "-", stdin=(tmp_path / "backup").read_bytes())
+    users = manage(given, "user", "list")
+    assert ("earlier" in users, "later" in users) == (True, False)

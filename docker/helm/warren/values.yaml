@@ -1,8 +1,8 @@
 # See docs/kubernetes.md. All Secrets must exist in the release's namespace; the chart doesn't create any.
 
 image:
-  # Build docker/Dockerfile and push the image to your registry.
-  repository: warren
+  # Required. Build docker/Dockerfile and push the image to your registry.
+  repository: ""
   # Defaults to the chart's appVersion.
   tag: ""
   # Takes precedence over the tag.
@@ -65,7 +65,11 @@ redis:
 settings: {}
 # Settings from Secrets, mounted as files, such as WARREN_OIDC_CLIENT_SECRET: {name: oidc, key: client-secret}.
 # A setting that expects a path, such as WARREN_REDIS_CA_FILE, gets the path of the mounted key.
+# Other variables work too: REQUESTS_CA_BUNDLE gets a path, and HTTPS_PROXY gets the value.
 secretSettings: {}
+
+# Stops Warren and starts one idle pod with its data and settings, in which you can run `warren restore`.
+maintenance: false
 
 # The single pod.
 resources:
@@ -145,6 +149,9 @@ securityContext:
 # An existing service account. Warren doesn't use the Kubernetes API, so no token is mounted.
 serviceAccountName: ""
 priorityClassName: ""
+# Labels for every resource and pod.
+commonLabels: {}
+deploymentAnnotations: {}
 podAnnotations: {}
 podLabels: {}
 nodeSelector: {}
@@ -153,4 +160,8 @@ affinity: {}
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
+# For every pod. If the migration Job needs a sidecar, such as a database proxy, add it here with restartPolicy: Always.
+initContainers: []
+# For every pod except the migration Job's.
+sidecars: []
 fullnameOverride: ""

@@ -1,5 +1,6 @@
 {{/*
-Returns JSON with the environment variables (`env`) and the Secret keys to mount (`files`, by path).
+Returns JSON with the environment variables (`env`), the variables that come from Secrets (`secretEnv`), and the Secret
+keys to mount (`files`, by path).
 Arguments: `root`, and `prepares`, which is true for a pod that registers brokers and creates the administrator.
 Other pods don't get those credentials.
 */}}
@@ -37,10 +38,18 @@ Other pods don't get those credentials.
   {{- with $source.existingSecret }}{{ $_ := set $secrets $name (dict "name" . "key" $source.key) }}{{ end -}}
 {{- end -}}
 {{- $files := dict -}}
+{{- $secretEnv := dict -}}
 {{- range $name, $source := $secrets -}}
   {{- $path := printf "/etc/warren/secrets/%s/%s" $source.name $source.key -}}
-  {{- $_ := set $files $path $source -}}
-  {{- $_ := set (unset $env $name) (printf "%s_FILE" (trimSuffix "_FILE" $name)) $path -}}
+  {{- if hasPrefix "WARREN_" $name -}}
+    {{- $_ := set $files $path $source -}}
+    {{- $_ := set (unset $env $name) (printf "%s_FILE" (trimSuffix "_FILE" $name)) $path -}}
+  {{- else if regexMatch "(FILE|_BUNDLE)$|^PGSSL(ROOTCERT|CERT|KEY|CRL)$" $name -}}
+    {{- $_ := set $files $path $source -}}
+    {{- $_ := set $env $name $path -}}
+  {{- else -}}
+    {{- $_ := set $secretEnv $name $source -}}
+  {{- end -}}
 {{- end -}}
 
 {{- if and .prepares $values.brokers -}}
@@ -64,5 +73,5 @@ Other pods don't get those credentials.
   {{- $_ := set $env "WARREN_BROKER_CONFIG" (toJson $brokers) -}}
 {{- end -}}
 
-{{- dict "env" $env "files" $files | toJson -}}
+{{- dict "env" $env "secretEnv" $secretEnv "files" $files | toJson -}}
 {{- end -}}

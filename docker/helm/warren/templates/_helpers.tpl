@@ -14,6 +14,24 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/version: {{ .Values.image.tag | default .Chart.AppVersion | trunc 63 | trimAll "-_." | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
+{{- with .Values.commonLabels }}
+{{ toYaml . }}
+{{- end }}
+{{- end -}}
+
+{{/* Only the migration hook has the broker list, and Argo CD doesn't sync if nothing but a hook has changed. */}}
+{{- define "warren.deploymentAnnotations" -}}
+{{- merge (dict "checksum/brokers" (toJson .Values.brokers | sha256sum)) (.Values.deploymentAnnotations | default dict) | toYaml -}}
+{{- end -}}
+
+{{/* Existing releases, and values that describe a locally loaded image, may rely on the name `warren`. */}}
+{{- define "warren.image" -}}
+{{- $image := .Values.image -}}
+{{- if not (or $image.repository $image.tag $image.digest (eq $image.pullPolicy "Never") .Release.IsUpgrade) -}}
+{{- fail "Set image.repository. Warren has no published image, so build docker/Dockerfile and push it to your registry. If you loaded an image named warren into the nodes, use --set image.repository=warren." -}}
+{{- end -}}
+{{- $image.repository | default "warren" -}}
+{{- if $image.digest }}@{{ $image.digest }}{{ else }}:{{ $image.tag | default .Chart.AppVersion }}{{ end -}}
 {{- end -}}
 
 {{/* Not empty if each process has its own Deployment. */}}
@@ -54,6 +72,14 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- if $value }}{{ fail (printf "The chart sets %s. Use the value `%s` instead." $name $value) }}{{ end -}}
 {{- if and (hasKey $.Values.settings $name) (hasKey $.Values.secretSettings $name) -}}
 {{- fail (printf "%s is in both settings and secretSettings. Remove one." $name) -}}
+{{- end -}}
+{{- end -}}
+{{- range $name, $closest := include "warren.unknownSettings" . | fromJson -}}
+{{- if $closest }}{{ fail (printf "%s is not a Warren setting. Did you mean %s? To set the variable anyway, use extraEnv." $name $closest) }}{{ end -}}
+{{- end -}}
+{{- range $name, $_ := .Values.commonLabels -}}
+{{- if regexMatch "^(app.kubernetes.io/(name|instance|component|version|managed-by)|helm.sh/chart)$" $name -}}
+{{- fail (printf "The chart sets the label %s. Remove it from commonLabels." $name) -}}
 {{- end -}}
 {{- end -}}
 {{- $names := list -}}

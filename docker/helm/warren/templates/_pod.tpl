@@ -1,10 +1,11 @@
 {{/*
 A pod template. Arguments: `root`, `component`, `args`, `resources`, and optionally `annotations`.
-The component `all` is the single pod, which runs every process.
+The component `all` is the single pod, which runs every process. During maintenance, it runs none.
 */}}
 {{- define "warren.pod" -}}
 {{- $values := .root.Values -}}
-{{- $prepares := has .component (list "all" "migrate") -}}
+{{- $idle := and (eq .component "all") $values.maintenance -}}
+{{- $prepares := and (has .component (list "all" "migrate")) (not $idle) -}}
 {{- $environment := include "warren.environment" (dict "root" .root "prepares" $prepares) | fromJson -}}
 {{- $secrets := dict -}}
 {{- range $environment.files -}}
@@ -12,11 +13,7 @@ The component `all` is the single pod, which runs every process.
 {{- end -}}
 metadata:
   labels:
-    {{- include "warren.labels" .root | nindent 4 }}
-    app.kubernetes.io/component: {{ .component }}
-    {{- with $values.podLabels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- merge (dict "app.kubernetes.io/component" .component) ($values.podLabels | default dict) (include "warren.labels" .root | fromYaml) | toYaml | nindent 4 }}
   {{- with merge (dict) (.annotations | default dict) $values.podAnnotations }}
   annotations:
     {{- toYaml . | nindent 4 }}
@@ -45,15 +42,23 @@ spec:
   {{- end }}
   securityContext:
     {{- toYaml $values.podSecurityContext | nindent 4 }}
+  {{- if $idle }}
+  # As process 1, sleep ignores SIGTERM.
+  terminationGracePeriodSeconds: 1
+  {{- end }}
+  {{- with $values.initContainers }}
+  initContainers:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
   containers:
     - name: warren
-      {{- if $values.image.digest }}
-      image: {{ printf "%s@%s" $values.image.repository $values.image.digest | quote }}
-      {{- else }}
-      image: {{ printf "%s:%s" $values.image.repository ($values.image.tag | default .root.Chart.AppVersion) | quote }}
-      {{- end }}
+      image: {{ include "warren.image" .root | quote }}
       imagePullPolicy: {{ $values.image.pullPolicy }}
+      {{- if $idle }}
+      command: [sleep, infinity]
+      {{- else }}
       args: {{ toJson .args }}
+      {{- end }}
       {{- /* This policy copies the end of the log to the pod's status, so the log must have no generated password. */}}
       {{- if or (not $prepares) $values.adminPassword.existingSecret }}
       terminationMessagePolicy: FallbackToLogsOnError
@@ -63,10 +68,14 @@ spec:
         - name: {{ $name }}
           value: {{ quote $value }}
         {{- end }}
+        {{- range $name, $source := $environment.secretEnv }}
+        - name: {{ quote $name }}
+          valueFrom: {secretKeyRef: {{ toJson $source }}}
+        {{- end }}
         {{- with $values.extraEnv }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-      {{- if has .component (list "all" "web") }}
+      {{- if and (has .component (list "all" "web")) (not $idle) }}
       ports:
         - name: http
           containerPort: 8000
@@ -83,6 +92,17 @@ spec:
         failureThreshold: 6
       readinessProbe:
         httpGet: {path: /readyz, port: 8000}
+        periodSeconds: 10
+        timeoutSeconds: 8
+      {{- else if has .component (list "worker" "jobs" "beat") }}
+      # Passes while the process is waiting for the database or Redis, and while it is busy.
+      livenessProbe:
+        exec: {command: [python, -m, dashboard.install.probe, live, {{ .component }}]}
+        periodSeconds: 30
+        timeoutSeconds: 10
+        failureThreshold: 6
+      readinessProbe:
+        exec: {command: [python, -m, dashboard.install.probe, ready, {{ .component }}]}
         periodSeconds: 10
         timeoutSeconds: 8
       {{- end }}
@@ -107,9 +127,13 @@ spec:
         {{- with $values.extraVolumeMounts }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
+    {{- /* A sidecar would keep the Job from completing. */}}
+    {{- if and $values.sidecars (ne .component "migrate") }}
+    {{- toYaml $values.sidecars | nindent 4 }}
+    {{- end }}
   volumes:
     - name: data
-      {{- if eq .component "all" }}
+      {{- if not (include "warren.scaledOut" .root) }}
       persistentVolumeClaim:
         claimName: {{ $values.persistence.existingClaim | default (include "warren.fullname" .root) | quote }}
       {{- else }}

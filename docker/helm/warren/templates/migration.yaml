@@ -1,4 +1,4 @@
-{{- if include "warren.scaledOut" . }}
+{{- if and (include "warren.scaledOut" .) (not .Values.maintenance) }}
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -8,11 +8,12 @@ metadata:
   namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "warren.labels" $ | nindent 4 }}
+  annotations:
+    {{- include "warren.deploymentAnnotations" $ | nindent 4 }}
 spec:
-  replicas: {{ $process.replicas }}
+  replicas: {{ if $.Values.maintenance }}0{{ else }}{{ $process.replicas }}{{ end }}
   strategy:
     rollingUpdate: {maxUnavailable: 0, maxSurge: 1}
-  # Only the web process has a readiness probe. This delay lets the others start before an old pod stops.
   minReadySeconds: 15
   selector:
     matchLabels:
@@ -31,6 +32,10 @@ metadata:
     {{- include "warren.labels" $ | nindent 4 }}
 spec:
   maxUnavailable: 1
+  {{- if semverCompare ">=1.27.0-0" $.Capabilities.KubeVersion.Version }}
+  # Otherwise a Redis outage, which makes the workers unready, would block node drains.
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  {{- end }}
   selector:
     matchLabels:
       {{- include "warren.selector" $ | nindent 6 }}

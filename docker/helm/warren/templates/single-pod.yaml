@@ -1,6 +1,7 @@
 {{- include "warren.validate" . }}
-{{- if not (include "warren.scaledOut" .) }}
-{{- if not .Values.persistence.existingClaim }}
+{{- $scaledOut := include "warren.scaledOut" . }}
+{{- if or (not $scaledOut) .Values.maintenance }}
+{{- if not (or $scaledOut .Values.persistence.existingClaim) }}
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -30,6 +31,8 @@ metadata:
   namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "warren.labels" . | nindent 4 }}
+  annotations:
+    {{- include "warren.deploymentAnnotations" . | nindent 4 }}
 spec:
   replicas: 1
   # Only one pod can use the volume at a time.

@@ -1,0 +1,67 @@
+"""The production Compose file, as Docker Compose resolves it."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import pytest
+from cryptography.fernet import Fernet
+
+from dashboard.data_folder import BASE_DIR
+from dashboard.install.local_checks import check_settings
+from dashboard.settings_catalog import DOCUMENTED_VARIABLES
+from tests.install.separate_processes import run_python
+from tests.support import conda
+from tests.support.downloads import UnavailableError, skip_unavailable
+
+pytestmark = pytest.mark.slow
+REQUIRED = {
+    "WARREN_DOMAIN": "warren.example.org",
+    "WARREN_SECRET_KEYS": Fernet.generate_key().decode(),
+    "POSTGRES_PASSWORD": "secret",
+}
+FIXED = {f"WARREN_{name}" for name in ("HOST", "PORT", "HTTPS", "DATA_DIR", "STATIC_DIR", "URL", "TOKEN")}
+
+
+def resolve(folder: Path, variables: dict[str, str], source: str = ".env") -> dict[str, Any]:
+    try:
+        command = [str(conda.install("compose", "docker-compose") / "bin/docker-compose")]
+    except UnavailableError as error:
+        skip_unavailable(f"Docker Compose. {error}")
+    for file in (BASE_DIR / "docker").glob("compose*.yaml"):
+        shutil.copy(file, folder)
+    variables = REQUIRED | variables
+    if source != "shell":
+        (folder / source).write_text("".join(f"{name}={value}\n" for name, value in variables.items()))
+        command += ["--env-file", str(folder / source)] * (source != ".env")
+    command += ["--file", str(folder / "compose.production.yaml"), "config", "--format", "json"]
+    environment = {"HOME": str(folder)} | (variables if source == "shell" else {})
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stderr) == (0, "")
+    return json.loads(done.stdout)["services"]
+
+
+@pytest.mark.parametrize("source", [".env", "shell", "other.env"])
+def test_every_setting_reaches_the_containers(source: str, tmp_path: Path) -> None:
+    names = {*DOCUMENTED_VARIABLES, "WARREN_OIDC_CLIENT_SECRET_FILE"}
+    services = resolve(tmp_path, dict.fromkeys(names, "mine"), source)
+    for service in ("prepare", "web", "worker-2"):
+        assert {name for name in names if "mine" not in services[service]["environment"][name].split()} == FIXED
+
+
+def test_env_file_passes_other_variables_and_misspellings(tmp_path: Path) -> None:
+    variables = {"REQUESTS_CA_BUNDLE": "/ca.pem", "WARREN_REQUIRE_2FA": "viewer", "WARREN_IMAGE": "warren:next"}
+    environment = resolve(tmp_path, variables)["web"]["environment"]
+    assert environment["REQUESTS_CA_BUNDLE"] == "/ca.pem"
+    assert [finding.remedy for finding in check_settings(environment)] == ["Did you mean WARREN_REQUIRE_SECOND_FACTOR?"]
+
+
+def test_defaults(tmp_path: Path) -> None:
+    services = resolve(tmp_path, {})
+    assert services["jobs-2"]["healthcheck"]["test"][-3:] == ["dashboard.install.probe", "ready", "jobs"]
+    code = "from dashboard.settings import *; print(WARREN_HISTORY_HOURS, PUBLIC_URL, DATABASES['default']['HOST'])"
+    assert run_python(services["web"]["environment"], "-c", code) == (0, "48 https://warren.example.org postgres\n")
