@@ -34,7 +34,13 @@ def get_text(name: str, default: str = "") -> str:
 
 
 def get_bool(name: str, default: bool) -> bool:
-    return get_text(name, "1" if default else "0").lower() in {"1", "true", "yes", "on"}
+    value = get_text(name, "1" if default else "0").strip().lower()
+    if value in {"1", "true", "yes", "on"}:
+        return True
+    if value in {"0", "false", "no", "off", "f", "n", "none", "disable", "disabled", ""}:
+        return False
+    # Treating a typo as false would silently disable a control such as WARREN_HTTPS.
+    raise ImproperlyConfigured(f"{name} is {value!r}; it must be 1 or 0 (or true or false).")
 
 
 def get_int(name: str, default: int) -> int:

@@ -1,23 +1,17 @@
-"""Checks the settings, the data folder and the encryption keys."""
+"""Checks the settings and the data folder."""
 
 from __future__ import annotations
 
 import os
-import stat
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from cryptography.fernet import InvalidToken
 from django.conf import settings
 
-from brokers.alerts.models import Channel
-from brokers.registry.credentials import DecryptionError, decrypt_secrets, get_fernet
-from brokers.registry.models import Broker
 from dashboard import environment as env
 from dashboard.data_folder import DATABASE
 from dashboard.install.finding import Finding
 from dashboard.install.setting_names import find_misspelled_settings
-from dashboard.second_factor.keys import list_undecryptable_factors
 from dashboard.settings_catalog import VARIABLES
 
 
@@ -119,40 +113,3 @@ def check_data_folder() -> Finding:
             "Free up disk space, or keep less history (WARREN_HISTORY_HOURS and each broker's retention).",
         )
     return Finding("Data folder", f"{folder} is writable and has {free_mb:,} MiB free.")
-
-
-def check_encryption_keys() -> Finding:
-    """Check that the encryption keys can decrypt all stored credentials.
-
-    Also check that other users of this machine can't read the key file. Raises DatabaseError.
-    """
-    lost = [
-        broker.name
-        for broker in Broker.objects.exclude(sealed=b"").order_by("name")
-        if not _can_decrypt_credentials(broker)
-    ]
-    for channel in Channel.objects.order_by("name"):
-        try:
-            get_fernet().decrypt(bytes(channel.sealed))
-        except InvalidToken:
-            lost.append(f"the channel {channel.name}")
-    lost += list_undecryptable_factors()
-    if lost:
-        return Finding(
-            "Keys",
-            f"No key decrypts the credentials of {', '.join(lost)}.",
-            "Add the old key to the end of the key list (WARREN_SECRET_KEYS, or the secret-keys file in the data "
-            "folder), or enter the credentials again.",
-        )
-    path = Path(settings.WARREN_DATA_DIR) / "secret-keys"
-    if not env.get_text("WARREN_SECRET_KEYS") and path.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO):
-        return Finding("Keys", f"Other users of this machine can read {path}.", f"chmod 600 {path}")
-    return Finding("Keys", "All stored credentials can be decrypted.")
-
-
-def _can_decrypt_credentials(broker: Broker) -> bool:
-    try:
-        decrypt_secrets(broker)
-    except DecryptionError:
-        return False
-    return True

@@ -88,10 +88,11 @@ CHECKS = (
     ),
     # Old processes keep running on the new schema during a rolling upgrade.
     Check("version", "service_checks.check_for_newer_schema", Stage.DOCTOR, warns=_SETUP, needs=_TABLES),
+    Check("keys", "key_check.check_key_matches_database", _SETUP, needs=_TABLES),
     Check(
         "keys",
-        "key_check.check_key_matches_database",
-        _SETUP | Stage.PROBES,
+        "service_checks.check_keys_still_match",
+        Stage.PROBES,
         needs=_TABLES,
         public=("The encryption key matches the database.", "The encryption key is wrong. See Warren's log."),
     ),

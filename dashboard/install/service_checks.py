@@ -12,6 +12,8 @@ from brokers.collect.models import PollState
 from dashboard.audit_log.forwarding import get_forwarding_status
 from dashboard.data_folder import COMMAND
 from dashboard.install.finding import Finding
+from dashboard.keys.fingerprints import list_own_fingerprints
+from dashboard.keys.required import WrongKeysError, load_required_keys, verify_data_is_readable
 from dashboard.postgresql import is_behind_connection_pooler
 from dashboard.supervisor.start_checks import STORAGE_REMEDY, describe_database_settings
 
@@ -63,6 +65,19 @@ def check_for_newer_schema() -> Iterator[Finding]:
             f"A newer version of Warren has migrated {named} ({'.'.join(unknown[-1])}).",
             "Upgrade this installation to the same version.",
         )
+
+
+def check_keys_still_match() -> Finding:
+    """Check that a running process can still read the database's secrets.
+
+    Unlike the startup check, this ignores other processes, so that one with a wrong key can't stop the healthy ones.
+    """
+    try:
+        if not load_required_keys() <= {*list_own_fingerprints()}:
+            verify_data_is_readable()
+    except WrongKeysError as error:
+        return Finding("Keys", error.sentence, error.remedy)
+    return Finding("Keys", "The key list matches the database.")
 
 
 def check_clock() -> Finding:

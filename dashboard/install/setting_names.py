@@ -7,18 +7,15 @@ from difflib import get_close_matches
 
 from dashboard.environment import FILE_SUFFIX
 from dashboard.install.finding import Finding
-from dashboard.json_logs import PROCESS_VARIABLE
 from dashboard.settings_catalog import VARIABLES
 
 _PREFIX = "WARREN_"
-# Variables of the supervisor and the Makefile.
-_INTERNAL = {PROCESS_VARIABLE, "WARREN_EXTRAS"}
 
 
 def find_misspelled_settings(names: Iterable[str]) -> Iterator[Finding]:
     # The common prefix would make all names look alike.
     known = [name.removeprefix(_PREFIX) for name in VARIABLES]
-    for name in sorted({*names} - VARIABLES - _INTERNAL):
+    for name in sorted({*names} - VARIABLES):
         if name.startswith(("WARREN_TEST_", "WARREN_BENCH_")):
             continue
         prefix, _, rest = name.upper().replace("-", "_").partition("_")
@@ -30,6 +27,6 @@ def find_misspelled_settings(names: Iterable[str]) -> Iterator[Finding]:
         candidates = [*known]
         if rest.endswith(FILE_SUFFIX):
             candidates += [other + FILE_SUFFIX for other in known if not other.endswith((FILE_SUFFIX, "_DIR"))]
-        closest = get_close_matches(rest, candidates, 1, cutoff=0.55)
+        closest = get_close_matches(rest.replace("DB_", "DATABASE_"), candidates, 1, cutoff=0.55)
         remedy = f"Did you mean {_PREFIX}{closest[0]}?" if closest else "See Settings in the manual."
         yield Finding("Settings", f"{name} is not a Warren setting and has no effect.", remedy)

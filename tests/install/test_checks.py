@@ -46,9 +46,7 @@ def test_misspelled_setting_gets_the_closest_name(name: str, closest: str) -> No
 
 
 def test_other_variables_are_not_reported() -> None:
-    names = (
-        "WARREN_SERVICE_HOST WARREN_WEB_PORT_80_TCP_ADDR WARREN_SECRET_KEYS_FILE WARREN_TEST_X WARREN_PROCESS DB_HOST"
-    )
+    names = "WARREN_SERVICE_HOST WARREN_WEB_PORT_80_TCP_ADDR WARREN_SECRET_KEYS_FILE WARREN_TEST_X DB_HOST"
     variables = dict.fromkeys(names.split(), "1") | {"WARREN_REDIS_PORT": "tcp://redis:6379", "WARREN_DOMAIN": ""}
     assert [finding.remedy for finding in check_settings(variables)] == [""]
 

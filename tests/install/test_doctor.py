@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from brokers.registry.models import Broker
-from dashboard.install import local_checks, process_health
+from dashboard.install import key_check, local_checks, process_health
 from dashboard.settings_catalog import VARIABLES
 from tests.support.dashboard_server import DashboardServer
 from tests.support.waiting import wait_until
@@ -88,9 +88,9 @@ def test_settings_catalog_matches_the_variables_in_code() -> None:
 def test_doctor_reports_problems_with_encryption_keys(settings: Any, tmp_path: Path) -> None:
     settings.WARREN_DATA_DIR = tmp_path
     (tmp_path / "secret-keys").touch(mode=0o644)
-    assert "Other users of this machine can read" in local_checks.check_encryption_keys().sentence
+    assert "Other users of this machine can read" in key_check.check_encryption_keys().sentence
     Broker.objects.create(name="depot", management_url="http://127.0.0.1:1", sealed=b"under another key")
-    assert local_checks.check_encryption_keys().sentence == "No key decrypts the credentials of depot."
+    assert "depot" in key_check.check_encryption_keys().sentence
 
 
 def test_doctor_reports_malformed_hosts_and_origins(settings: Any) -> None:
