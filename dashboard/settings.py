@@ -145,6 +145,7 @@ INSTALLED_APPS = [
     "dashboard.accounts",
     "dashboard.annotations",
     "dashboard.audit_log",
+    "dashboard.backup",
     "dashboard.confirmations",
     "dashboard.keys",
     "dashboard.second_factor",

@@ -35,16 +35,15 @@ class LastAdministratorError(ActionRefusedError):
     """The change would remove the last administrator of all brokers."""
 
 
+def get_local_administrators() -> QuerySet[User]:
+    """Return the global administrators who can sign in with a password."""
+    grants = Grant.objects.filter(role=Role.ADMINISTRATOR, broker=None, vhost_pattern="")
+    users = User.objects.filter(pk__in=grants.values("user"), is_active=True, kind=User.Kind.LOCAL)
+    return users.exclude(password__startswith=UNUSABLE_PASSWORD_PREFIX)
+
+
 def count_local_administrators() -> int:
-    """Return the number of global administrators who can sign in with a password."""
-    return (
-        Grant.objects.filter(role=Role.ADMINISTRATOR, broker=None, vhost_pattern="")
-        .filter(user__is_active=True, user__kind=User.Kind.LOCAL)
-        .exclude(user__password__startswith=UNUSABLE_PASSWORD_PREFIX)
-        .values("user_id")
-        .distinct()
-        .count()
-    )
+    return get_local_administrators().count()
 
 
 def list_users_with_second_factor_status() -> QuerySet[User]:

@@ -7,11 +7,13 @@ import shutil
 import tempfile
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO
 
 from django.conf import settings
 from django.db import DEFAULT_DB_ALIAS, connections, transaction
+from django.db.migrations.recorder import MigrationRecorder
 
 from dashboard.backup import contents, rows
 from dashboard.backup.contents import BackupError
@@ -22,32 +24,43 @@ from dashboard.backup.databases import (
     find_unknown_migrations,
     open_temporary_connection,
 )
+from dashboard.keys.registry import KeyUsage, read_key_usage
+from dashboard.keys.required import ADD_KEY
 
 _ALIAS = "backup"
 
 
-def write_backup_file(path: Path) -> dict[str, int]:
-    """Write a backup atomically, and return the row count of each table.
+@dataclass(frozen=True, slots=True)
+class BackupOutcome:
+    """The row count of each table in a backup, and the keys that it needs."""
+
+    counts: dict[str, int]
+    usage: KeyUsage
+
+
+def write_backup_file(path: Path, *, allow_unreadable: bool = False) -> BackupOutcome:
+    """Write and verify a backup, then give it its final name.
 
     Raises BackupError if `path` exists and is not a backup.
     """
     if path.exists() and not (path.is_file() and contents.is_backup(path)):
         raise BackupError(f"{path} already exists and is not a backup. Choose another file.")
     with create_temp_file_next_to(path) as part:
-        counts = _copy_database_to_file(part)
+        outcome = _copy_database_to_file(part, allow_unreadable=allow_unreadable)
         with part.open("rb") as file:
             os.fsync(file.fileno())
         part.replace(path)
-    return counts
+    return outcome
 
 
-def write_backup_stream(stream: BinaryIO) -> dict[str, int]:
+def write_backup_stream(stream: BinaryIO, *, allow_unreadable: bool = False) -> BackupOutcome:
     """Write a backup to a stream, using a temporary file in the data folder."""
     with create_temp_file_in_data_folder() as part:
-        counts = _copy_database_to_file(part)
+        outcome = _copy_database_to_file(part, allow_unreadable=allow_unreadable)
         with part.open("rb") as file:
             shutil.copyfileobj(file, stream)
-    return counts
+        stream.flush()
+    return outcome
 
 
 def create_temp_file_in_data_folder() -> AbstractContextManager[Path]:
@@ -68,7 +81,7 @@ def create_temp_file_next_to(path: Path) -> Iterator[Path]:
         Path(name).unlink(missing_ok=True)
 
 
-def _copy_database_to_file(part: Path) -> dict[str, int]:
+def _copy_database_to_file(part: Path, *, allow_unreadable: bool = False) -> BackupOutcome:
     source = connections[DEFAULT_DB_ALIAS]
     where = describe_database(source)
     if find_unknown_migrations(source):
@@ -82,8 +95,17 @@ def _copy_database_to_file(part: Path) -> dict[str, int]:
         begin_consistent_read(source),
     ):
         models = rows.get_models_from_applied_migrations(source)
-        rows.create_tables(models, target, like=source)
+        rows.create_tables(models, target, MigrationRecorder(source).applied_migrations())
         with transaction.atomic(using=_ALIAS):
             counts = rows.copy_tables(rows.select_models_to_back_up(models), DEFAULT_DB_ALIAS, _ALIAS)
-    contents.finalize_backup(part)
-    return counts
+        usage = read_key_usage(_ALIAS)
+    if usage.unreadable and not allow_unreadable:
+        raise BackupError(
+            f"The backup was not written, because it wouldn't restore with these keys. {usage.describe_unreadable()} "
+            f"{ADD_KEY} To back up without the key, add `--allow-unreadable`."
+        )
+    contents.finalize_backup(part, sorted(usage.keys))
+    written = contents.verify_backup(part).tables
+    if wrong := sorted(name for name, count in counts.items() if written[name].rows != count):
+        raise BackupError(f"The backup was not written: the file lacks rows of {', '.join(wrong)}. Check the disk.")
+    return BackupOutcome(counts, usage)

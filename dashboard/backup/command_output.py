@@ -12,6 +12,10 @@ from django.db import DatabaseError
 
 from dashboard.backup.archived_messages import KeptMessages
 from dashboard.backup.contents import BackupError
+from dashboard.backup.replacement import Replacement
+from dashboard.cli.output import escape_multiline_text
+from dashboard.keys.fingerprints import describe_keys, list_own_fingerprints
+from dashboard.keys.required import WrongKeysError
 from dashboard.supervisor.start_checks import CannotStartError
 
 
@@ -25,7 +29,7 @@ def convert_to_command_error(what: str) -> Iterator[None]:
     signal.signal(signal.SIGTERM, _raise_keyboard_interrupt)
     try:
         yield
-    except (BackupError, CannotStartError) as error:
+    except (BackupError, CannotStartError, WrongKeysError) as error:
         raise CommandError(str(error)) from error
     except KeyboardInterrupt:
         raise CommandError(f"{what}: the command was interrupted.") from None
@@ -44,7 +48,32 @@ def format_row_counts(counts: Mapping[str, int]) -> str:
     return "\n".join([*lines, f"  {'all rows':<{width}} {sum(counts.values()):>12,}"])
 
 
-def describe_kept_messages(kept: KeptMessages) -> str:
+def describe_replacement(done: Replacement, *, list_returned: bool = True) -> str:
+    """Describe the copied rows, what was kept from the replaced database, and how access changed."""
+    lines, access = [format_row_counts(done.counts)], done.access
+    if done.kept.count:
+        lines.append(_describe_kept_messages(done.kept))
+    if count := done.kept_audit_entries:
+        lines.append(
+            f"Kept {count:,} audit {'entry' if count == 1 else 'entries'} that only the replaced database had."
+        )
+    for title, items in (
+        ("Still revoked", access.still_revoked),
+        ("Access that only the replaced database had, now removed", access.removed),
+        ("Kept as administrators, because no other one could sign in", access.kept_administrators),
+        ("Access that returns (revoke what is no longer wanted)", access.returned if list_returned else []),
+    ):
+        if items:
+            lines += [f"{title}:", *(f"  {item}" for item in items)]
+    if not access.has_administrator:
+        lines.append("No administrator can sign in with a password. Run `user add NAME --role administrator`.")
+    lines += done.discarded
+    if old := done.keys - {list_own_fingerprints()[0]}:
+        lines.append(f"The data needs {describe_keys(old)}. Run `rotate_keys` before you remove an old key.")
+    return escape_multiline_text("\n".join(lines))
+
+
+def _describe_kept_messages(kept: KeptMessages) -> str:
     """Describe the archived messages that were kept when `--replace` replaced the database."""
     text = f"Kept {kept.count:,} archived message{'s' * (kept.count != 1)} that only the replaced database had."
     if kept.brokers:

@@ -32,16 +32,20 @@ class TableSummary(msgspec.Struct, frozen=True):
 
 
 class BackupManifest(msgspec.Struct, frozen=True):
-    """The summary of each table in a backup, and when the backup was taken (Unix milliseconds)."""
+    """The summary of each table in a backup, and when the backup was taken (Unix milliseconds).
+
+    `keys` has the fingerprints of the keys that the backup needs. Earlier releases didn't record them.
+    """
 
     taken_ms: int
     tables: dict[str, TableSummary]
+    keys: list[str] = []
 
 
-def finalize_backup(path: Path) -> None:
+def finalize_backup(path: Path, keys: list[str]) -> None:
     """Write the row counts and checksums into a backup file, then mark the backup as complete."""
     with closing(sqlite3.connect(path)) as file:
-        text = msgspec.json.encode(BackupManifest(clock.now_ms(), _summarize_tables(file))).decode()
+        text = msgspec.json.encode(BackupManifest(clock.now_ms(), _summarize_tables(file), keys)).decode()
         file.execute(f"CREATE TABLE {_LIST} (contents TEXT NOT NULL)")
         file.execute(f"INSERT INTO {_LIST} VALUES (?)", [text])  # noqa: S608 - a name of our own
         file.commit()

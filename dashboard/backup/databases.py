@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from django.apps import apps
-from django.db import DEFAULT_DB_ALIAS, OperationalError, connections, transaction
+from django.db import DEFAULT_DB_ALIAS, DatabaseError, OperationalError, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.migrations.loader import MigrationLoader
 from django.db.utils import ConnectionHandler
@@ -18,7 +18,7 @@ from dashboard.backup.contents import BackupError, build_read_only_uri
 from dashboard.postgresql import is_behind_connection_pooler
 
 # Their tables describe one database, so they are neither backed up nor replaced.
-_LOCAL_APPS = frozenset({"keys"})
+_LOCAL_APPS = frozenset({"backup", "keys"})
 _SQLITE = "django.db.backends.sqlite3"
 # An incomplete file is discarded anyway, so its journal doesn't need to survive a crash.
 _NEW_FILE = "PRAGMA journal_mode=MEMORY; PRAGMA synchronous=OFF"
@@ -39,6 +39,23 @@ def open_temporary_connection(alias: str, settings: Mapping[str, Any]) -> Iterat
     finally:
         connections[alias].close()
         del connections[alias]
+
+
+@contextmanager
+def switch_default_database(settings: Mapping[str, Any]) -> Iterator[None]:
+    """Close Warren's database, and send the current thread's queries to another one during the block."""
+    previous = connections[DEFAULT_DB_ALIAS]
+    previous.close()
+    try:
+        with open_temporary_connection(DEFAULT_DB_ALIAS, settings):
+            yield
+    finally:
+        connections[DEFAULT_DB_ALIAS] = previous
+
+
+def is_corruption(error: DatabaseError) -> bool:
+    """Return whether SQLite failed because its file is damaged."""
+    return getattr(error.__cause__, "sqlite_errorname", "").startswith(("SQLITE_CORRUPT", "SQLITE_NOTADB"))
 
 
 def build_writable_sqlite_settings(path: Path) -> dict[str, Any]:
@@ -97,6 +114,10 @@ def require_exclusive_access(connection: BaseDatabaseWrapper) -> None:
                 cursor.execute("PRAGMA journal_mode=DELETE")
         except OperationalError as error:
             raise BackupError(_describe_database_in_use(connection, "another process")) from error
+        except DatabaseError as error:
+            # No other process can use a file that SQLite can't open.
+            if not is_corruption(error):
+                raise
         return
     end = clock.monotonic() + _LEAVING_S
     while (others := _count_other_connections(connection))[0] and clock.monotonic() < end:
@@ -127,7 +148,7 @@ def find_unknown_migrations(connection: BaseDatabaseWrapper) -> list[str]:
     If there are any, a newer version has migrated the database.
     """
     loader = MigrationLoader(connection)
-    own = get_backup_app_labels()
+    own = get_backup_app_labels() | _LOCAL_APPS
     unknown = [key for key in loader.applied_migrations if key[0] in own and key not in loader.graph.nodes]
     return sorted(".".join(key) for key in unknown)
 

@@ -5,15 +5,13 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from dataclasses import asdict, dataclass
 from importlib.util import find_spec
 from pathlib import Path
 from typing import BinaryIO
 
 import dj_database_url
-from cryptography.fernet import InvalidToken
-from django.apps import apps
 from django.conf import settings
 from django.core.management import call_command
 from django.db import DEFAULT_DB_ALIAS, connections, transaction
@@ -22,18 +20,16 @@ from django.db.migrations.executor import MigrationExecutor
 
 from brokers import clock
 from brokers.alerts.channels.services import requeue_undelivered_alerts
-from brokers.alerts.models import Channel, Notification
+from brokers.alerts.models import Notification
 from brokers.clock import HOUR_MS
 from brokers.jobs.models import Job, JobRequest, JobState
-from brokers.registry.credentials import get_fernet
-from brokers.registry.models import Broker
-from dashboard.accounts.audit import act, get_command_line_actor
+from dashboard.accounts.audit import ActionOutcome, act, get_command_line_actor, redact_secrets
+from dashboard.accounts.models import AuditEntry
 from dashboard.backup import contents, rows
-from dashboard.backup.archived_messages import ArchiveMerge, KeptMessages, count_archived_messages
+from dashboard.backup.archived_messages import count_archived_messages
 from dashboard.backup.backup_writer import create_temp_file_in_data_folder
 from dashboard.backup.contents import BackupError
 from dashboard.backup.databases import (
-    begin_consistent_read,
     build_read_only_sqlite_settings,
     build_writable_sqlite_settings,
     describe_database,
@@ -41,12 +37,18 @@ from dashboard.backup.databases import (
     is_same_database,
     open_temporary_connection,
     require_exclusive_access,
+    switch_default_database,
 )
+from dashboard.backup.models import RolledBackAccess
+from dashboard.backup.rebuild import Rebuild, find_reason_to_rebuild, rebuild_database
+from dashboard.backup.replacement import Replacement, replace_all_rows
 from dashboard.install.preparation import list_unapplied_migrations
-from dashboard.second_factor.keys import list_undecryptable_factors
+from dashboard.keys.fingerprints import describe_keys
+from dashboard.keys.registry import read_key_usage
+from dashboard.keys.required import ADD_KEY, verify_data_is_readable
 from dashboard.supervisor.start_checks import lock_data_folder
 
-_ALIAS = "other"
+_ALIAS, _SOURCE = "other", "source"
 _OLD_NEWS_MS = HOUR_MS
 _PAUSED = (
     "Paused because the job was running when the backup was taken. It may have continued after the backup, so check "
@@ -56,63 +58,98 @@ _PAUSED = (
 
 @dataclass(frozen=True, slots=True)
 class RestoreOutcome:
-    """The result of restoring a backup.
+    """The result of restoring a backup. `paused` is the number of unfinished jobs that the restore paused."""
 
-    - `counts` is the number of restored rows in each table.
-    - `paused` is the number of unfinished jobs that the restore paused.
-    - `locked` lists the objects, such as brokers, whose stored credentials can't be decrypted.
-    - `possibly_sent` is the number of archived messages that may have been sent since the backup.
-    """
-
-    counts: dict[str, int]
+    replacement: Replacement
     paused: int
-    locked: list[str]
-    kept: KeptMessages
-    possibly_sent: int
+    rebuild: Rebuild
 
 
-@dataclass(frozen=True, slots=True)
-class MoveOutcome:
-    """The result of moving to another database: the row counts and the preserved archived messages."""
-
-    counts: dict[str, int]
-    kept: KeptMessages
-
-
-def restore_backup_from_stream(stream: BinaryIO, *, replace: bool) -> RestoreOutcome:
+def restore_backup_from_stream(stream: BinaryIO, **options: bool) -> RestoreOutcome:
     """Restore a backup from a stream, using a temporary file in the data folder. Raises BackupError."""
     with create_temp_file_in_data_folder() as part:
         with part.open("wb") as file:
             shutil.copyfileobj(stream, file)
-        return restore_backup_from_file(part, replace=replace)
+        return restore_backup_from_file(part, **options)
 
 
-def restore_backup_from_file(path: Path, *, replace: bool) -> RestoreOutcome:
-    """Restore a backup file into Warren's database.
+def restore_backup_from_file(
+    path: Path,
+    *,
+    replace: bool,
+    discard_unreadable: bool = False,
+    undo_revocations: bool = False,
+    ignore_damage: bool = False,
+) -> RestoreOutcome:
+    """Restore a backup file into Warren's database. The options are the flags of the `restore` command.
 
-    If `replace` is true, existing data is deleted first, except for archived messages. If the backup can't be restored,
-    BackupError is raised and no data is changed.
+    If the backup can't be restored, BackupError is raised and no data is changed.
     """
-    taken_ms = contents.verify_backup(path).taken_ms
+    manifest = contents.verify_backup(path)
     with _prevent_warren_from_starting(), _open_and_migrate_backup(path):
-        _prepare_target_database(connections[DEFAULT_DB_ALIAS], replace=replace)
-        with transaction.atomic():
-            counts, archive = _replace_all_rows(_ALIAS, DEFAULT_DB_ALIAS)
-            possibly_sent = archive.mark_messages_as_possibly_sent()
-            kept = archive.restore_messages_from_temp_table()
+        if not discard_unreadable:
+            _require_keys_of_backup(manifest)
+        with _prepare_for_restore(replace=replace, ignore_damage=ignore_damage) as rebuild, transaction.atomic():
+            replacement = replace_all_rows(
+                _ALIAS,
+                is_backup=True,
+                keep_revocations=not undo_revocations,
+                discard_unreadable=discard_unreadable,
+                lost=rebuild.lost,
+            )
             under_way = Job.objects.filter(state__in=[JobState.QUEUED, JobState.RUNNING])
             paused = under_way.update(
                 state=JobState.PAUSED, asked=JobRequest.NOTHING, claim="", claimed_until_ms=0, sentence=_PAUSED
             )
             _discard_overdue_notifications()
-    with act(
-        get_command_line_actor(), "backup.restore", needs=None, intent={"taken_ms": taken_ms, "replace": replace}
-    ) as done:
-        done.sentence = (
-            f"Restored {sum(counts.values())} rows. Archived messages: {kept.count} kept, {possibly_sent} marked as "
-            "possibly already sent."
+            _audit_restore(
+                replacement,
+                taken_ms=manifest.taken_ms,
+                replace=replace,
+                undo_revocations=undo_revocations,
+                unreadable_tables=rebuild.lost_tables,
+            )
+    return RestoreOutcome(replacement, paused, rebuild)
+
+
+def _require_keys_of_backup(manifest: contents.BackupManifest) -> None:
+    usage = read_key_usage(_ALIAS)
+    if usage.unreadable:
+        needed = describe_keys(set(manifest.keys) - usage.keys) or "a key that is not in the key list"
+        raise BackupError(
+            f"The backup needs {needed}. {usage.describe_unreadable()} Nothing was changed. {ADD_KEY} If the key is "
+            "lost, add `--discard-unreadable` to restore without these secrets."
         )
-    return RestoreOutcome(counts, paused, _list_undecryptable_credentials(), kept, possibly_sent)
+
+
+def _prepare_for_restore(*, replace: bool, ignore_damage: bool) -> AbstractContextManager[Rebuild]:
+    here = connections[DEFAULT_DB_ALIAS]
+    reason = find_reason_to_rebuild()
+    if replace and (reason or ignore_damage):
+        return rebuild_database(ignore_damage=ignore_damage)
+    if reason:
+        raise BackupError(f"Nothing was changed: {describe_database(here)} {reason}. Use `--replace` to replace it.")
+    _prepare_target_database(here, replace=replace)
+    return nullcontext(Rebuild(lost=[]))
+
+
+def _audit_restore(done: Replacement, **details: object) -> None:
+    """Write the audit entry in the restore's transaction, which `act` doesn't allow."""
+    actor = get_command_line_actor()
+    AuditEntry.objects.create(
+        pk=done.next_audit_id,
+        who=actor.who,
+        via=actor.via.value,
+        action="backup.restore",
+        intent=redact_secrets({**details, "discarded": done.discarded, "access": asdict(done.access)}),
+        outcome=ActionOutcome.DONE.value,
+        finished_at=clock.now(),
+        sentence=(
+            f"Restored {sum(done.counts.values())} rows. Archived messages: {done.kept.count} kept, "
+            f"{done.possibly_sent} marked as possibly already sent. Audit entries: {done.kept_audit_entries} kept."
+        ),
+    )
+    rows.advance_sequences([AuditEntry], connections[DEFAULT_DB_ALIAS])
 
 
 def _discard_overdue_notifications() -> None:
@@ -123,10 +160,10 @@ def _discard_overdue_notifications() -> None:
         requeue_undelivered_alerts(channel_id)
 
 
-def move_to_postgresql(url: str, *, replace: bool) -> MoveOutcome:
+def move_to_postgresql(url: str, *, replace: bool) -> Replacement:
     """Copy all of Warren's data to the PostgreSQL database at `url`.
 
-    Raises BackupError on failure. No rows are copied in that case, but empty tables may have been created.
+    Raises BackupError or WrongKeysError. No rows are copied in that case, but empty tables may have been created.
     """
     if not url.startswith(("postgres://", "postgresql://")):
         raise BackupError("Enter a PostgreSQL URL, such as postgres://user:password@host/name.")
@@ -139,15 +176,27 @@ def move_to_postgresql(url: str, *, replace: bool) -> MoveOutcome:
     with _prevent_warren_from_starting(), open_temporary_connection(_ALIAS, target_settings) as target:
         if list_unapplied_migrations():
             raise BackupError("The current database has an older schema. Run `migrate` first, or start Warren once.")
+        if find_unknown_migrations(connections[DEFAULT_DB_ALIAS]):
+            raise BackupError("The current database is from a newer version of Warren. Move it with that version.")
+        verify_data_is_readable()
         if is_same_database(connections[DEFAULT_DB_ALIAS], target):
             raise BackupError("Warren already uses that database.")
         _prepare_target_database(target, replace=replace)
         # Write the audit entry before copying, so that both databases have it.
         with act(get_command_line_actor(), "backup.move", needs=None, intent={"to": describe_database(target)}) as done:
             done.sentence = "Started copying the database."
-        with transaction.atomic(using=_ALIAS):
-            counts, archive = _replace_all_rows(DEFAULT_DB_ALIAS, _ALIAS)
-            return MoveOutcome(counts, archive.restore_messages_from_temp_table())
+        target.close()
+        source_settings = connections[DEFAULT_DB_ALIAS].settings_dict
+        with (
+            switch_default_database(target_settings),
+            open_temporary_connection(_SOURCE, source_settings),
+            transaction.atomic(),
+        ):
+            moved = replace_all_rows(_SOURCE, is_backup=False)
+            if not moved.access.knows_revocations:
+                rolled_back = RolledBackAccess.objects.using(_SOURCE).values("at", "item")
+                rows.insert_rows(RolledBackAccess, [dict(row) for row in rolled_back])
+            return moved
 
 
 @contextmanager
@@ -164,22 +213,6 @@ def _prevent_warren_from_starting() -> Iterator[None]:
     finally:
         here.close()  # The next connection gets the default settings again.
         os.close(lock)
-
-
-def _replace_all_rows(source: str, target: str) -> tuple[dict[str, int], ArchiveMerge]:
-    """Replace all rows of the `target` database with the rows of the `source` database.
-
-    Call this inside a transaction. The target's archived messages are set aside rather than deleted. Before committing,
-    put them back by calling `restore_messages_from_temp_table` on the returned `ArchiveMerge`.
-    """
-    models = rows.select_models_to_back_up(apps.get_models())
-    archive = ArchiveMerge(source, target)
-    archive.copy_messages_to_temp_table()
-    rows.clear_tables(models, connections[target])
-    # Check again: a process that connects from now on waits for the tables, but an earlier one would use stale data.
-    require_exclusive_access(connections[target])
-    with begin_consistent_read(connections[source]):
-        return rows.copy_tables(models, source, target), archive
 
 
 def _prepare_target_database(target: BaseDatabaseWrapper, *, replace: bool) -> None:
@@ -221,15 +254,3 @@ def _open_and_migrate_backup(path: Path) -> Iterator[None]:
             executor = MigrationExecutor(file)
             executor.migrate(executor.loader.graph.leaf_nodes())
             yield
-
-
-def _list_undecryptable_credentials() -> list[str]:
-    keys, names = get_fernet(), []
-    for word, model in (("broker", Broker), ("channel", Channel)):
-        for name, sealed in model.objects.exclude(sealed=b"").order_by("name").values_list("name", "sealed"):
-            try:
-                keys.decrypt(bytes(sealed))
-            except InvalidToken:
-                names.append(f"the {word} {name}")
-    names += list_undecryptable_factors()
-    return names

@@ -9,7 +9,7 @@ from itertools import islice
 from typing import Any
 
 from django.core.management.color import no_style
-from django.db import DataError, connections
+from django.db import DEFAULT_DB_ALIAS, DataError, connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.migrations.loader import MigrationLoader
 from django.db.migrations.recorder import MigrationRecorder
@@ -36,18 +36,17 @@ def select_models_to_back_up(models: Iterable[type[Model]]) -> list[type[Model]]
     return [model for model in models if model._meta.app_label in labels]
 
 
-def create_tables(models: Iterable[type[Model]], connection: BaseDatabaseWrapper, like: BaseDatabaseWrapper) -> None:
-    """Create the models' tables in a new SQLite file.
-
-    The migration history is copied from `like`, the connection to the original database.
-    """
+def create_tables(
+    models: Iterable[type[Model]], connection: BaseDatabaseWrapper, migrations: Iterable[tuple[str, str]]
+) -> None:
+    """Create the models' tables in an empty database, and record `migrations` as applied."""
     with connection.schema_editor() as editor:
         for model in models:
             if model._meta.can_migrate(connection):
                 editor.create_model(model)
     recorder = MigrationRecorder(connection)
     recorder.ensure_schema()
-    for migration in MigrationRecorder(like).applied_migrations():
+    for migration in migrations:
         recorder.record_applied(*migration)
 
 
@@ -78,24 +77,55 @@ def copy_tables(models: Sequence[type[Model]], source: str, target: str) -> dict
     """
     goal = connections[target]
     counts = {model._meta.db_table: _copy_table(model, source, goal) for model in models}
-    with goal.cursor() as cursor:
-        for statement in goal.ops.sequence_reset_sql(no_style(), models):
-            cursor.execute(statement)
+    advance_sequences(models, goal)
     return counts
+
+
+def advance_sequences(models: Iterable[type[Model]], connection: BaseDatabaseWrapper) -> None:
+    """Make new IDs continue after the existing rows. SQLite does this by itself.
+
+    A sequence is never set back, because PostgreSQL wouldn't undo that if the transaction failed.
+    """
+    if connection.vendor != "postgresql":
+        return
+    with connection.cursor() as cursor:
+        for model in models:
+            if field := model._meta.auto_field:
+                table = connection.ops.quote_name(model._meta.db_table)
+                highest = f"SELECT max({field.column}) FROM {table}"  # noqa: S608 - names of our own
+                cursor.execute(
+                    f"SELECT setval(seq::regclass, greatest(pg_sequence_last_value(seq::regclass), ({highest}))) "  # noqa: S608
+                    "FROM pg_get_serial_sequence(%s, %s) AS seq",
+                    [table, field.column],
+                )
+
+
+def insert_rows(model: type[Model], values: Sequence[dict[str, Any]]) -> None:
+    """Insert rows as `QuerySet.values` returns them. Unlike `bulk_create`, this keeps `auto_now_add` times."""
+    if values:
+        fields = [field for field in model._meta.concrete_fields if field.attname in values[0] or not field.primary_key]
+        rows = (tuple(row.get(field.attname, field.get_default()) for field in fields) for row in values)
+        _insert_batches(model, fields, split_into_batches(rows, _ROWS), connections[DEFAULT_DB_ALIAS])
 
 
 def _copy_table(model: type[Model], source: str, goal: BaseDatabaseWrapper) -> int:
     fields: Sequence[Field[Any, Any]] = model._meta.concrete_fields
+    at_once = _LONG_ROWS if any(isinstance(field, BinaryField) for field in fields) else _ROWS
+    # Without ordering, SQLite reads the table directly instead of an index.
+    rows = model._base_manager.using(source).order_by().values_list(*(field.attname for field in fields))
+    return _insert_batches(model, fields, split_into_batches(rows.iterator(chunk_size=at_once), at_once), goal)
+
+
+def _insert_batches(
+    model: type[Model], fields: Sequence[Field[Any, Any]], batches: Iterable[list[Any]], goal: BaseDatabaseWrapper
+) -> int:
     quote = goal.ops.quote_name
     columns = ", ".join(quote(str(field.column)) for field in fields)
     places = ", ".join(["%s"] * len(fields))
     insert = f"INSERT INTO {quote(model._meta.db_table)} ({columns}) VALUES ({places})"  # noqa: S608 - quoted
-    at_once = _LONG_ROWS if any(isinstance(field, BinaryField) for field in fields) else _ROWS
-    # Without ordering, SQLite reads the table directly instead of an index.
-    rows = model._base_manager.using(source).order_by().values_list(*(field.attname for field in fields))
     copied = 0
     with goal.cursor() as cursor:
-        for batch in _split_into_batches(rows.iterator(chunk_size=at_once), at_once):
+        for batch in batches:
             ready = [
                 [_prepare_value_for_insert(*pair, goal) for pair in zip(fields, row, strict=True)] for row in batch
             ]
@@ -111,7 +141,7 @@ def _copy_table(model: type[Model], source: str, goal: BaseDatabaseWrapper) -> i
     return copied
 
 
-def _split_into_batches(rows: Iterator[tuple[Any, ...]], most: int) -> Iterator[list[tuple[Any, ...]]]:
+def split_into_batches(rows: Iterator[Any], most: int) -> Iterator[list[Any]]:
     while batch := list(islice(rows, most)):
         yield batch
 

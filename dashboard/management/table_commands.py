@@ -13,6 +13,7 @@ from django.db.migrations.executor import MigrationExecutor
 from brokers.registry.models import Broker
 from dashboard.accounts.models import User
 from dashboard.data_folder import COMMAND
+from dashboard.keys.required import WrongKeysError, verify_and_record_keys
 from dashboard.supervisor.start_checks import describe_database_settings, get_url_of_running_instance
 
 _MOST_NAMED = 20
@@ -35,6 +36,14 @@ def convert_db_errors_to_command_errors() -> Iterator[None]:
             f"Run `{COMMAND} migrate`, or start Warren with "
             f"`{COMMAND} up`. Also check that WARREN_DATA_DIR is Warren's data folder."
         ) from error
+
+
+def require_usable_keys() -> None:
+    """Raise CommandError if this command would encrypt data that Warren's processes can't decrypt, or the reverse."""
+    try:
+        verify_and_record_keys()
+    except WrongKeysError as error:
+        raise CommandError(str(error)) from error
 
 
 def get_user_by_name(username: str) -> User:

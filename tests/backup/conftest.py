@@ -10,9 +10,13 @@ from typing import Any
 
 import dj_database_url
 import pytest
+from django.apps import apps
 from django.db import DEFAULT_DB_ALIAS, connections
+from django.db.migrations.loader import MigrationLoader
 
 from dashboard.backup.databases import open_temporary_connection
+from dashboard.backup.rows import create_tables
+from tests.backup.commands import add_user, make_key
 from tests.backup.filling import fill
 from tests.support.dashboard_server import copy_migrated_database
 
@@ -70,3 +74,19 @@ def filled(filled_file: Path, tmp_path: Path) -> str:
 def empty(empty_file: Path, tmp_path: Path) -> str:
     """The path of a copy of the empty database."""
     return str(shutil.copyfile(empty_file, tmp_path / "empty.sqlite3"))
+
+
+@pytest.fixture
+def database(request: pytest.FixtureRequest, empty: str, settings: Any) -> Iterator[None]:
+    """Use a private database with the administrator `root`. It is SQLite unless the test has `on_both_engines`."""
+    settings.WARREN_SECRET_KEYS, address = [make_key()], empty
+    if getattr(request, "param", "") == "postgresql":
+        address = request.getfixturevalue("postgres").create_database()
+        with use_database(address) as connection:
+            create_tables(apps.get_models(), connection, MigrationLoader(None).graph.nodes)
+    with use_database(address):
+        add_user("root")
+        yield
+
+
+on_both_engines = pytest.mark.parametrize("database", ["sqlite", "postgresql"], indirect=True)

@@ -7,8 +7,10 @@ from typing import Any
 
 from django.db import models
 
+from brokers.registry.credentials import get_fernet
 from dashboard.backup import rows
 from dashboard.backup.databases import begin_consistent_read
+from dashboard.keys.registry import ENCRYPTED_FIELDS
 
 HARD = "näme 'with\" % \\ %s {0} $1 \t\r\n \u202e 🐇 \ud7ff \x7f; DROP TABLE registry_broker; --"
 
@@ -40,6 +42,7 @@ def fill_empty_tables(connection: Any, tables: list[Any], count: int) -> None:
                 }
                 if model._meta.label == "sso.GroupMapping":  # has a role or a team, never both
                     values |= {"role": "" if values["team"] else "viewer"}
+                values |= _make_encrypted_values(model._meta.label)
                 row = model(**values)
                 row.save_base(raw=True, force_insert=True, using=connection.alias)
                 made[model._meta.label].append(row)
@@ -56,6 +59,12 @@ def dump_tables(connection: Any) -> dict[str, list[tuple[Any, ...]]]:
             ]
             for model in rows.select_models_to_back_up(rows.get_models_from_applied_migrations(connection))
         }
+
+
+def _make_encrypted_values(label: str) -> dict[str, Any]:
+    token = get_fernet().encrypt(b"{}")
+    fields = [field for field in ENCRYPTED_FIELDS if field.model == label]
+    return {field.column: field.replace_ciphertext({"seed": ""}, token) for field in fields}
 
 
 def _list_columns(model: Any) -> list[str]:

@@ -88,7 +88,7 @@ def test_restored_messages_are_marked_as_possibly_sent(filled: str, empty: str, 
         notes = list(InboxLetter.objects.order_by("pk").values_list("note", flat=True))
         write_backup_file(tmp_path / "backup")
     with use_database(empty):
-        assert restore_backup_from_file(tmp_path / "backup", replace=False).possibly_sent == 3
+        assert restore_backup_from_file(tmp_path / "backup", replace=False).replacement.possibly_sent == 3
         assert list(InboxLetter.objects.order_by("pk").values_list(*columns)) == before
         assert [row.note for row in get_stored_messages().order_by("pk")] == [
             f"{note} {RESTORED}".strip() for note in notes

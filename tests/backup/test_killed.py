@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from django.conf import settings
 
 from brokers.series.models import Snapshot
 from dashboard.backup.backup_writer import write_backup_file
@@ -39,6 +40,7 @@ except CommandError as error:
 
 def run_and_interrupt(number: int, data_dir: Path, *command: str) -> subprocess.CompletedProcess[str]:
     clean = {name: value for name, value in os.environ.items() if not name.startswith("WARREN_")}
+    clean["WARREN_SECRET_KEYS"] = " ".join(settings.WARREN_SECRET_KEYS)
     return subprocess.run(
         [sys.executable, "-c", _ENDING, str(number), "25", *command],
         env={**clean, "DJANGO_SETTINGS_MODULE": "dashboard.settings", "WARREN_DATA_DIR": str(data_dir)},

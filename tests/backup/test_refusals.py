@@ -9,12 +9,9 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from cryptography.fernet import Fernet
 from django.conf import settings
 from django.core.management import CommandError, call_command
 
-from brokers.alerts.models import Channel
-from brokers.registry.credentials import Secrets, encrypt_secrets
 from brokers.registry.models import Broker
 from dashboard.backup import databases
 from dashboard.backup.backup_writer import write_backup_file
@@ -162,18 +159,3 @@ def test_full_disk_aborts_backup_and_restore_cleanly(
     ):
         call_command("backup", str(backup))
     assert sorted(one.name for one in backup.parent.iterdir()) == ["backup", "empty.sqlite3", "filled.sqlite3"]
-
-
-def test_restore_reports_undecryptable_credentials(filled: str, empty: str, tmp_path: Path) -> None:
-    with use_database(filled):
-        Channel.objects.all().delete()
-        Broker.objects.filter(pk=1).update(sealed=encrypt_secrets(Secrets(password="here")), name="open")
-        Broker.objects.filter(pk=2).update(
-            sealed=encrypt_secrets(Secrets(), [Fernet.generate_key().decode()]), name="locked"
-        )
-        Broker.objects.filter(pk=3).update(sealed=b"")
-        write_backup_file(tmp_path / "backup")
-    with use_database(empty):
-        locked = restore_backup_from_file(tmp_path / "backup", replace=False).locked
-    assert [name for name in locked if name.startswith("the broker ")] == ["the broker locked"]
-    assert any(name.startswith("the second factor of ") for name in locked)

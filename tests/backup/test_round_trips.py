@@ -44,7 +44,7 @@ def test_a_backup_has_every_row_of_every_table(filled: str, tmp_path: Path) -> N
     with use_database(filled) as here:
         before = dump_tables(here)
         assert all(before.values()), "some table has no rows to carry"
-        counts = write_backup_file(tmp_path / "backup")
+        counts = write_backup_file(tmp_path / "backup").counts
     assert counts == {table: len(found) for table, found in before.items()}
     with open_temporary_connection("file", build_read_only_sqlite_settings(tmp_path / "backup")) as file:
         assert dump_tables(file) == before

@@ -149,7 +149,7 @@ def test_upgraded_database_moves_to_postgresql(upgraded, expected, create_target
 
 
 def assert_restores(installation: Installation, backup: Path, expected: dict[str, Any]) -> None:
-    assert "No configured key" not in installation.manage("restore", str(backup))
+    assert "Restored:" in installation.manage("restore", str(backup))
     assert_same_data(installation, expected, audited="backup.restore", changed=CHANGED_BY_RESTORE)
 
 

@@ -10,6 +10,7 @@ from django.core.management.base import CommandError, CommandParser
 
 from dashboard.backup.backup_writer import write_backup_file, write_backup_stream
 from dashboard.backup.command_output import convert_to_command_error, format_row_counts
+from dashboard.keys.fingerprints import describe_keys
 from dashboard.management.base import WarrenCommand
 
 
@@ -21,13 +22,23 @@ class Command(WarrenCommand):
 
     def add_arguments(self, parser: CommandParser) -> None:
         parser.add_argument("file", help="the file to write, or - for standard output; overwrites an existing backup")
+        parser.add_argument(
+            "--allow-unreadable", action="store_true", help="write the backup even if no key decrypts some secrets"
+        )
 
     def handle(self, *_args: Any, **options: Any) -> None:
         with convert_to_command_error("The backup was not written"):
             if options["file"] == "-":
                 if sys.stdout.isatty():
                     raise CommandError("Backups are binary. Specify a file, or redirect standard output to one.")
-                counts = write_backup_stream(sys.stdout.buffer)
+                done = write_backup_stream(sys.stdout.buffer, allow_unreadable=options["allow_unreadable"])
             else:
-                counts = write_backup_file(Path(options["file"]))
-        self.write_note_to_stderr(f"Backed up:\n{format_row_counts(counts)}")
+                done = write_backup_file(Path(options["file"]), allow_unreadable=options["allow_unreadable"])
+        self.write_note_to_stderr(f"Backed up:\n{format_row_counts(done.counts)}")
+        if done.usage.unreadable:
+            note = f"Warning: restoring needs a key that is not in the key list. {done.usage.describe_unreadable()}"
+        elif done.usage.keys:
+            note = f"Verified. Restoring needs {describe_keys(done.usage.keys)}. Keep the keys as long as the backup."
+        else:
+            note = "Verified. The backup has no encrypted secrets, so restoring needs no key."
+        self.write_note_to_stderr(note)

@@ -24,7 +24,11 @@ from dashboard.cli.output import escape_json_for_terminal, escape_multiline_text
 from dashboard.confirmations.contract import ConfirmationRequiredError, Consent
 from dashboard.confirmations.preview import Preview, format_message_count
 from dashboard.management.base import SharedCommand
-from dashboard.management.table_commands import convert_db_errors_to_command_errors, get_broker_by_name
+from dashboard.management.table_commands import (
+    convert_db_errors_to_command_errors,
+    get_broker_by_name,
+    require_usable_keys,
+)
 from dashboard.queries.definitions.report import has_drift, iter_report_lines
 
 logger = logging.getLogger(__name__)
@@ -47,6 +51,7 @@ class Command(SharedCommand):
             sys.stdout.reconfigure(encoding="utf-8")  # Names and JSON are always UTF-8, regardless of the locale.
         try:
             with convert_db_errors_to_command_errors():
+                require_usable_keys()
                 run = {
                     "export": self._export_definitions,
                     "diff": self._diff_definitions,

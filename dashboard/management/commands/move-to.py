@@ -7,7 +7,7 @@ from typing import Any
 
 from django.core.management.base import CommandParser
 
-from dashboard.backup.command_output import convert_to_command_error, describe_kept_messages, format_row_counts
+from dashboard.backup.command_output import convert_to_command_error, describe_replacement
 from dashboard.backup.restore import move_to_postgresql
 from dashboard.management.base import WarrenCommand
 
@@ -20,15 +20,13 @@ class Command(WarrenCommand):
         parser.add_argument(
             "--replace",
             action="store_true",
-            help="delete Warren's existing data in the target database, except archived messages",
+            help="replace the target's data, but keep its revocations, audit log and archived messages",
         )
 
     def handle(self, *_args: Any, **options: Any) -> None:
         with convert_to_command_error("Nothing was moved"):
             moved = move_to_postgresql(options["url"], replace=options["replace"])
-        self.stdout.write(f"Copied:\n{format_row_counts(moved.counts)}")
-        if moved.kept.count:
-            self.stdout.write(describe_kept_messages(moved.kept))
+        self.stdout.write(f"Copied:\n{describe_replacement(moved, list_returned=moved.access.knows_revocations)}")
         self.stdout.write(
             "Set WARREN_DATABASE_URL to the new URL and start Warren with the same keys (the same WARREN_DATA_DIR or "
             "WARREN_SECRET_KEYS). Don't start Warren on the old database again: polls and replays would run twice."

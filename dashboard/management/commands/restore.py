@@ -8,9 +8,16 @@ from typing import Any
 
 from django.core.management.base import CommandParser
 
-from dashboard.backup.command_output import convert_to_command_error, describe_kept_messages, format_row_counts
+from dashboard.backup.command_output import convert_to_command_error, describe_replacement
 from dashboard.backup.restore import restore_backup_from_file, restore_backup_from_stream
 from dashboard.management.base import WarrenCommand
+
+_FLAGS = {
+    "replace": "replace the existing data, but keep its revocations, audit log and archived messages",
+    "discard_unreadable": "if a key is lost, restore without the secrets that no key decrypts",
+    "undo_revocations": "restore users, passwords, tokens and roles exactly as in the backup, even if revoked since",
+    "ignore_damage": "with --replace, rebuild a damaged database even if its revocations or audit log can't be read",
+}
 
 
 class Command(WarrenCommand):
@@ -21,20 +28,20 @@ class Command(WarrenCommand):
 
     def add_arguments(self, parser: CommandParser) -> None:
         parser.add_argument("file", help="a backup file, or - for standard input")
-        parser.add_argument("--replace", action="store_true", help="delete the existing data, except archived messages")
+        for name, text in _FLAGS.items():
+            parser.add_argument(f"--{name.replace('_', '-')}", action="store_true", help=text)
 
     def handle(self, *_args: Any, **options: Any) -> None:
+        flags = {name: options[name] for name in _FLAGS}
         with convert_to_command_error("Nothing was restored or changed"):
             if options["file"] == "-":
-                done = restore_backup_from_stream(sys.stdin.buffer, replace=options["replace"])
+                done = restore_backup_from_stream(sys.stdin.buffer, **flags)
             else:
-                done = restore_backup_from_file(Path(options["file"]), replace=options["replace"])
-        self.stdout.write(f"Restored:\n{format_row_counts(done.counts)}")
-        if done.kept.count:
-            self.stdout.write(describe_kept_messages(done.kept))
-        if done.possibly_sent:
+                done = restore_backup_from_file(Path(options["file"]), **flags)
+        self.stdout.write(f"Restored:\n{describe_replacement(done.replacement)}")
+        if marked := done.replacement.possibly_sent:
             self.stdout.write(
-                f"Marked {done.possibly_sent:,} archived message{'s' * (done.possibly_sent != 1)} as possibly already "
+                f"Marked {marked:,} archived message{'s' * (marked != 1)} as possibly already "
                 "sent since the backup. A replay lists these messages as in doubt and sends them only if you confirm."
             )
         if done.paused:
@@ -42,9 +49,13 @@ class Command(WarrenCommand):
             self.stdout.write(
                 f"{jobs} running when the backup was taken. Restored jobs stay paused until you resume them."
             )
-        if done.locked:
+        if done.rebuild.lost:
+            self.stdout.write(f"Nothing was kept from these unreadable tables: {', '.join(done.rebuild.lost_tables)}.")
+        if done.rebuild.old_file:
+            self.stdout.write(f"The replaced database is now {done.rebuild.old_file}. Delete it once Warren works.")
+        if not done.replacement.access.knows_revocations:
             self.stdout.write(
-                f"No configured key decrypts the credentials of {', '.join(done.locked)}. Before you start Warren, "
-                "add the old installation's keys (from its secret-keys file or WARREN_SECRET_KEYS) after the current "
-                "keys, or enter the credentials again."
+                "Warning: this database has no record of what happened after the backup. Tokens, users, roles, "
+                "passwords and second factors that were revoked since then work again. Revoke them again."
             )
+        self.stdout.write("All users must sign in again.")
