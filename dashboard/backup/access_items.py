@@ -67,8 +67,8 @@ def _iter_credentials() -> Iterator[AccessItem]:
         name = token.user.username
         yield AccessItem("token", token.digest, token.pk, f"token {token.prefix}… of {name}", name, token.created_at)
     for link in Invitation.objects.select_related("user"):
-        name, created, limits = link.user.username, link.expires_at - LIFETIME, {"expires_at": link.expires_at}
-        yield AccessItem("invitation", link.digest, link.pk, f"invitation of {name}", name, created, limits)
+        name, created, expiry = link.user.username, link.expires_at - LIFETIME, {"expires_at": link.expires_at}
+        yield AccessItem("invitation", link.digest, link.pk, f"invitation of {name}", name, created, expiry)
 
 
 def _iter_permissions() -> Iterator[AccessItem]:

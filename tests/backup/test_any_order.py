@@ -160,5 +160,5 @@ def test_recovery_is_safe_in_any_order(empty_file: Path, seed: int) -> None:
         suppress_health_check=list(hypothesis.HealthCheck),
     )
     run_state_machine_as_test(hypothesis.seed(seed)(lambda: Recovery(empty_file, totals)), settings=options)
-    print(dict(totals))
+    print(dict(totals))  # noqa: T201 - `pytest -rP` shows the counts
     assert {*ACTIONS, "refused starts"} <= set(totals)

@@ -81,7 +81,7 @@ def test_rolling_rotation_works_and_no_step_can_be_skipped(start: Any) -> None:
     with another_process(OLD):
         assert "which Warren's process 7 on web-1 doesn't have" in start(NEW, OLD)
         with pytest.raises(CommandError, match="web-1 doesn't have"):
-            run("definitions", "export", "--broker", "shop")
+            run("definitions", "export", "shop")
         assert not start(OLD, NEW)
     with another_process(OLD, NEW):
         assert not start(NEW, OLD)
