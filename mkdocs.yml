@@ -43,6 +43,7 @@ nav:
       - timeline.md
       - usual-range.md
       - alerts.md
+      - prometheus-rules.md
       - notifications.md
       - teams.md
       - probe.md

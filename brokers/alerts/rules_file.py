@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, Final, Generic, Protocol, Self, TypeVar
 
@@ -23,7 +24,7 @@ MOST_RULES: Final = 5_000
 # Text copied from web pages can contain no-break spaces, which YAML doesn't treat as whitespace. They are replaced in
 # indentation and after a dash or colon.
 _NO_BREAK: Final = re.compile("[\u00a0\u2007\u202f]")
-_PASTED: Final = re.compile(r"^\s*(?:-\s+)*(?:\w+:\s+)?", re.MULTILINE)
+_PASTED: Final = re.compile(r"^\s*(?:-\s+)*(?:\w+:[^\S\n]+)?", re.MULTILINE)
 
 
 class Document(Protocol):
@@ -84,17 +85,36 @@ def read_documents(data: bytes, schema: type[D], noun: str, *, example: str) -> 
 
     `noun` is what error messages call an entry, such as "rule". `example` is a sample entry name for those messages.
     """
+    text = decode_file(data)
+    with report_yaml_errors(text):
+        node = _Loader(text).get_single_node()
+    if node is None:
+        return []
+    nodes = node.value if isinstance(node, yaml.SequenceNode) else [node]
+    if len(nodes) > MOST_RULES:
+        raise RulesFileError([f"The file has more than {MOST_RULES:,} {noun}s."])
+    return _validate_entries(text, nodes, schema, noun, example)
+
+
+def decode_file(data: bytes) -> str:
+    """Return a YAML file's text. Raises RulesFileError."""
     if len(data) > LARGEST:
         raise RulesFileError([f"The file is larger than {LARGEST // 1_000_000} MB."])
     try:
-        text = _PASTED.sub(lambda match: _NO_BREAK.sub(" ", match[0]), decode_text(data))
-        node = _Loader(text).get_single_node()
+        return _PASTED.sub(lambda match: _NO_BREAK.sub(" ", match[0]), decode_text(data))
     except FileError as error:
         raise RulesFileError([str(error)]) from None
+
+
+@contextmanager
+def report_yaml_errors(text: str, *, allows_aliases: bool = False) -> Iterator[None]:
+    """Convert errors from parsing `text` to RulesFileError."""
+    try:
+        yield
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         where = f"Line {mark.line + 1}: " if mark else ""
-        if "alias" in f"{error.context} {error.problem}":
+        if not allows_aliases and "alias" in f"{error.context} {error.problem}":
             sentence = 'aliases (*name) are not supported. Put quotes around text that begins with *, as in "*.dlq".'
             raise RulesFileError([f"{where}{sentence}"]) from None
         place = f" at line {mark.line + 1}, column {mark.column + 1}" if mark else ""
@@ -104,12 +124,6 @@ def read_documents(data: bytes, schema: type[D], noun: str, *, example: str) -> 
         raise RulesFileError([f"Invalid YAML at {place}: control character U+{error.character:04X}."]) from None
     except RecursionError:
         raise RulesFileError(["The file is nested too deeply."]) from None
-    if node is None:
-        return []
-    nodes = node.value if isinstance(node, yaml.SequenceNode) else [node]
-    if len(nodes) > MOST_RULES:
-        raise RulesFileError([f"The file has more than {MOST_RULES:,} {noun}s."])
-    return _validate_entries(text, nodes, schema, noun, example)
 
 
 def _validate_entries(text: str, nodes: Iterable[yaml.Node], schema: type[D], noun: str, example: str) -> list[D]:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 from django.http import HttpRequest, HttpResponse
@@ -10,8 +12,9 @@ from pydantic import Field
 
 from brokers.alerts import rule_import
 from brokers.alerts.document import RuleDocument
+from brokers.alerts.import_file import ImportFile, prepare_import, read_import_file
 from brokers.alerts.models import Rule
-from brokers.alerts.rules_file import LARGEST, RulesFileError, dump_rules, read_rules
+from brokers.alerts.rules_file import LARGEST, RulesFileError, dump_rules
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role
 from dashboard.actions import alert_rules as acting
@@ -25,7 +28,7 @@ router = Router(tags=["alerts"])
 _FILE_BODY: Final = {
     "requestBody": {
         "required": True,
-        "description": f"A rules file in YAML or JSON, of up to {LARGEST // 1_000_000} MB.",
+        "description": f"Warren or Prometheus rules in YAML or JSON, of up to {LARGEST // 1_000_000} MB.",
         "content": {"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}},
     }
 }
@@ -38,6 +41,24 @@ class RuleFileQuery(Schema):
     prune: bool = Field(
         default=False, description="Delete rules that are not in the file, except operators' own rules."
     )
+    accept_conversion: bool = Field(
+        default=False, description="Required to save Prometheus rules. Review `conversions` in a dry run first."
+    )
+    broker: str = Field(
+        default="", max_length=200, description="Limit Prometheus rules to this broker name or pattern."
+    )
+
+
+class RuleConversion(Schema):
+    """The result of converting one Prometheus rule."""
+
+    name: str
+    line: int
+    expr: str
+    rules: list[dict[str, Any]] = Field(description="The Warren rules, as in a rules file. Empty if not converted.")
+    differences: list[str] = Field(description="How the Warren rules differ from the original.")
+    reason: str = Field(description="Why the rule was not converted.")
+    equivalent: str = Field(description="A sentence that names the closest built-in rule, if there is one.")
 
 
 class RuleFileChanges(Schema):
@@ -48,12 +69,14 @@ class RuleFileChanges(Schema):
     same: int = Field(description="The number of unchanged rules.")
     others: list[str] = Field(description="Rules that are not in the file. `prune` deletes them.")
     warnings: list[str] = Field(description="Patterns that match nothing, and thresholds that can never fire.")
+    conversions: list[RuleConversion] = Field(description="One item for each Prometheus rule in the file.")
 
 
 class RuleFileRules(Schema):
     """The rules in a file."""
 
     rules: list[RuleDocument]
+    conversions: list[RuleConversion] = Field(description="One item for each Prometheus rule in the file.")
 
 
 @router.get(
@@ -86,7 +109,9 @@ def validate_rule_file(request: HttpRequest) -> dict[str, Any]:
     If the file is invalid, the response lists the errors with their line numbers.
     """
     reject_unknown_params(request)
-    return {"rules": [rule.model_dump(mode="json", by_alias=True) for rule in _parse_rules_body(request)]}
+    file = _parse_rules_body(request, read_import_file)
+    rules = [rule.model_dump(mode="json", by_alias=True) for rule in file.documents]
+    return {"rules": rules, "conversions": file.summarize_conversions()}
 
 
 @router.post(
@@ -103,23 +128,29 @@ def apply_rule_file(request: HttpRequest, query: Query[RuleFileQuery]) -> dict[s
     """
     reject_unknown_params(request, RuleFileQuery)
     require_role(get_api_rights(request), Role.ADMINISTRATOR)
-    documents = _parse_rules_body(request)
+    file = _parse_rules_body(
+        request, partial(prepare_import, broker=query.broker, prune=query.prune, is_accepted=query.accept_conversion)
+    )
+    documents = file.documents
     if query.prune and not documents:
         raise ProblemError(422, "The file has no rules, so pruning would delete every rule. Nothing was changed.")
     if not query.dry_run:
-        return rule_import.summarize_difference(
-            acting.import_alert_rules(get_api_actor(request), documents, prune=query.prune)
-        )
-    if missing := rule_import.find_missing_channels(documents):
+        if file.conversions and not query.accept_conversion:
+            advice = "Review the converted Prometheus rules with dry_run=true, then send accept_conversion=true."
+            raise ProblemError(409, f"Nothing was saved. {advice}", {"accept_conversion": advice})
+        diff = acting.import_alert_rules(get_api_actor(request), documents, prune=query.prune)
+    elif missing := rule_import.find_missing_channels(documents):
         raise ProblemError(409, " ".join(f"{name}: {message}" for name, message in missing.items()))
-    return rule_import.summarize_difference(rule_import.preview_rule_import(documents))
+    else:
+        diff = rule_import.preview_rule_import(documents)
+    return rule_import.summarize_difference(diff) | {"conversions": file.summarize_conversions()}
 
 
-def _parse_rules_body(request: HttpRequest) -> list[RuleDocument]:
+def _parse_rules_body(request: HttpRequest, parse: Callable[[bytes], ImportFile]) -> ImportFile:
     if request.content_type == "multipart/form-data":
         raise ProblemError(422, errors={"body": "Send the file itself as the body: curl --data-binary @FILE."})
     try:
         # Unlike `request.body`, reading the stream isn't limited to 2.5 MB.
-        return read_rules(request.read(LARGEST + 1))
+        return parse(request.read(LARGEST + 1))
     except RulesFileError as error:
         raise ProblemError(422, errors={"body": str(error)}) from error

@@ -155,10 +155,14 @@ def _add_rules_arguments(parser: ArgumentParser) -> None:
     verbs = parser.add_subparsers(dest="verb", required=True)
     export = verbs.add_parser("export", help="write all rules to a file")
     export.add_argument("file", nargs="?", default="-", help="the file to write (default: standard output)")
-    apply = verbs.add_parser("apply", help="add and update rules from a file")
+    apply = verbs.add_parser("apply", help="add and update rules from a Warren or Prometheus rules file")
     apply.add_argument("file", help="the YAML file to read")
     apply.add_argument("--dry-run", action="store_true", help="only print what would change")
     apply.add_argument("--prune", action="store_true", help="delete rules that are not in the file")
+    apply.add_argument(
+        "--yes", action="store_true", help="save converted Prometheus rules instead of only printing them"
+    )
+    apply.add_argument("--broker", default="", help="limit Prometheus rules to this broker name or pattern")
     test = verbs.add_parser("backtest", help="print when the rules in a file would have fired, as JSON lines")
     test.add_argument("file", help="the YAML file to read")
     test.add_argument("--span", default="7d", help="how far back to test, such as 24h (default: 7d)")

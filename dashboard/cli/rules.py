@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import datetime as dt
 from argparse import Namespace
+from functools import partial
+from http import HTTPStatus
 from typing import Final
 
 from brokers import clock
 from brokers.units.durations import parse_duration_seconds
-from dashboard.cli.client import Client
+from dashboard.cli.client import ApiError, Client
+from dashboard.cli.conversion_report import NOT_SAVED, describe_conversions
 from dashboard.cli.output import CliError, print_json, print_line, print_to_stderr, read_file, write_file
 from dashboard.cli.reports import convert_rules_to_json, describe_backtest, describe_changes_from_file
 
@@ -22,12 +25,28 @@ def run(client: Client, options: Namespace) -> int:
     elif options.verb == "backtest":
         _backtest_rules(client, options)
     else:
-        summary = client.post(f"{_FILE}/apply", read_file(options.file), dry_run=options.dry_run, prune=options.prune)
-        if options.json:
-            print_json(summary)
-        for line in () if options.json else describe_changes_from_file(summary, prune=options.prune):
-            print_line(line)
+        _apply_rules(client, options)
     return 0
+
+
+def _apply_rules(client: Client, options: Namespace) -> None:
+    apply = partial(client.post, f"{_FILE}/apply", read_file(options.file), prune=options.prune, broker=options.broker)
+    needs_review = False
+    try:
+        summary = apply(dry_run=options.dry_run, accept_conversion=options.yes)
+    except ApiError as error:
+        if error.status != HTTPStatus.CONFLICT or "accept_conversion" not in error.errors:
+            raise
+        summary, needs_review = apply(dry_run=True), True
+    if options.json:
+        print_json(summary)
+    else:
+        # Older servers send no conversions.
+        conversions = describe_conversions(summary.get("conversions", ()))
+        for line in (*conversions, *describe_changes_from_file(summary, prune=options.prune)):
+            print_line(line)
+    if needs_review:
+        raise CliError(NOT_SAVED)
 
 
 def _backtest_rules(client: Client, options: Namespace) -> None:
@@ -39,7 +58,10 @@ def _backtest_rules(client: Client, options: Namespace) -> None:
         }
     except (ValueError, OverflowError) as error:
         raise CliError(f"--span: {error}") from error
-    for rule in client.post(f"{_FILE}/validate", read_file(options.file))["rules"]:
+    file = client.post(f"{_FILE}/validate", read_file(options.file))
+    for note in describe_conversions(file.get("conversions", ())):
+        print_to_stderr(note)
+    for rule in file["rules"]:
         result = client.post("/alerts/rules/backtest", rule, **period)
         for episode in result["items"]:
             line = {

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 from pathlib import Path
+from typing import TypeVar
 
 from django.core.management.base import CommandError, OutputWrapper
 
@@ -13,8 +14,10 @@ from brokers.alerts.rules_file import D, FileDifference, RulesFileError
 from dashboard.cli.output import escape_for_terminal
 from dashboard.cli.reports import describe_changes_from_file
 
+_Parsed = TypeVar("_Parsed")
 
-def read_and_parse_file(name: str, parse: Callable[[bytes], list[D]]) -> list[D]:
+
+def read_and_parse_file(name: str, parse: Callable[[bytes], _Parsed]) -> _Parsed:
     """Read and parse a file, or stdin if `name` is `-`. Raises CommandError on failure."""
     try:
         data = sys.stdin.buffer.read() if name == "-" else Path(name).read_bytes()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from functools import partial
 from typing import Any
 
 from django.core.management.base import CommandError
@@ -12,14 +13,17 @@ from brokers.alerts import rule_import
 from brokers.alerts.backtest import SimulatedAlert, run_backtest
 from brokers.alerts.compiled_rule import compile_rule
 from brokers.alerts.document import RuleDocument, document_to_rule
+from brokers.alerts.import_file import ImportFile, prepare_import, read_import_file
 from brokers.alerts.models import Rule
-from brokers.alerts.rules_file import Difference, dump_rules, read_rules
+from brokers.alerts.rules_file import Difference, dump_rules
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
 from brokers.units.durations import parse_duration_seconds
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.actions import alert_rules as acting
 from dashboard.api.schemas import format_timestamp, serialize_number_or_infinity
+from dashboard.cli.conversion_report import NOT_SAVED, describe_conversions
+from dashboard.cli.output import escape_for_terminal
 from dashboard.cli.reports import convert_rules_to_json, describe_backtest
 from dashboard.management.base import SharedCommand
 from dashboard.management.table_commands import convert_db_errors_to_command_errors
@@ -36,30 +40,44 @@ class Command(SharedCommand):
             write_to_file_or_stdout(
                 self.stdout, options["file"], convert_rules_to_json(text) if options["json"] else text
             )
-            return
-        documents = read_and_parse_file(options["file"], read_rules)
-        if options["verb"] == "backtest":
-            self._backtest_rules(documents, options["span"])
-            return
+        elif options["verb"] == "backtest":
+            file = read_and_parse_file(options["file"], read_import_file)
+            for line in describe_conversions(file.summarize_conversions()):
+                self.write_note_to_stderr(escape_for_terminal(line))
+            self._backtest_rules(file.documents, options["span"])
+        else:
+            self._apply_rules(options)
+
+    def _apply_rules(self, options: dict[str, Any]) -> None:
+        parse = partial(prepare_import, broker=options["broker"], prune=options["prune"], is_accepted=options["yes"])
+        file = read_and_parse_file(options["file"], parse)
+        documents = file.documents
         if options["prune"] and not documents:
             raise CommandError("The file has no rules, and --prune would delete every rule. Nothing was changed.")
-        if options["dry_run"]:
+        if options["dry_run"] or (file.conversions and not options["yes"]):
             diff = rule_import.preview_rule_import(documents)
             problems = rule_import.find_missing_channels(documents)
-            self._print_changes(diff, options)
+            self._print_changes(file, diff, options)
             if problems:
                 raise CommandError("\n".join(f"{name}: {sentence}" for name, sentence in problems.items()))
+            if not options["dry_run"]:
+                raise CommandError(NOT_SAVED)
             return
         try:
             diff = acting.import_alert_rules(get_command_line_actor(), documents, prune=options["prune"])
         except ActionRefusedError as error:
             raise CommandError(f"{error} Nothing was changed.") from error
-        self._print_changes(diff, options)
+        self._print_changes(file, diff, options)
 
-    def _print_changes(self, diff: Difference, options: dict[str, Any]) -> None:
+    def _print_changes(self, file: ImportFile, diff: Difference, options: dict[str, Any]) -> None:
+        conversions = file.summarize_conversions()
         if options["json"]:
-            self.stdout.write(json.dumps(rule_import.summarize_difference(diff), indent=2))
+            self.stdout.write(
+                json.dumps(rule_import.summarize_difference(diff) | {"conversions": conversions}, indent=2)
+            )
         else:
+            for line in describe_conversions(conversions):
+                self.stdout.write(escape_for_terminal(line))
             print_file_changes(self.stdout, diff, prune=options["prune"])
 
     def _backtest_rules(self, documents: list[RuleDocument], span: str) -> None:

@@ -1,0 +1,1 @@
+"""Converts Prometheus alert rules to Warren rules. `convert.py` is the entry point."""

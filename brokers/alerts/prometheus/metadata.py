@@ -1,0 +1,59 @@
+"""Converts a Prometheus rule's labels, annotations and options."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+from brokers.alerts.models import AlertSeverity
+from brokers.alerts.prometheus.result import IMPORTED
+from brokers.alerts.prometheus.sources import SourceRule
+
+_SEVERITIES: Final = {
+    **dict.fromkeys(
+        ("critical", "crit", "page", "error", "high", "fatal", "emergency", "disaster", "p0", "p1"),
+        AlertSeverity.CRITICAL,
+    ),
+    **dict.fromkeys(("notice", "info", "informational", "none", "low", "p4", "p5"), AlertSeverity.NOTICE),
+}
+_LONGEST_TEXT: Final = 3000
+_LONGEST_LINKS: Final = 900
+# Helm values escape Prometheus's placeholders as {{ "{{ $value }}" }}.
+_PLACEHOLDER: Final = re.compile(r"\{\{(?:[^{}]|\{\{[^{}]*\}\})*\}\}")
+_VARIABLE: Final = re.compile(r"[$.]labels\.(\w+)|[$.](value|labels)\b", re.IGNORECASE)
+
+
+def get_severity(source: SourceRule) -> AlertSeverity:
+    return _SEVERITIES.get(source.labels.get("severity", "").lower(), AlertSeverity.WARNING)
+
+
+def build_note(source: SourceRule) -> str:
+    """Join the annotations. A note is fixed text, so `{{ $labels.queue }}` becomes `[queue]`."""
+    ordered = [text for _, text in sorted(source.annotations.items(), key=lambda item: (item[0] != "summary", item[0]))]
+    links = dict.fromkeys(text for text in ordered if text.startswith(("http://", "https://")))
+    texts = dict.fromkeys(text for text in ordered if text and text not in links)
+    parts = (shorten("\n".join(texts), _LONGEST_TEXT), shorten("\n".join(links), _LONGEST_LINKS), IMPORTED)
+    return _PLACEHOLDER.sub(_describe_placeholder, "\n".join(filter(None, parts)))
+
+
+def shorten(text: str, length: int) -> str:
+    return text if len(text) <= length else f"{text[: length - 1]}…"
+
+
+def _describe_placeholder(match: re.Match[str]) -> str:
+    variable = _VARIABLE.search(match[0])
+    return f"[{variable[1] or variable[2]}]" if variable else "[…]"
+
+
+def list_metadata_differences(source: SourceRule) -> Iterator[str]:
+    severity = source.labels.get("severity", "")
+    if severity and severity.lower() != get_severity(source):
+        yield f'The severity "{severity:.80}" became {get_severity(source)}.'
+    if labels := sorted(source.labels.keys() - {"severity"}):
+        yield f"Dropped labels: {', '.join(labels):.300}. If they route the alert, choose the rule's channels."
+    for name, value in source.options.items():
+        if name == "for" or re.fullmatch(r"(0[smh]?)?", value) or (name, value.lower()) == ("enabled", "true"):
+            continue
+        effect = " Warren resolves an alert after 1 to 2 minutes of normal values." if name == "keep_firing_for" else ""
+        yield f"Ignored `{name:.80}: {value:.80}`.{effect}"
