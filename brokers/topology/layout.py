@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
-from fast_sugiyama import from_edges
+from brokers.topology import basic_layout
 
 N = TypeVar("N")
 
@@ -34,19 +34,16 @@ def lay_out_graph(nodes: Sequence[N], edges: Iterable[tuple[N, N]]) -> Layout[N]
     numbers = {node: number for number, node in enumerate(linked)}
     # The layout library aborts the whole process if the graph has a cycle.
     onward = _break_cycles(len(linked), sorted({(numbers[source], numbers[target]) for source, target in links}))
-    components = from_edges(sorted(onward), vertex_spacing=1, dummy_vertices=True, dummy_size=0.6) if onward else []
+    components = _lay_out_components(sorted(onward)) if onward else []
     places: dict[int, Position] = {}
     paths: dict[tuple[int, int], tuple[Position, ...]] = {}
     top = 0.0
     # Stack the connected components vertically.
-    for positions, _, _, drawn in sorted(components, key=lambda part: (-len(part[0]), min(part[0])[0])):
-        first, last = (edge(x for _, (x, _) in positions) for edge in (min, max))
-        highest = max(y for _, (_, y) in positions)
-        here = {int(node): Position(round(highest - y), top + x - first) for node, (x, y) in positions}
+    for positions, drawn in sorted(components, key=lambda part: (-len(part[0]), min(part[0]))):
+        first, last = (edge(row for _, row in positions.values()) for edge in (min, max))
+        here = {node: Position(column, top + row - first) for node, (column, row) in positions.items()}
         places |= {node: place for node, place in here.items() if node < len(linked)}
-        paths |= _extract_edge_waypoints(
-            here, [(int(source), int(target)) for source, target in drawn or ()], len(linked)
-        )
+        paths |= _extract_edge_waypoints(here, drawn, len(linked))
         top += last - first + 1
     alone = [node for node in nodes if node not in numbers]
     back = list(linked)
@@ -55,6 +52,19 @@ def lay_out_graph(nodes: Sequence[N], edges: Iterable[tuple[N, N]]) -> Layout[N]
         | {node: Position(0, top + row) for row, node in enumerate(alone)},
         {(back[source], back[target]): passed for (source, target), passed in paths.items()},
     )
+
+
+def _lay_out_components(edges: list[basic_layout.Edge]) -> list[basic_layout.Component]:
+    try:
+        from fast_sugiyama import from_edges  # noqa: PLC0415 - optional, because some platforms have no wheel
+    except ImportError:
+        return basic_layout.lay_out_components(edges)
+    components: list[basic_layout.Component] = []
+    for positions, _, _, drawn in from_edges(edges, vertex_spacing=1, dummy_vertices=True, dummy_size=0.6):
+        highest = max(y for _, (_, y) in positions)
+        places = {int(node): (round(highest - y), float(x)) for node, (x, y) in positions}
+        components.append((places, [(int(source), int(target)) for source, target in drawn or ()]))
+    return components
 
 
 def _extract_edge_waypoints(
