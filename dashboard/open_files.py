@@ -8,6 +8,8 @@ from __future__ import annotations
 import resource
 
 _WANTED = 65_536
+# macOS reports no hard limit, but can refuse more than this.
+_MACOS_OPEN_MAX = 10_240
 
 
 def raise_open_file_limit() -> None:
@@ -15,4 +17,7 @@ def raise_open_file_limit() -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     allowed = _WANTED if hard == resource.RLIM_INFINITY else min(_WANTED, hard)
     if soft != resource.RLIM_INFINITY and soft < allowed:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (allowed, hard))
+        try:
+            resource.setrlimit(resource.RLIMIT_NOFILE, (allowed, hard))
+        except ValueError:
+            resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(allowed, _MACOS_OPEN_MAX)), hard))

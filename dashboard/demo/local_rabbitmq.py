@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import argparse
 import base64
-import ctypes
 import http.client
 import json
 import os
@@ -28,10 +27,15 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from types import FrameType
 
+from dashboard.supervisor.portability import does_process_exist, request_signal_on_parent_exit
+
 # Debian's /usr/sbin/rabbitmq-server is a wrapper that switches to the `rabbitmq` user, so use the real server.
-_SERVERS = ("/usr/lib/rabbitmq/bin/rabbitmq-server", "/opt/homebrew/opt/rabbitmq/sbin/rabbitmq-server")
+_SERVERS = (
+    "/usr/lib/rabbitmq/bin/rabbitmq-server",
+    "/opt/homebrew/opt/rabbitmq/sbin/rabbitmq-server",
+    "/usr/local/opt/rabbitmq/sbin/rabbitmq-server",
+)
 _PLUGINS = "[rabbitmq_management,rabbitmq_prometheus,rabbitmq_stream,rabbitmq_stream_management].\n"
-_PR_SET_PDEATHSIG = 1
 
 
 class LocalRabbitMQError(Exception):
@@ -172,8 +176,8 @@ class LocalRabbitMQ:
         server = self._chosen_server or find_rabbitmq_server_executable()
         if server is None:
             raise LocalRabbitMQError(
-                "rabbitmq-server is not installed. Install it with `apt-get install --no-install-recommends "
-                "rabbitmq-server`, or start Docker."
+                "rabbitmq-server is not installed. Start Docker, or install RabbitMQ with your package manager, such "
+                "as `apt-get install rabbitmq-server` or `brew install rabbitmq`."
             )
         return server
 
@@ -249,8 +253,7 @@ class LocalRabbitMQ:
 def _exit_when_parent_exits() -> None:
     """Make Linux kill this process when the thread that started it exits. Use this as Popen's `preexec_fn`."""
     os.setpgid(0, 0)
-    if sys.platform == "linux":
-        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+    request_signal_on_parent_exit(signal.SIGKILL)
 
 
 def _render_config(broker: LocalBroker) -> str:
@@ -274,10 +277,14 @@ log.file.rotation.count = 2
 
 
 def _find_epmd(path: str) -> Path:
-    for candidate in (shutil.which("epmd", path=path), "/usr/lib/erlang/bin/epmd"):
+    # Homebrew doesn't put a versioned Erlang, such as erlang@27, on the PATH.
+    homebrew = (
+        epmd for prefix in ("/opt/homebrew", "/usr/local") for epmd in Path(prefix).glob("opt/erlang*/bin/epmd")
+    )
+    for candidate in (shutil.which("epmd", path=path), "/usr/lib/erlang/bin/epmd", *homebrew):
         if candidate and os.access(candidate, os.X_OK):
             return Path(candidate)
-    raise LocalRabbitMQError("Erlang's epmd was not found next to rabbitmq-server. Install Debian's erlang-base.")
+    raise LocalRabbitMQError("Erlang's epmd was not found. Install Erlang, and add its bin folder to PATH.")
 
 
 def reserve_free_ports(count: int) -> list[int]:
@@ -341,10 +348,6 @@ def _run_node(folder: Path, watched: int | None, server: Path | None, config: st
 
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, request_stop)
-    try:
-        watching = [os.pidfd_open(watched)] if watched else []
-    except ProcessLookupError:
-        return 0
     node = LocalRabbitMQ(folder, server=server)
     (folder / "ready").unlink(missing_ok=True)
     try:
@@ -353,7 +356,7 @@ def _run_node(folder: Path, watched: int | None, server: Path | None, config: st
         node.start(broker)
         ready = False
         while True:
-            if select.select([reading, *watching], [], [], 0.2)[0]:
+            if select.select([reading], [], [], 0.2)[0] or (watched and not does_process_exist(watched)):
                 return 0
             if not node.is_running():
                 sys.stderr.write(f"RabbitMQ exited. Last log lines:\n{node.read_output_tail()}\n")

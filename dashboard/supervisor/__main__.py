@@ -18,7 +18,7 @@ def main() -> int:
     A child process forked by the supervisor also returns to this function, which then runs that child's Python module.
     """
     plan = read_plan_from_pipe(int(sys.argv[1]))
-    if plan.preload:
+    if plan.preload and any(child.forked for child in plan.children):
         preload_module(plan.preload)
     try:
         return Supervisor(plan).run()

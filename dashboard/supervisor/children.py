@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import ctypes
 import os
 import signal
 import subprocess
-import sys
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -16,13 +14,13 @@ from brokers import clock
 from dashboard.json_logs import PROCESS_VARIABLE
 from dashboard.supervisor.forking import ForkedProcess
 from dashboard.supervisor.plan import Child
+from dashboard.supervisor.portability import request_signal_on_parent_exit
 
 # The first restart is almost immediate, to keep the gap in polling short. After that, the delay doubles each time.
 FIRST_WAIT_S = 0.2
 LONGEST_WAIT_S = 30.0
 # After a child has run this long, its restart delay is reset.
 WELL_AFTER_S = 20.0
-_PR_SET_PDEATHSIG = 1
 
 
 def compute_restart_delay(restarts: int) -> float:
@@ -96,7 +94,8 @@ class ChildProcess:
     def send_signal(self, number: signal.Signals) -> None:
         """Send a signal to the child's process group."""
         if self.process is not None and self.process.poll() is None:
-            with suppress(ProcessLookupError):
+            # macOS raises PermissionError for a group whose processes have just exited.
+            with suppress(ProcessLookupError, PermissionError):
                 os.killpg(self.process.pid, number)
 
     def kill_process_group(self) -> None:
@@ -115,10 +114,9 @@ def _build_preexec_hook(parent: int, number: int) -> Callable[[], None]:
 
     def set_up_child_process() -> None:
         os.setpgid(0, 0)
-        if sys.platform == "linux":
-            ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, number)
-            if os.getppid() != parent:
-                os._exit(1)
+        request_signal_on_parent_exit(number)
+        if os.getppid() != parent:
+            os._exit(1)
 
     return set_up_child_process
 

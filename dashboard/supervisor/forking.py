@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ctypes
 import gc
 import os
 import runpy
@@ -12,9 +11,9 @@ from collections.abc import Callable, Mapping
 from typing import IO
 
 from dashboard.supervisor.plan import Child
+from dashboard.supervisor.portability import set_process_name
 
 _HANDLED_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGCHLD)
-_PR_SET_NAME = 15
 
 
 class InChild(BaseException):
@@ -76,7 +75,7 @@ def _set_up_child(child: Child, environment: Mapping[str, str], output: int) -> 
     os.environ.clear()
     os.environ.update(environment)
     # All children have the supervisor's command line. `top` and `ps -e` show this name.
-    ctypes.CDLL(None).prctl(_PR_SET_NAME, f"warren-{child.name}".encode())
+    set_process_name(f"warren-{child.name}")
 
 
 def preload_module(module: str) -> None:

@@ -11,6 +11,7 @@ from django.conf import settings
 from brokers.jobs import QUEUE
 from dashboard.audit_log.destination import STDOUT, Destination
 from dashboard.supervisor.plan import Child
+from dashboard.supervisor.portability import can_fork_without_exec
 
 _WORKER_THREADS = 16
 # Short-lived threads read large responses. With one glibc arena per thread, freed memory is not reused by other
@@ -75,7 +76,7 @@ def list_processes_with_embedded_beat(wait_for_file: str) -> list[Child]:
     """
     web, worker, jobs, _beat = list_processes()
     worker = replace(worker, argv=[*worker.argv, "--include", "dashboard.embedded_beat"], after_file=wait_for_file)
-    return [replace(child, forked=sys.platform == "linux") for child in (web, worker, jobs)]
+    return [replace(child, forked=can_fork_without_exec()) for child in (web, worker, jobs)]
 
 
 def get_local_url() -> str:

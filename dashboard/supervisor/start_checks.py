@@ -14,6 +14,8 @@ from typing import Any
 from django.conf import settings
 from django.db import DatabaseError
 
+from dashboard.supervisor.portability import does_process_exist
+
 STORAGE_REMEDY = (
     "Check free disk space and write permissions. To use another folder or database, set WARREN_DATA_DIR or "
     "WARREN_DATABASE_URL."
@@ -88,7 +90,7 @@ def describe_database_settings(database: Mapping[str, Any]) -> str:
 def get_url_of_running_instance(data_dir: Path) -> str:
     """Return the URL of the Warren instance that `warren up` is running with this data folder, or "" if none is."""
     status = _read_status(data_dir)
-    return str(status["address"]) if status and Path(f"/proc/{status['pid']}").exists() else ""
+    return str(status["address"]) if status and does_process_exist(status["pid"]) else ""
 
 
 def _describe_running_process(data_dir: Path) -> str:

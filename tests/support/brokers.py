@@ -24,6 +24,7 @@ from typing import Any, ClassVar
 from urllib.parse import quote, urlsplit
 
 import pika
+import psutil
 import pytest
 import requests
 
@@ -196,7 +197,7 @@ def stop_session_brokers(folder: Path) -> None:
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGTERM)
         end = time.monotonic() + 8
-        while Path(f"/proc/{pid}").exists() and time.monotonic() < end and not _is_zombie(pid):
+        while time.monotonic() < end and not _has_exited(pid):
             time.sleep(0.1)
     shutil.rmtree(folder, ignore_errors=True)
 
@@ -301,8 +302,8 @@ def _ensure_docker_broker(folder: Path, version: str) -> TestBroker:
             return replace(broker, nodes=_fetch_nodes(broker))
 
 
-def _is_zombie(pid: int) -> bool:
+def _has_exited(pid: int) -> bool:
     try:
-        return Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[0] == "Z"
-    except OSError:
+        return psutil.Process(pid).status() == psutil.STATUS_ZOMBIE
+    except psutil.NoSuchProcess:
         return True

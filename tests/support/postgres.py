@@ -6,7 +6,6 @@ started it, even if that process is killed.
 
 from __future__ import annotations
 
-import ctypes
 import os
 import pwd
 import secrets
@@ -23,12 +22,11 @@ from urllib.parse import quote
 import psycopg
 import pytest
 
+from dashboard.supervisor.portability import request_signal_on_parent_exit
 from tests.support.downloads import skip_unavailable
 
 OWNER = "warren"
 _PORT = 5432  # names the socket; nothing listens on the network
-_PR_SET_PDEATHSIG = 1
-_LIBC = ctypes.CDLL(None)
 MISSING = "There is no PostgreSQL server here: install Debian's postgresql (`make test` does where it may)."
 
 
@@ -231,7 +229,7 @@ def _get_unprivileged_user() -> pwd.struct_passwd | None:
 
 
 def _exit_with_parent(parent: int) -> None:
-    _LIBC.prctl(_PR_SET_PDEATHSIG, signal.SIGQUIT)
+    request_signal_on_parent_exit(signal.SIGQUIT)
     if os.getppid() != parent:
         os._exit(1)
 
