@@ -1,13 +1,13 @@
 # `make demo` runs Warren with its own RabbitMQ. `make run` runs Warren for your brokers.
 
+# This file and the scripts in .ci must work with the make 3.81 and bash 3.2 of macOS.
 SHELL := /bin/bash
-.SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 
 # The newest supported Python. The distribution's build is preferred if it can create a virtual environment, because it
 # is optimized, and a default build from source, such as pyenv's, is not.
-SUPPORTED := import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 14))
-PYTHON ?= $(shell for p in python3.13 python3.12 python3.11 python3; do \
+SUPPORTED := import sys; sys.exit(sys.version_info < (3, 11))
+PYTHON ?= $(shell for p in python3.14 python3.13 python3.12 python3.11 python3; do \
 	/usr/bin/$$p -c 'import ensurepip; $(SUPPORTED)' 2>/dev/null && echo /usr/bin/$$p && break; \
 	$$p -c '$(SUPPORTED)' 2>/dev/null && echo $$p && break; done)
 # Without cached bytecode, every process would compile Warren and its dependencies again.
@@ -16,7 +16,8 @@ VENV := .venv
 BIN := $(VENV)/bin
 UV := $(BIN)/uv
 COMPILE := $(UV) pip compile --quiet --universal --generate-hashes --no-emit-index-url --no-emit-find-links \
-	--no-header --python-version 3.11 --extra machines pyproject.toml
+	--no-header --python-version 3.11
+RUNTIME := --extra machines --extra layout pyproject.toml
 # Installs system packages that only some targets need. Requires root or passwordless sudo.
 INSTALL := bash .ci/install-packages
 # Extra arguments for pytest: make test PYTEST_ARGS="tests/queues"
@@ -32,20 +33,24 @@ SCORECARD_ARGS ?=
 
 LINTERS := lint-style lint-imports lint-markup lint-types
 
-.PHONY: help setup run demo test test-quick test-needs gate release-check lint $(LINTERS)
+.PHONY: help setup runtime run demo test test-quick test-needs gate release-check lint $(LINTERS)
 .PHONY: docs reference bench scorecard screenshots lock clean
 
 help: ## List the targets
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | awk -F'\t' '{printf "  make %-13s %s\n", $$1, $$2}'
+	@awk -F':.*## ' '/^[a-z-]+:.*## / {printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 setup: ## Create .venv with the dependencies of Warren and its tests
-	@bash .ci/make-venv "$(PYTHON)" "$(VENV)" requirements-dev.txt
+	@bash .ci/make-venv "$(PYTHON)" "$(VENV)" sync requirements-dev.txt
+
+# Installs only what runs Warren and builds its manual. Other packages in .venv stay.
+runtime:
+	@bash .ci/make-venv "$(PYTHON)" "$(VENV)" install requirements.txt requirements-docs.txt
 
 run: docs ## Run Warren for your own brokers: http://127.0.0.1:8000
 	@exec $(BIN)/python manage.py up
 
 demo: docs ## Run Warren with its own RabbitMQ and sample traffic
-	@command -v docker >/dev/null 2>&1 && docker info >/dev/null 2>&1 || $(INSTALL) --optional rabbitmq-server
+	@command -v rabbitmq-server >/dev/null || docker info >/dev/null 2>&1 || $(INSTALL) --optional rabbitmq-server
 	@WARREN_DATA_DIR="$${WARREN_DATA_DIR:-var/demo}" exec $(BIN)/python manage.py demo
 
 test: setup test-needs ## Run linters and the quick tests, on one RabbitMQ
@@ -77,7 +82,7 @@ test-needs:
 	@$(INSTALL) --optional nginx pgbouncer redis-server
 
 lint: setup ## Check style, types, import rules and templates
-	@$(MAKE) --no-print-directory --keep-going --jobs=2 --output-sync=target $(LINTERS)
+	@$(MAKE) --no-print-directory --keep-going --jobs=2 $(if $(filter output-sync,$(.FEATURES)),--output-sync=target) $(LINTERS)
 
 # At low priority, mypy uses the time in which the tests are waiting.
 lint-types:
@@ -95,7 +100,7 @@ lint-imports:
 	@$(BIN)/lint-imports --no-cache
 	@$(BIN)/python -m benchmarks --list >/dev/null
 
-docs: setup ## Build the manual into site/; fails on a broken link
+docs: runtime ## Build the manual into site/; fails on a broken link
 	@$(BIN)/mkdocs build --quiet
 
 reference: setup ## Regenerate the manual's reference pages from the code
@@ -111,9 +116,10 @@ screenshots: setup test-needs ## Retake the screenshots in docs/images (15 minut
 	@$(INSTALL) --optional fonts-roboto-unhinted
 	@$(BIN)/python docs/take_screenshots.py
 
-lock: setup ## Compile the two requirement files from pyproject.toml
-	@$(COMPILE) -o requirements.txt
-	@$(COMPILE) --group dev -o requirements-dev.txt
+lock: setup ## Compile the requirement files from pyproject.toml
+	@$(COMPILE) $(RUNTIME) -o requirements.txt
+	@$(COMPILE) $(RUNTIME) --group dev -o requirements-dev.txt
+	@$(COMPILE) --group docs --constraints requirements-dev.txt --no-annotate -o requirements-docs.txt
 
 clean: ## Remove generated files; keeps your data in var/
 	@rm -rf $(VENV) site .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache

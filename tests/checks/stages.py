@@ -152,6 +152,12 @@ RELEASE = (
         (OLDEST, "4.2", NEWEST),
     ),
     Stage(
+        "python-3.14",
+        "The quick tests on the newest Python",
+        (sys.executable, "-m", "tests.checks.python_version", "3.14"),
+        (OLDEST,),
+    ),
+    Stage(
         "properties",
         "The quick property tests, with four times as many examples",
         _pytest(markers="hypothesis and not slow", workers=2),

@@ -1,0 +1,24 @@
+"""Runs the quick tests on another Python, from conda-forge: `python -m tests.checks.python_version 3.14`."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+from tests.checks.stages import ROOT
+from tests.support import conda
+from tests.support.downloads import UnavailableError
+
+
+def main(version: str, *make_arguments: str) -> int:
+    try:
+        prefix = conda.install(f"python-{version}", f"python={version}")
+    except UnavailableError as error:
+        sys.exit(f"Python {version} is not available: {error}")
+    variables = (f"PYTHON={prefix}/bin/python", f"VENV={prefix}/warren-venv", "PYTEST_ARGS=", *make_arguments)
+    command = ("make", "--no-print-directory", "--jobs=1", "setup", "test-quick", *variables)
+    return subprocess.run(command, cwd=ROOT, check=False).returncode
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))

@@ -1,0 +1,41 @@
+"""`make run` and `make demo` install only what they need."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+
+import pytest
+
+from dashboard.data_folder import BASE_DIR
+
+
+def run(*command):
+    result = subprocess.run(command, cwd=BASE_DIR, capture_output=True, text=True, check=False)
+    assert result.returncode == 0, result.stderr
+    return result.stdout + result.stderr
+
+
+def read_pins(name):
+    return set(re.findall(r"^\S+==\S+", (BASE_DIR / name).read_text(), re.MULTILINE))
+
+
+@pytest.mark.parametrize("target", ["run", "demo"])
+def test_target_installs_no_development_tools(target):
+    files = re.findall(r"requirements\S*", run("make", "--dry-run", target))
+    assert files == ["requirements.txt", "requirements-docs.txt"]
+    # Otherwise, alternating with `make test` would change versions.
+    assert all(read_pins(file) < read_pins("requirements-dev.txt") for file in files)
+
+
+@pytest.mark.slow
+def test_install_keeps_other_packages_and_survives_a_missing_layout_wheel(tmp_path):
+    venv, layout = tmp_path / "venv", tmp_path / "layout.txt"
+    run(sys.executable, "-m", "venv", venv)
+    run(venv / "bin/pip", "install", "iniconfig")
+    layout.write_text(f"fast-sugiyama==0.0.0 --hash=sha256:{'0' * 64}\n")
+    command = ("bash", ".ci/make-venv", sys.executable, venv, "install", "requirements-docs.txt", layout)
+    assert "will use the basic layout" in run(*command)
+    run(venv / "bin/python", "-c", "import iniconfig, mkdocs")
+    assert run(*command) == ""
