@@ -118,7 +118,7 @@ screenshots: setup test-needs ## Retake the screenshots in docs/images (15 minut
 
 lock: setup ## Compile the requirement files from pyproject.toml
 	@$(COMPILE) $(RUNTIME) -o requirements.txt
-	@$(COMPILE) $(RUNTIME) --group dev -o requirements-dev.txt
+	@$(COMPILE) $(RUNTIME) --group dev --constraints requirements.txt -o requirements-dev.txt
 	@$(COMPILE) --group docs --constraints requirements-dev.txt --no-annotate -o requirements-docs.txt
 
 clean: ## Remove generated files; keeps your data in var/
