@@ -3,18 +3,20 @@ name: warren
 
 services:
   warren:
-    image: warren
+    image: ${WARREN_IMAGE:-warren}
     build:
       context: ..
       dockerfile: docker/Dockerfile
+    command: [demo, --compose-host, rabbitmq]
+    depends_on: [rabbitmq]
     environment:
       WARREN_ADMIN_PASSWORD: ${WARREN_ADMIN_PASSWORD:-}
       WARREN_ALLOWED_HOSTS: ${WARREN_ALLOWED_HOSTS:-localhost}
-      WARREN_BROKERS: http://warren-demo:demo@rabbitmq:15672#demo-shop ${WARREN_BROKERS:-}
+      WARREN_BROKERS: ${WARREN_BROKERS:-}
       WARREN_DATABASE_URL: ${WARREN_DATABASE_URL:-}
       WARREN_REDIS_URL: ${WARREN_REDIS_URL:-}
       WARREN_SECRET_KEYS: ${WARREN_SECRET_KEYS:-}
-      WARREN_TRUSTED_ORIGINS: ${WARREN_TRUSTED_ORIGINS:-}
+      WARREN_TRUSTED_ORIGINS: ${WARREN_TRUSTED_ORIGINS:-} http://127.0.0.1:${WARREN_PORT:-8000}
       WARREN_HTTPS: ${WARREN_HTTPS:-}
       WARREN_PROXIES: ${WARREN_PROXIES:-}
       WARREN_BROKER_CONFIG: ${WARREN_BROKER_CONFIG:-}
@@ -73,27 +75,19 @@ services:
     restart: unless-stopped
 
   rabbitmq:
-    image: rabbitmq:4-management
+    image: docker.io/library/rabbitmq:4-management
+    # RabbitMQ stores its data under its host name.
+    hostname: warren-demo
     environment:
       RABBITMQ_DEFAULT_USER: warren-demo
       RABBITMQ_DEFAULT_PASS: demo
-
-  # A demo shop whose queues, publishers and consumers generate sample traffic.
-  shop:
-    image: warren
-    entrypoint: [sh, -c, "cp /demo/* /tmp/ && exec python -m dashboard.demo.shop /tmp"]
-    # The shop's processes connect to the broker on localhost.
-    network_mode: service:rabbitmq
-    depends_on: [rabbitmq]
+      RABBITMQ_CONFIG_FILES: /demo/demo.conf
+      RABBITMQ_ENABLED_PLUGINS_FILE: /demo/enabled_plugins
     volumes:
-      - ./demo:/demo:ro
-    read_only: true
-    tmpfs: /tmp
-    cap_drop: [ALL]
-    security_opt: [no-new-privileges]
-    healthcheck:
-      disable: true
+      - ../dashboard/demo/rabbitmq:/demo:ro,z
+      - rabbitmq:/var/lib/rabbitmq
     restart: unless-stopped
 
 volumes:
   data:
+  rabbitmq:

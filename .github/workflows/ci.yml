@@ -51,7 +51,8 @@ jobs:
     needs: release-stages
     runs-on: ubuntu-latest
     container:
-      image: buildpack-deps:bookworm
+      # The tour needs the runner's Docker engine, so it runs outside a container.
+      image: ${{ matrix.stage != 'tour' && 'buildpack-deps:bookworm' || '' }}
       # Tests slow down a disk with strace, and mount a small one to fill it.
       options: --init --cap-add SYS_PTRACE --cap-add SYS_ADMIN --security-opt apparmor=unconfined
     timeout-minutes: 30

@@ -10,7 +10,6 @@ from django.db.models import Min
 from numpy.typing import NDArray
 
 from brokers.series.history import History, compute_lookback_ms, open_history, retry_read_if_history_compacted
-from brokers.series.levels import Level
 from brokers.series.metrics import RATES, Kind
 from brokers.series.models import Snapshot, Span
 from brokers.series.rates import HOLDS_MS
@@ -87,17 +86,17 @@ class SeriesByObject:
     resolution_ms: int = 0
 
 
-def find_history_start_ms(broker_id: int, levels: Sequence[Level] = tuple(Level)) -> int | None:
+def find_history_start_ms(broker_id: int) -> int | None:
     """Return the time of a broker's oldest stored sample, or None if it has no history."""
     snapshot: int | None = Snapshot.objects.filter(broker_id=broker_id).aggregate(oldest=Min("at_ms"))["oldest"]
-    spans = Span.objects.filter(broker_id=broker_id, level__in=levels, samples__gt=0).order_by("start_ms")
+    spans = Span.objects.filter(broker_id=broker_id, samples__gt=0).order_by("start_ms")
     first = spans.values_list("start_ms", flat=True).first()
     if first is None:
         return snapshot
     # If the sample times are unreadable, use the start of the window.
     times = [
         int(span.sample_times.times_ms[0])
-        for span in list_history_periods(broker_id, first, first + 1, levels)
+        for span in list_history_periods(broker_id, first, first + 1)
         if len(span.sample_times)
     ]
     return min(moment for moment in (snapshot, *(times or [first])) if moment is not None)

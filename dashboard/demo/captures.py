@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import random
 import threading
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -17,7 +18,7 @@ from pika.adapters.blocking_connection import BlockingChannel
 
 from brokers import clock
 from dashboard.demo.topology import SHOP
-from dashboard.demo.traffic import ShopClient, iter_deliveries
+from dashboard.demo.traffic import ShopClient, iter_deliveries, recent_payments
 
 APP: Final = "capture-worker"
 QUEUE: Final = "payments.capture"
@@ -25,6 +26,9 @@ GOOD_VERSION: Final = "2.14.1"
 BAD_VERSION: Final = "2.15.0"
 VERSION_FILE: Final = "capture-worker-version"
 _MAX_ATTEMPTS: Final = 2
+WORKERS: Final = 3
+# The share of incoming payments that the faulty version gets through.
+_FAULTY_SHARE: Final = 0.25
 _TRACE: Final = """\
 org.springframework.amqp.rabbit.support.ListenerExecutionFailedException: Listener method threw exception
 \tat org.springframework.amqp.rabbit.listener.adapter.MessagingMessageListenerAdapter.invokeHandler(Adapter.java:272)
@@ -75,8 +79,17 @@ def build_payment_consumers(folder: Path) -> list[ShopClient]:
 
     return [
         ShopClient(f"{APP}-{number}", APP, SHOP, partial(_consume_payments, folder), get_client_properties)
-        for number in (1, 2, 3)
+        for number in range(1, WORKERS + 1)
     ]
+
+
+def compute_faulty_delay(published: Sequence[float]) -> float:
+    """Return the seconds that the faulty version spends on a payment, given the latest publish times.
+
+    A fixed delay would build no backlog on a slow machine, or during the simulated night.
+    """
+    interval = (published[-1] - published[0]) / (len(published) - 1) if len(published) > 1 else 1.0
+    return min(30.0, interval * WORKERS / _FAULTY_SHARE)
 
 
 def _consume_payments(
@@ -87,11 +100,13 @@ def _consume_payments(
     A payment that times out is retried after 5 s, and again after 30 s.
     """
     version, channel = read_deployed_version(folder), connection.channel()
-    channel.basic_qos(prefetch_count=10)
+    # A larger prefetch would hide the start of a slowly growing backlog.
+    channel.basic_qos(prefetch_count=2 if version == BAD_VERSION else 10)
     for tag, properties, body in iter_deliveries(channel, QUEUE, over):
         if read_deployed_version(folder) != version:
             return
-        connection.sleep(chance.uniform(0.5, 1.5) * (1.5 if version == BAD_VERSION else 0.15))
+        delay = compute_faulty_delay(recent_payments.copy()) if version == BAD_VERSION else 0.15
+        connection.sleep(chance.uniform(0.5, 1.5) * delay)
         attempt = int((properties.headers or {}).get("attempt", 0))
         if version == BAD_VERSION and chance.random() < 0.6:
             _republish_failed_message(channel, chance, body)

@@ -15,7 +15,7 @@ from brokers.alerts.models import Channel
 from dashboard.demo.seed import ESCALATION_CHANNEL, TEAMS
 
 _MAX_BODY: Final = 100_000
-_TEMPLATE: Final = '{"text": "{{title}}"}'
+_TEMPLATE: Final = '{"text": "{{title}} {{link}}"}'
 logger = logging.getLogger(__name__)
 
 

@@ -1,25 +1,44 @@
 """Runs the demo's RabbitMQ in a Docker container.
 
-`python -m dashboard.demo.docker_rabbitmq FOLDER` starts the official image and publishes its ports on localhost only.
-When the command receives a stop signal, it removes the container.
+`prepare_container` creates the container, with its ports published on localhost only. Then
+`python -m dashboard.demo.docker_rabbitmq FOLDER` runs it until a stop signal arrives. The stopped container keeps the
+broker's data for the next start, as a local server's folder does.
 """
 
 from __future__ import annotations
 
-import json
-import os
+import hashlib
 import secrets
 import shutil
 import signal
 import subprocess
 import sys
-from dataclasses import asdict, replace
+from collections.abc import Callable
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from brokers import clock
-from dashboard.demo.local_rabbitmq import LocalBroker, LocalRabbitMQError, is_broker_responding, reserve_free_ports
+from dashboard.demo.local_rabbitmq import (
+    DEMO_CONFIG_DIR,
+    LocalBroker,
+    is_broker_responding,
+    is_port_free,
+    load_broker,
+    reserve_free_ports,
+    save_broker,
+)
 
-IMAGE = "rabbitmq:4-management"
+IMAGE = "docker.io/library/rabbitmq:4-management"
+CONFIG_ENVIRONMENT = {
+    "RABBITMQ_CONFIG_FILES": "/demo/demo.conf",
+    "RABBITMQ_ENABLED_PLUGINS_FILE": "/demo/enabled_plugins",
+}
+# Holds a digest of the container's settings, once RabbitMQ has completed a start with them.
+_STARTED_FILE = "container-started"
+
+
+class DockerError(Exception):
+    """A Docker command failed. The message is shown to the user."""
 
 
 def is_docker_available() -> bool:
@@ -33,64 +52,94 @@ def is_docker_available() -> bool:
         return False
 
 
-def load_or_create_broker_settings(folder: Path, username: str = "warren-demo") -> LocalBroker:
-    """Return the ports and credentials for the demo's RabbitMQ container.
-
-    They are generated on the first run and saved in `folder` for later runs.
-    """
-    folder.mkdir(parents=True, exist_ok=True, mode=0o700)
-    noted = folder / "broker.json"
+def prepare_container(folder: Path, report: Callable[[str], object]) -> LocalBroker:
+    """Reuse the container of the previous start, or create one. Raises DockerError."""
+    name = f"warren-demo-{hashlib.sha256(bytes(folder.resolve())).hexdigest()[:8]}"
+    if _call_docker("stop", "-t", "2", name).returncode == 0:
+        if broker := _load_reusable_broker(folder):
+            return broker
+        _require_docker("rm", "--force", "--volumes", name)
+    if _call_docker("image", "inspect", IMAGE).returncode != 0:
+        report(f"Pulling {IMAGE}.")
+        if _call_docker("pull", IMAGE, capture=False).returncode != 0:
+            raise DockerError(f"Docker could not pull {IMAGE}. See its output above.")
     amqp, management, prometheus = reserve_free_ports(3)
-    try:
-        broker = replace(LocalBroker(**json.loads(noted.read_text())), version="docker")
-    except (OSError, ValueError, TypeError):
-        name = f"warren-demo-{secrets.token_hex(4)}"
-        broker = LocalBroker(name, "docker", amqp, management, prometheus, 0, 0, username, secrets.token_hex(12))
-    noted.touch(mode=0o600)
-    noted.write_text(json.dumps(asdict(broker)))
+    broker = LocalBroker(name, "docker", amqp, management, prometheus, 0, 0, "warren-demo", secrets.token_hex(12))
+    _create_container(broker)
+    save_broker(folder, broker)
     return broker
 
 
-def _run_docker_command(*arguments: str) -> subprocess.CompletedProcess[bytes]:
-    docker = shutil.which("docker") or "docker"
-    return subprocess.run([docker, *arguments], capture_output=True, check=False)  # noqa: S603 - our own words
+def _load_reusable_broker(folder: Path) -> LocalBroker | None:
+    try:
+        broker, started = load_broker(folder), (folder / _STARTED_FILE).read_text()
+    except (OSError, ValueError, TypeError):
+        return None
+    return broker if started == _digest_settings(broker) and all(map(is_port_free, _map_ports(broker))) else None
+
+
+def _digest_settings(broker: LocalBroker) -> str:
+    files = [file.read_bytes() for file in sorted(DEMO_CONFIG_DIR.iterdir())]
+    return hashlib.sha256(repr((IMAGE, broker, files)).encode()).hexdigest()
+
+
+def _map_ports(broker: LocalBroker) -> dict[int, int]:
+    return {broker.amqp_port: 5672, broker.management_port: 15672, broker.prometheus_port: 15692}
+
+
+def _create_container(broker: LocalBroker) -> None:
+    credentials = {"RABBITMQ_DEFAULT_USER": broker.username, "RABBITMQ_DEFAULT_PASS": broker.password}
+    _require_docker(
+        *("create", "--name", broker.node, "--hostname", "warren-demo"),
+        *(f"--env={name}={value}" for name, value in (CONFIG_ENVIRONMENT | credentials).items()),
+        *(f"--publish=127.0.0.1:{outside}:{inside}" for outside, inside in _map_ports(broker).items()),
+        IMAGE,
+    )
+    # A bind mount would depend on the umask, on SELinux, and on the folders that Docker Desktop shares.
+    with TemporaryDirectory() as temporary:
+        copy = Path(shutil.copytree(DEMO_CONFIG_DIR, Path(temporary, "demo")))
+        for path in (copy, *copy.iterdir()):
+            path.chmod(0o755)
+        _require_docker("cp", str(copy), f"{broker.node}:/")
+
+
+def _call_docker(*arguments: str, capture: bool = True) -> subprocess.CompletedProcess[bytes]:
+    sys.stdout.flush()
+    return subprocess.run(["docker", *arguments], capture_output=capture, check=False)  # noqa: S603, S607
+
+
+def _require_docker(*arguments: str) -> None:
+    result = _call_docker(*arguments)
+    if result.returncode != 0:
+        raise DockerError(f"`docker {arguments[0]}` failed: {result.stderr.decode(errors='replace').strip()}")
 
 
 def _run_container(folder: Path) -> int:
-    broker = load_or_create_broker_settings(folder)
-    container = broker.node.replace("@", "-")
-    ready = folder / "ready"
-    ready.unlink(missing_ok=True)
+    broker, ready = load_broker(folder), False
     signals: list[int] = []
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
-        signal.signal(number, lambda received, _snapshot: signals.append(received))
-    _run_docker_command("rm", "--force", container)
-    ports = [(broker.amqp_port, 5672), (broker.management_port, 15672), (broker.prometheus_port, 15692)]
-    started = _run_docker_command(
-        *("run", "--detach", "--rm", "--name", container, "--hostname", "warren-demo"),
-        *("--env", f"RABBITMQ_DEFAULT_USER={broker.username}", "--env", f"RABBITMQ_DEFAULT_PASS={broker.password}"),
-        *(f"--publish=127.0.0.1:{outside}:{inside}" for outside, inside in ports),
-        IMAGE,
-    )
+        signal.signal(number, lambda received, _frame: signals.append(received))
     try:
-        if started.returncode != 0:
-            raise LocalRabbitMQError(
-                f"Docker could not start {IMAGE}: {started.stderr.decode(errors='replace').strip()}"
-            )
-        while not signals:
-            clock.sleep(0.3)
-            if not ready.exists() and is_broker_responding(broker):
-                ready.write_text(str(os.getpid()))
-                sys.stdout.write(f"RabbitMQ ({IMAGE}) is ready on {broker.management}\n")
-                sys.stdout.flush()
-            elif int(clock.monotonic()) % 5 == 0 and _run_docker_command("inspect", container).returncode != 0:
-                raise LocalRabbitMQError(f"Container {container} exited.")
-    except LocalRabbitMQError as error:
+        if _call_docker("container", "inspect", broker.node).returncode != 0:
+            _create_container(broker)
+        _require_docker("start", broker.node)
+        waiter = subprocess.Popen(["docker", "wait", broker.node], stdout=subprocess.DEVNULL)  # noqa: S603, S607
+        while not signals and waiter.poll() is None:
+            if not ready and is_broker_responding(broker):
+                ready = True
+                (folder / _STARTED_FILE).write_text(_digest_settings(broker))
+                sys.stdout.write(f"RabbitMQ is ready on {broker.management}, in the container {broker.node}\n")
+            clock.sleep(0.2)
+        if not signals:
+            _call_docker("logs", "--tail", "25", broker.node, capture=False)
+            if not ready:
+                (folder / _STARTED_FILE).unlink(missing_ok=True)
+            raise DockerError(f"Container {broker.node} exited.")
+    except DockerError as error:
         sys.stderr.write(f"{error}\n")
         return 1
     finally:
-        ready.unlink(missing_ok=True)
-        _run_docker_command("rm", "--force", container)
+        _call_docker("stop", "-t", "2", broker.node)
     return 0
 
 

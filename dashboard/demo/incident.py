@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from dataclasses import replace
+from itertools import chain, cycle
 from pathlib import Path
 from typing import Final
 
@@ -19,6 +20,7 @@ from brokers import clock
 from brokers.collect.models import PollState
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
+from brokers.series.models import Snapshot
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_startup_actor
 from dashboard.actions import operations
 from dashboard.actions.annotations import add_note as add_annotation
@@ -27,12 +29,14 @@ from dashboard.annotations.models import Annotation
 from dashboard.confirmations.contract import UNCHECKED
 from dashboard.demo import captures
 from dashboard.demo.chat import start_chat_server
+from dashboard.demo.history import extend_history_to_first_poll
 from dashboard.demo.seed import BROKER_NAME
 from dashboard.demo.topology import CAPTURE_POLICY, SHOP
 
 _LEO: Final = replace(get_startup_actor(), who="leo (demo)")
 _MAYA: Final = replace(get_startup_actor(), who="maya (demo)")
-_REPEAT_S: Final = 3600
+_ATTEMPTS: Final = 5
+_PATIENCE_S: Final = 180
 Step = Callable[[Broker, Path], object]
 
 logger = logging.getLogger(__name__)
@@ -44,29 +48,47 @@ def run(folder: Path) -> None:
     The deployment is repeated every hour. The policy change is not, because a visitor may have undone it.
     """
     start_chat_server()
-    start = clock.monotonic()
-    _run_incident_step_when_due(_schedule_definitions_poll, folder, start + 15)
-    _run_incident_step_when_due(_change_policy, folder, start + 25)
-    while True:
-        for second, step in _DEPLOY:
-            _run_incident_step_when_due(step, folder, start + second)
-        # After a laptop has slept, the next deploy is still an hour away.
-        start = max(start + _REPEAT_S, clock.monotonic())
+    # Each pause begins when the previous step has finished, so that a slow machine tells the same story.
+    for pause_s, step in chain(_OPENING, cycle(_DEPLOY)):
+        connections.close_all()
+        clock.sleep(pause_s)
+        _run_step(step, folder)
 
 
-def _run_incident_step_when_due(step: Step, folder: Path, due: float) -> None:
-    connections.close_all()
-    clock.sleep(max(0.0, due - clock.monotonic()))
-    try:
-        step(Broker.objects.get(name=BROKER_NAME), folder)
-    except (ActionRefusedError, Broker.DoesNotExist, DatabaseError, Http404) as error:
-        # A visitor may have deleted or paused what the step needs.
-        logger.warning("Skipped a step of the demo incident: %s", error)
+def _run_step(step: Step, folder: Path) -> None:
+    for attempts_left in reversed(range(_ATTEMPTS)):
+        try:
+            step(Broker.objects.get(name=BROKER_NAME), folder)
+        except (ActionRefusedError, Broker.DoesNotExist, DatabaseError, Http404) as error:
+            if attempts_left:
+                connections.close_all()
+                clock.sleep(3)
+            else:
+                # A visitor may have deleted or paused what the step needs.
+                logger.warning("Skipped a step of the demo incident: %s", error)
+        else:
+            return
 
 
-def _schedule_definitions_poll(broker: Broker, _folder: Path) -> None:
-    """Make Warren poll the demo broker now, so that it detects the newly deployed consumer version."""
-    PollState.objects.filter(broker=broker).update(definitions_due_ms=0)
+def _wait_for_definitions(broker: Broker, _folder: Path) -> None:
+    """Have Warren read the policies and consumer versions now, so that it can detect the next change."""
+    state, since_ms = PollState.objects.filter(broker=broker), clock.now_ms()
+    state.update(definitions_due_ms=0)
+    _wait_until(state.filter(definitions_ms__gte=since_ms).exists)
+
+
+def _complete_history(broker: Broker, _folder: Path) -> None:
+    _wait_until(Snapshot.objects.filter(broker=broker).exists)
+    extend_history_to_first_poll(broker)
+
+
+def _wait_until(condition: Callable[[], bool]) -> None:
+    deadline = clock.monotonic() + _PATIENCE_S
+    while not condition():
+        if clock.monotonic() > deadline:
+            logger.warning("%s was not polled for %d s. The demo incident continues anyway.", BROKER_NAME, _PATIENCE_S)
+            return
+        clock.sleep(0.5)
 
 
 def _change_policy(broker: Broker, _folder: Path) -> None:
@@ -88,10 +110,16 @@ def _add_note(actor: Actor, broker: Broker, kind: str, text: str) -> None:
     add_annotation(actor, NoteDocument(kind, text, clock.now_ms(), None, broker.pk, SHOP, f"{captures.QUEUE}*"))
 
 
-# Seconds from the start of each hour of the demo.
+# The seconds to pause before each step.
+_OPENING: Final[tuple[tuple[int, Step], ...]] = (
+    (0, _complete_history),
+    (12, _wait_for_definitions),
+    (5, _change_policy),
+    (35, _deploy_faulty_version),
+)
 _DEPLOY: Final[tuple[tuple[int, Step], ...]] = (
-    (60, _deploy_faulty_version),
-    (75, _schedule_definitions_poll),
-    (720, _roll_back_deploy),
-    (735, _schedule_definitions_poll),
+    (15, _wait_for_definitions),
+    (645, _roll_back_deploy),
+    (15, _wait_for_definitions),
+    (2925, _deploy_faulty_version),
 )

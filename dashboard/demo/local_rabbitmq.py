@@ -35,6 +35,8 @@ _SERVERS = (
     "/opt/homebrew/opt/rabbitmq/sbin/rabbitmq-server",
     "/usr/local/opt/rabbitmq/sbin/rabbitmq-server",
 )
+# The plugins and settings of the demo's broker, wherever it runs.
+DEMO_CONFIG_DIR = Path(__file__).with_name("rabbitmq")
 _PLUGINS = "[rabbitmq_management,rabbitmq_prometheus,rabbitmq_stream,rabbitmq_stream_management].\n"
 
 
@@ -56,26 +58,39 @@ class LocalBroker:
     username: str
     password: str
     stream_port: int = 0  # 0 for a container, and in files written by earlier releases.
+    host: str = "127.0.0.1"
 
     @property
     def amqp(self) -> str:
         """The AMQP URL of the vhost `/`, with credentials."""
-        return f"amqp://{self.username}:{self.password}@127.0.0.1:{self.amqp_port}/%2F"
+        return f"amqp://{self.username}:{self.password}@{self.host}:{self.amqp_port}/%2F"
 
     @property
     def stream(self) -> str:
         """The stream protocol URL, with credentials."""
-        return f"rabbitmq-stream://{self.username}:{self.password}@127.0.0.1:{self.stream_port}/%2F"
+        return f"rabbitmq-stream://{self.username}:{self.password}@{self.host}:{self.stream_port}/%2F"
 
     @property
     def management(self) -> str:
         """The management API URL, without credentials."""
-        return f"http://127.0.0.1:{self.management_port}"
+        return f"http://{self.host}:{self.management_port}"
 
     @property
     def prometheus(self) -> str:
         """The URL of the Prometheus metrics."""
-        return f"http://127.0.0.1:{self.prometheus_port}/metrics"
+        return f"http://{self.host}:{self.prometheus_port}/metrics"
+
+
+def save_broker(folder: Path, broker: LocalBroker) -> None:
+    """Write the broker's ports and credentials to a file that only this user can read."""
+    draft = folder / "broker.json.new"
+    draft.touch(mode=0o600)
+    draft.write_text(json.dumps(asdict(broker)))
+    draft.replace(folder / "broker.json")
+
+
+def load_broker(folder: Path) -> LocalBroker:
+    return LocalBroker(**json.loads((folder / "broker.json").read_text()))
 
 
 def find_rabbitmq_server_executable() -> Path | None:
@@ -128,9 +143,7 @@ class LocalRabbitMQ:
         broker = self._load_saved_broker(detect_server_version(server)) or self._build_new_broker(
             detect_server_version(server)
         )
-        descriptor = os.open(self.folder / "broker.json", os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-        with os.fdopen(descriptor, "w") as file:
-            json.dump(asdict(broker), file)
+        save_broker(self.folder, broker)
         (self.folder / "enabled_plugins").write_text(_PLUGINS)
         (self.folder / "env.conf").write_text("")
         (self.folder / "advanced.config").write_text("[].\n")
@@ -141,7 +154,7 @@ class LocalRabbitMQ:
 
     def extend_configuration(self, config: str, plugins: Sequence[str]) -> None:
         """Append lines to rabbitmq.conf, and enable more plugins. Call this after `prepare`."""
-        names = "".join(f",{name}" for name in plugins)
+        names = "".join(f",{name}" for name in plugins if name not in re.findall(r"\w+", _PLUGINS))
         (self.folder / "enabled_plugins").write_text(_PLUGINS.replace("]", f"{names}]"))
         with (self.folder / "rabbitmq.conf").open("a") as file:
             file.write(f"{config}\n")
@@ -176,14 +189,14 @@ class LocalRabbitMQ:
         server = self._chosen_server or find_rabbitmq_server_executable()
         if server is None:
             raise LocalRabbitMQError(
-                "rabbitmq-server is not installed. Start Docker, or install RabbitMQ with your package manager, such "
+                "rabbitmq-server is not installed. Use Docker, or install RabbitMQ with your package manager, such "
                 "as `apt-get install rabbitmq-server` or `brew install rabbitmq`."
             )
         return server
 
     def _load_saved_broker(self, version: str) -> LocalBroker | None:
         try:
-            stored = LocalBroker(**json.loads((self.folder / "broker.json").read_text()))
+            stored = load_broker(self.folder)
         except (OSError, ValueError, TypeError):
             return None
         if stored.version != version:
@@ -192,7 +205,7 @@ class LocalRabbitMQ:
             (self.folder / "data").mkdir()
             return None
         names = ("amqp_port", "management_port", "prometheus_port", "distribution_port", "epmd_port", "stream_port")
-        taken = [name for name in names if not _is_port_free(getattr(stored, name))]
+        taken = [name for name in names if not is_port_free(getattr(stored, name))]
         return replace(stored, **dict(zip(taken, reserve_free_ports(len(taken)), strict=True)))  # type: ignore[arg-type]
 
     def _build_new_broker(self, version: str) -> LocalBroker:
@@ -303,7 +316,7 @@ def _reserve_port() -> int:
         return int(listener.getsockname()[1])
 
 
-def _is_port_free(port: int) -> bool:
+def is_port_free(port: int) -> bool:
     if not port:  # No port has been chosen yet.
         return False
     with socket.socket() as probe:
@@ -323,9 +336,9 @@ def is_broker_responding(broker: LocalBroker) -> bool:
         (broker.prometheus_port, "/metrics", {}),
     ]
     try:
-        socket.create_connection(("127.0.0.1", broker.amqp_port), 1).close()
+        socket.create_connection((broker.host, broker.amqp_port), 1).close()
         for port, path, headers in endpoints:
-            connection = http.client.HTTPConnection("127.0.0.1", port, timeout=5)
+            connection = http.client.HTTPConnection(broker.host, port, timeout=5)
             connection.request("GET", path, headers=headers)
             status = connection.getresponse().status
             connection.close()
@@ -380,13 +393,13 @@ def main() -> int:
     parser.add_argument("folder", type=Path)
     parser.add_argument("--watch", type=int, default=None, metavar="PID")
     parser.add_argument("--server", type=Path, default=None, help="default: the installed rabbitmq-server")
-    parser.add_argument("--events", action="store_true", help="enable the event and log exchanges")
+    parser.add_argument("--demo", action="store_true", help="add the demo's plugins and settings")
     parser.add_argument("--config", default="", help="lines to append to rabbitmq.conf")
     parser.add_argument("--plugins", nargs="*", default=[], help="more plugins to enable")
     arguments = parser.parse_args()
-    if arguments.events:
-        arguments.config += "\nlog.exchange = true\nlog.exchange.level = warning"
-        arguments.plugins.append("rabbitmq_event_exchange")
+    if arguments.demo:
+        arguments.config += "\n" + (DEMO_CONFIG_DIR / "demo.conf").read_text()
+        arguments.plugins += re.findall(r"\w+", (DEMO_CONFIG_DIR / "enabled_plugins").read_text())
     return _run_node(arguments.folder, arguments.watch, arguments.server, arguments.config, arguments.plugins)
 
 

@@ -12,7 +12,6 @@ from __future__ import annotations
 import json
 import random
 import threading
-from collections.abc import Callable
 from typing import Any
 
 import pika
@@ -65,8 +64,12 @@ def process_payouts(connection: pika.BlockingConnection, _chance: random.Random,
     began = clock.monotonic()
     for taken, (tag, properties, body) in enumerate(iter_deliveries(channel, QUEUE, over), 1):
         headers: dict[str, Any] = properties.headers or {}
+        # The tour promises that a replay succeeds, so replayed payouts don't run into the next outage.
+        is_replayed = any(str(name).startswith("x-warren-") for name in headers)
         try:
-            pay_merchant(json.loads(body), lambda: is_provider_down(clock.monotonic() - began))
+            pay_merchant(
+                json.loads(body), provider_down=not is_replayed and is_provider_down(clock.monotonic() - began)
+            )
         except (ProviderUnavailableError, UnsupportedCurrencyError) as error:
             if _ATTEMPT in headers:
                 channel.basic_reject(tag, requeue=False)
@@ -85,14 +88,14 @@ def process_payouts(connection: pika.BlockingConnection, _chance: random.Random,
         channel.basic_ack(tag)
 
 
-def pay_merchant(payout: dict[str, Any], away: Callable[[], bool]) -> None:
+def pay_merchant(payout: dict[str, Any], *, provider_down: bool) -> None:
     """Simulate a payout to a merchant.
 
-    Raises UnsupportedCurrencyError if the currency is unknown, or ProviderUnavailableError if `away()` returns True.
+    Raises UnsupportedCurrencyError if the currency is unknown, or ProviderUnavailableError if the provider is down.
     """
     if payout["currency"] not in _RATES:
         raise UnsupportedCurrencyError(f"No exchange rate for {payout['currency']}")
-    if away():
+    if provider_down:
         status = 503 if int(payout["payout"]) % 4 else 504
         raise ProviderUnavailableError(f"The payment provider returned {status} for payout {payout['payout']}")
 

@@ -53,11 +53,10 @@ _LAG_RULE: Final = {
 
 
 @transaction.atomic
-def seed_demo(broker: Broker, *, listen: bool = False) -> None:
+def seed_demo(broker: Broker) -> None:
     """Create the demo's users, teams, rules and metric history.
 
-    If `listen` is true, also start listening for broker events. Call this only when the demo first starts, because it
-    could overwrite a visitor's changes.
+    Call this only when the demo first starts, because it could overwrite a visitor's changes.
     """
     for name, (channel, usernames, patterns) in TEAMS.items():
         team, _ = Team.objects.get_or_create(
@@ -78,9 +77,8 @@ def seed_demo(broker: Broker, *, listen: bool = False) -> None:
     rule_import.import_rules([RuleDocument.model_validate(_LAG_RULE), *usual], _BY)
     _add_decoding_and_masking_rules()
     AutoScanRule.objects.get_or_create(broker=broker, vhost="*", queue="*")
-    if listen:
-        UsageState.objects.update_or_create(broker=broker, defaults={"queue": EVENT_QUEUE})
-        enable_listener(broker)
+    UsageState.objects.update_or_create(broker=broker, defaults={"queue": EVENT_QUEUE})
+    enable_listener(broker)
     seed_history(broker, clock.now_ms())
 
 

@@ -5,7 +5,6 @@ They reconnect automatically after a broker restart or outage. Usage: `python -m
 
 from __future__ import annotations
 
-import json
 import random
 import signal
 import sys
@@ -18,7 +17,7 @@ import requests
 
 from brokers import clock
 from dashboard.demo import captures, payouts, traffic
-from dashboard.demo.local_rabbitmq import LocalBroker
+from dashboard.demo.local_rabbitmq import LocalBroker, is_broker_responding, load_broker
 from dashboard.demo.topology import SHOP, TENANTS, connect, declare_shop_topology, derive_password
 from dashboard.demo.traffic import ShopClient, build_consumer
 
@@ -83,6 +82,8 @@ def run(folder: Path) -> int:
                 if connected
                 else "The demo shop lost its RabbitMQ connection. Reconnecting."
             )
+        if not connected and _has_lost_topology(broker):
+            _declare_topology_when_ready(folder, over)
     # Give the clients a moment to close their connections cleanly.
     end = clock.monotonic() + 1.5
     for thread in threads:
@@ -90,25 +91,37 @@ def run(folder: Path) -> int:
     return 0
 
 
+def _has_lost_topology(broker: LocalBroker) -> bool:
+    """Return whether the broker is running without the shop's vhost, as it does in a replaced container."""
+    try:
+        connect(broker, SHOP, broker.username, broker.password, "declare").close()
+    except _AWAY as error:
+        return f"vhost {SHOP} not found" in repr(error)
+    return False
+
+
 def _declare_topology_when_ready(folder: Path, over: threading.Event) -> LocalBroker | None:
     """Wait until the broker is ready, declare the demo shop's topology, and return the broker.
 
     Return None if the stop event `over` is set while waiting.
     """
-    # Right after RabbitMQ starts, some of its queues may not be available yet.
-    patient_until = clock.monotonic() + 8
+    patient_until = None
     while not over.is_set():
-        if (folder / "ready").exists():
-            broker = LocalBroker(**json.loads((folder / "broker.json").read_text()))
+        if is_broker_responding(broker := load_broker(folder)):
+            # Right after RabbitMQ starts, some of its queues may not be available yet.
+            patient_until = patient_until or clock.monotonic() + 8
             try:
                 declare_shop_topology(broker)
+                # The backlog of an interrupted incident would keep its alert firing into the next one.
+                with connect(broker, SHOP, broker.username, broker.password, "declare") as connection:
+                    connection.channel().queue_purge(captures.QUEUE)
             except _AWAY as error:
                 if clock.monotonic() > patient_until:
                     patient_until = clock.monotonic() + 30
                     _print_line(f"Could not declare the demo shop's topology yet: {error!r}")
             else:
                 return broker
-        over.wait(0.2)
+        over.wait(0.5)
     return None
 
 

@@ -215,7 +215,7 @@ def connect(
     """Open an AMQP connection with `name` as its client-provided connection name."""
     return pika.BlockingConnection(
         pika.ConnectionParameters(
-            host="127.0.0.1",
+            host=broker.host,
             port=broker.amqp_port,
             virtual_host=vhost,
             credentials=pika.PlainCredentials(user, password),

@@ -6,6 +6,7 @@ import json
 import math
 import random
 import threading
+from collections import deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -21,6 +22,8 @@ DAY_S = 1200
 # For this part of each interval, a supplier's file arrives faster than it is consumed.
 _IMPORT_EVERY_S, _IMPORT_FOR_S = 150, 45
 _REGIONS = ("eu", "eu", "eu", "us", "us", "apac")
+# When the latest payments were published, in monotonic seconds.
+recent_payments: deque[float] = deque(maxlen=20)
 
 
 def compute_message_rate_multiplier(now_s: float) -> float:
@@ -59,6 +62,7 @@ def publish_orders(connection: pika.BlockingConnection, chance: random.Random, o
         _publish(channel, "orders", f"order.{region}.created", order)
         if chance.random() < 0.9:
             _publish(channel, "payments", f"capture.{region}.card", order)
+            recent_payments.append(clock.monotonic())
             _publish(channel, "orders", f"order.{region}.paid", order)
             _publish(channel, "payments", f"webhook.{region}", order)
         else:

@@ -26,8 +26,8 @@ def compute_setting_digests() -> dict[str, str]:
     for name in ("AUDIT_FORWARD", "BASE_PATH", "HEARTBEAT_URL", "HISTORY_HOURS", "NOTIFY_NETWORKS", "REMIND_HOURS"):
         values[f"WARREN_{name}"] = repr(getattr(settings, f"WARREN_{name}"))
     if settings.WARREN_DEMO:
-        # The demo adds a network for its own processes.
-        del values["WARREN_NOTIFY_NETWORKS"]
+        # The demo adds a network and an origin for its own processes.
+        del values["WARREN_NOTIFY_NETWORKS"], values["the first origin in WARREN_TRUSTED_ORIGINS"]
     return {name: salted_hmac(name, value, algorithm="sha256").hexdigest()[:16] for name, value in values.items()}
 
 

@@ -83,6 +83,7 @@ FOLDERS = {
     "navigation": "overview problems shell",
     "access": "access access_editing access_pages accounts gateway reviews second_factor sso usage",
     "install": "durability install kubernetes packaging running",
+    "tour": "tour",
     "upgrades": "backup releases",
     "soak": "soak",
 }
@@ -90,7 +91,7 @@ FOLDERS = {
 _REMAINING = "slow or any_broker"
 # Drawing charts keeps a core busy, whereas other slow tests mostly wait. The applications install Debian packages,
 # which only one process can do at a time.
-_WORKERS = {"charts": 2, "apps": 0}
+_WORKERS = {"charts": 2, "apps": 0, "tour": 0}
 _WITHOUT_OWN_STAGES = ("--ignore=tests/apps/scorecard", "--ignore=tests/apps/permissions")
 _ALL_EXAMPLES = {"WARREN_TEST_ALL_EXAMPLES": "1"}
 # The tests that depend most on the broker's behavior.

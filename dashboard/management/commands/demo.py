@@ -6,6 +6,7 @@ import json
 import os
 import signal
 import sys
+from argparse import ArgumentParser
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -21,13 +22,15 @@ from dashboard.accounts.passwords import generate_password
 from dashboard.actions import brokers as acting
 from dashboard.actions.broker_form import merge_settings
 from dashboard.data_folder import DATABASE, INSTALLED, get_data_dir
-from dashboard.demo import captures, docker_rabbitmq
-from dashboard.demo.local_rabbitmq import LocalBroker, LocalRabbitMQ, LocalRabbitMQError
+from dashboard.demo import captures
+from dashboard.demo.broker_setup import prepare_broker
+from dashboard.demo.local_rabbitmq import LocalRabbitMQError
 from dashboard.demo.seed import BROKER_NAME, seed_demo
 from dashboard.demo.shop import OPEN_FILE
 from dashboard.demo.topology import ACTOR, WATCHER, derive_password
 from dashboard.management.commands.up import Command as Up
 from dashboard.supervisor.plan import Child
+from dashboard.supervisor.processes import get_local_url
 from dashboard.supervisor.start_checks import CannotStartError
 
 _SEEDED = "demo-seeded"
@@ -45,8 +48,22 @@ class Command(Up):
 
     help = "Start Warren with its own RabbitMQ broker and a demo shop that generates traffic."
 
+    def add_arguments(self, parser: ArgumentParser) -> None:
+        parser.add_argument(
+            "--compose-host",
+            default="",
+            metavar="HOST",
+            help="for docker/compose.yaml: use its RabbitMQ on this host, and keep Warren's settings and data folder",
+        )
+
     def handle(self, *args: Any, **options: Any) -> None:
         """Switch to the demo's data folder, then start as `up` does."""
+        self.compose_host = options.get("compose_host", "")
+        if not self.compose_host:
+            self._switch_to_demo_folder()
+        super().handle(*args, **options)
+
+    def _switch_to_demo_folder(self) -> None:
         folder, shared = get_data_dir(), [name for name in _SHARED if env.get_text(name)]
         for name in shared:
             env.override_variable(name, "")
@@ -56,57 +73,75 @@ class Command(Up):
             is_named = "WARREN_DATA_DIR" in os.environ and is_own
             os.environ["WARREN_DATA_DIR"] = str(folder if is_named else folder / "demo")
             os.execv(sys.executable, [sys.executable, *sys.argv])  # noqa: S606 - ourselves again, with that folder
-        super().handle(*args, **options)
 
     def get_broker_urls(self) -> list[str]:
-        """Return only the demo broker's URL. WARREN_BROKERS is ignored."""
+        """Return the demo broker's URL. WARREN_BROKERS applies only in Compose."""
         password = quote(derive_password(self.broker, WATCHER), safe="")
-        return [f"http://{WATCHER}:{password}@127.0.0.1:{self.broker.management_port}#{BROKER_NAME}"]
+        url = f"http://{WATCHER}:{password}@{self.broker.host}:{self.broker.management_port}#{BROKER_NAME}"
+        return [url, *(super().get_broker_urls() if self.compose_host else ())]
 
     def prepare(self) -> None:
-        """Choose between Docker and a local RabbitMQ, and set the administrator's password."""
+        """Prepare the broker, and set the administrator's password."""
         self.folder = Path(settings.WARREN_DATA_DIR) / "rabbitmq"
         (self.folder / OPEN_FILE).unlink(missing_ok=True)
         (self.folder / captures.VERSION_FILE).unlink(missing_ok=True)
-        self.broker, self.keeper = _prepare_broker(self.folder)
+        try:
+            self.broker, self.keeper = prepare_broker(self.folder, self.compose_host, self.stdout.write)
+        except LocalRabbitMQError as error:
+            raise CannotStartError(
+                f"The demo requires RabbitMQ. {error} To start without a broker, run "
+                f"`{'warren up' if INSTALLED else 'make run'}`."
+            ) from error
+        self.is_password_generated = not env.get_text("WARREN_ADMIN_PASSWORD")
         self.password = env.get_text("WARREN_ADMIN_PASSWORD") or _get_or_create_admin_password()
         env.override_variable("WARREN_ADMIN_PASSWORD", self.password)
+
+    def _set_demo_environment(self) -> None:
         os.environ["WARREN_DEMO"] = "1"
+        # Notifications link to the first origin.
+        origin = get_local_url().removesuffix(settings.WARREN_BASE_PATH)
+        env.override_variable("WARREN_TRUSTED_ORIGINS", env.get_text("WARREN_TRUSTED_ORIGINS") or origin)
         # The demo's notification channels point to its own receiver on this address.
         env.override_variable("WARREN_NOTIFY_NETWORKS", f"{env.get_text('WARREN_NOTIFY_NETWORKS')} 127.0.0.1/32")
 
     def configure_management_user(self) -> None:
-        """Store the management user and the AMQP URL of the demo's broker."""
+        """Store the management user and the AMQP and Prometheus URLs of the demo's broker."""
         broker = Broker.objects.filter(name=BROKER_NAME).first()
         if broker is None:
             return
         before, _lost = acting.load_settings(broker)
         values = {
+            "password": derive_password(self.broker, WATCHER),
             "acting_username": ACTOR,
             "acting_password": derive_password(self.broker, ACTOR),
-            # A container reports its internal port, so set the published port explicitly.
-            "amqp_urls": (f"amqp://127.0.0.1:{self.broker.amqp_port}",),
+            # A container reports its internal ports, so set the published ports explicitly.
+            "amqp_urls": (f"amqp://{self.broker.host}:{self.broker.amqp_port}",),
+            "prometheus_urls": (self.broker.prometheus.removesuffix("/metrics"),),
         }
         entered = merge_settings(before, values)
         if entered.broker != before:
             acting.edit_broker(get_startup_actor(), broker, entered, before)
 
-    def seed_demo_data_on_first_start(self) -> None:
-        """Add sample teams, alert rules and history when the demo starts for the first time."""
+    def seed_demo_data_on_first_start(self, *, is_new_database: bool) -> bool:
+        """Add sample teams, alert rules and history once, and return whether the database has them."""
         broker, marker = Broker.objects.filter(name=BROKER_NAME).first(), Path(settings.WARREN_DATA_DIR) / _SEEDED
-        if broker is not None and not marker.exists():
-            seed_demo(broker, listen="--events" in self.keeper)
+        # A Compose volume from an earlier release may monitor real brokers, which the sample rules would affect.
+        if broker is not None and (is_new_database or (not marker.exists() and Broker.objects.count() == 1)):
+            seed_demo(broker)
             marker.touch()
+        return marker.exists()
 
     def get_extra_processes(self) -> list[Child]:
         """Return the demo's extra processes: RabbitMQ, the sample shop and a simulated incident."""
         shop = [sys.executable, "-m", "dashboard.demo.shop", str(self.folder)]
         incident = [sys.executable, "-m", "dashboard.demo", str(self.folder)]
-        return [
-            Child("rabbitmq", self.keeper, patience_s=4.5, parent_death_signal=int(signal.SIGTERM), ends_last=True),
-            Child("shop", shop, patience_s=2.0),
-            Child("incident", incident, patience_s=1.0, after_file=self.get_readiness_file_path()),
-        ]
+        children = [Child("shop", shop, patience_s=2.0)]
+        if self.keeper:
+            stop = int(signal.SIGTERM)
+            children.insert(0, Child("rabbitmq", self.keeper, patience_s=4.5, parent_death_signal=stop, ends_last=True))
+        if self.is_seeded:
+            children.append(Child("incident", incident, patience_s=1.0, after_file=self.get_readiness_file_path()))
+        return children
 
     def get_readiness_file_path(self) -> str:
         """Return the path of the file that the demo's sample shop creates once it is running.
@@ -115,33 +150,17 @@ class Command(Up):
         """
         return str(self.folder / OPEN_FILE)
 
-    def get_welcome_lines(self, _first_admin: list[str]) -> list[str]:
+    def get_welcome_lines(self, first_admin: list[str]) -> list[str]:
         """Finish setting up the demo, and return the sign-in instructions and a suggestion of what to try."""
         self.configure_management_user()
-        self.seed_demo_data_on_first_start()
+        self.is_seeded = self.seed_demo_data_on_first_start(is_new_database=bool(first_admin))
+        if not self.is_seeded:
+            return ["This database has other brokers, so the demo's teams, rules and incident were not added."]
+        self._set_demo_environment()
         user = User.objects.filter(username=USERNAME).first()
-        if user is not None and user.check_password(self.password):
+        if self.is_password_generated and user is not None and user.check_password(self.password):
             return [f"Sign in as {USERNAME} with the password {self.password}", TO_TRY]
         return [f"Sign in as {USERNAME} with the password that you set.", TO_TRY]
-
-
-def _prepare_broker(folder: Path) -> tuple[LocalBroker, list[str]]:
-    """Return the demo's broker and the command that runs it. Raises CannotStartError."""
-    if docker_rabbitmq.is_docker_available():
-        return docker_rabbitmq.load_or_create_broker_settings(folder), [
-            sys.executable,
-            "-m",
-            "dashboard.demo.docker_rabbitmq",
-            str(folder),
-        ]
-    try:
-        broker = LocalRabbitMQ(folder).prepare()
-    except LocalRabbitMQError as error:
-        raise CannotStartError(
-            f"The demo requires RabbitMQ. {error} To start without a broker, run "
-            f"`{'warren up' if INSTALLED else 'make run'}`."
-        ) from error
-    return broker, [sys.executable, "-m", "dashboard.demo.local_rabbitmq", str(folder), "--events"]
 
 
 def _get_or_create_admin_password() -> str:

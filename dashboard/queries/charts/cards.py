@@ -130,7 +130,7 @@ def build_chart_cards(
     - `source`: the series used to link each chart to the Charts page.
     - `marked`: the timeline events to mark on the charts.
     """
-    window = parse_window(params, now_ms, get_earliest_chart_time_ms(subject.broker_id, params))
+    window = parse_window(params, now_ms, get_earliest_chart_time_ms(subject.broker_id))
     series = read_series_with_rounded_timestamps(subject, window) if is_series_cheap_to_read(subject, window) else None
     points = add_usual_range_bands(build_points_by_chart(series, figures), subject, figures, window) if series else {}
     window = replace(window, step_ms=series.step_ms) if series else window
@@ -176,7 +176,7 @@ def read_chart_points_for_window(
     cadence_ms: int = 5_000,
 ) -> dict[str, object]:
     """Return the chart points for the time window in `params`, as JSON data."""
-    window = parse_window(params, now_ms, get_earliest_chart_time_ms(subject.broker_id, params))
+    window = parse_window(params, now_ms, get_earliest_chart_time_ms(subject.broker_id))
     series = read_series_with_rounded_timestamps(subject, window)
     says = describe_resolution(window.step_ms, series.resolution_ms, cadence_ms)
     points = add_usual_range_bands(build_points_by_chart(series, figures), subject, figures, window)
@@ -203,7 +203,7 @@ def read_chart_points_for_live_update(
     """Return the chart points for a live update. The result is empty if the chart shows a fixed time window."""
     if not params.get("range"):
         return {}
-    window = parse_window({"range": params["range"]}, now_ms, get_earliest_chart_time_ms(subject.broker_id, params))
+    window = parse_window({"range": params["range"]}, now_ms, get_earliest_chart_time_ms(subject.broker_id))
     points = build_points_by_chart(read_series_with_rounded_timestamps(subject, window), figures)
     return add_latest_values(add_usual_range_bands(points, subject, figures, window), subject, figures, window)
 

@@ -78,7 +78,7 @@ def build_chart_page(rights: Rights, address: ChartUrl, zone: dt.tzinfo, now_ms:
     facts = {broker.id: broker for broker in list_broker_states(rights, now_ms, ids)} if ids else {}
     cadence_ms = max((int(broker.cadence_s * 1000) for broker in facts.values()), default=_CADENCE_MS)
     oldest = min(
-        (at for broker_id in facts if (at := get_earliest_chart_time_ms(broker_id, address.window_params)) is not None),
+        (at for broker_id in facts if (at := get_earliest_chart_time_ms(broker_id)) is not None),
         default=None,
     )
     window = parse_window(address.window_params, now_ms, oldest, max(cadence_ms, address.step_s * 1000))

@@ -129,9 +129,7 @@ def _get_longest_poll_interval_ms(all_facts: Sequence[VisibleBrokerState]) -> in
 
 
 def _parse_time_window(all_facts: Sequence[VisibleBrokerState], params: Mapping[str, str], now_ms: int) -> Window:
-    oldest = min(
-        (at for facts in all_facts if (at := get_earliest_chart_time_ms(facts.id, params)) is not None), default=None
-    )
+    oldest = min((at for facts in all_facts if (at := get_earliest_chart_time_ms(facts.id)) is not None), default=None)
     return parse_window(params, now_ms, oldest, _get_longest_poll_interval_ms(all_facts))
 
 
