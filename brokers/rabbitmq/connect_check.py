@@ -16,7 +16,7 @@ from urllib3.exceptions import ConnectTimeoutError
 
 from brokers import clock
 from brokers.rabbitmq import connect_verdicts as verdicts
-from brokers.rabbitmq.capabilities import Capabilities, detect_capabilities
+from brokers.rabbitmq.capabilities import Capabilities, detect_capabilities, reject_responses_from_other_brokers
 from brokers.rabbitmq.connect_advice import add_permission_advice, is_shared_hosting_user
 from brokers.rabbitmq.connect_amqp_steps import run_amqp_checks
 from brokers.rabbitmq.connect_features import GrantedPermissions, check_available_features
@@ -32,6 +32,7 @@ from brokers.rabbitmq.listener_detection import diagnose_wrong_port_or_scheme
 from brokers.rabbitmq.management import UNNAMEABLE, Management
 from brokers.rabbitmq.network_errors import translate_network_error
 from brokers.rabbitmq.prometheus import identify_nodes
+from brokers.rabbitmq.prometheus_verification import PrometheusVerifier
 from brokers.rabbitmq.structs import Node, Overview, Whoami
 
 T = TypeVar("T")
@@ -214,12 +215,14 @@ class _ConnectionTest:
             yield report_missing_prometheus_listener(self.user, self.overview, is_tenant=self.is_tenant)
             return
         left = self.get_remaining_seconds(_CALL_S)
-        answers = identify_nodes(
-            self.get_http_client(self.endpoint.with_prometheus_credentials()),
-            addresses,
-            Limits(connect=left, read=left, total=left),
+        client = self.get_http_client(self.endpoint.with_prometheus_credentials())
+        answers = identify_nodes(client, addresses, Limits(connect=left, read=left, total=left))
+        home = self.capabilities.identity
+        answers = reject_responses_from_other_brokers(answers, home, self.capabilities.members)
+        verifier = PrometheusVerifier(
+            self.build_management_client(), client, home.node, self.get_remaining_seconds(_CALL_S)
         )
-        yield from check_prometheus_endpoints(self.capabilities, self.nodes, answers)
+        yield from check_prometheus_endpoints(self.capabilities, self.nodes, verifier.verify_endpoints(answers))
 
     def check_amqp(self) -> Iterator[ConnectionCheck]:
         if not self.vhosts:

@@ -14,11 +14,11 @@ from brokers.rabbitmq.capabilities import (
     Capabilities,
     choose_prometheus_urls,
     explain_missing_prometheus_listener,
-    reject_responses_from_other_brokers,
 )
 from brokers.rabbitmq.connect_verdicts import ENABLE_PROMETHEUS, CheckStatus, ConnectionCheck, format_node_names
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, truncate_as_single_line
 from brokers.rabbitmq.identity import Identity
+from brokers.rabbitmq.prometheus_verification import VerifiedEndpoints
 from brokers.rabbitmq.structs import Node, Overview, Whoami
 
 _NO_CONNECTION: Final = frozenset({ErrorKind.DNS, ErrorKind.REFUSED, ErrorKind.NO_ROUTE, ErrorKind.CONNECT_TIMEOUT})
@@ -44,15 +44,22 @@ def report_missing_prometheus_listener(user: Whoami, overview: Overview, *, is_t
 
 
 def check_prometheus_endpoints(
-    capabilities: Capabilities, nodes: Sequence[Node], answers: Mapping[str, Identity | BrokerError]
+    capabilities: Capabilities, nodes: Sequence[Node], verified: VerifiedEndpoints
 ) -> Iterator[ConnectionCheck]:
-    """Yield a connection test result for each node's Prometheus endpoint. `answers` maps URLs to responses."""
-    answers = reject_responses_from_other_brokers(answers, capabilities.identity, capabilities.members)
+    """Yield a connection test result for each node's Prometheus endpoint."""
+    answers = verified.answers
     reached, failed = choose_prometheus_urls(capabilities.addresses, answers)
     down = {node.name for node in nodes if node.running is False}
     for node, address in sorted(reached.items()):
         if node not in failed:
             yield ConnectionCheck(_format_check_title(node), CheckStatus.OK, f"Responding at {address}.")
+    if reached and verified.cluster_id and not verified.proven:
+        yield ConnectionCheck(
+            "Prometheus",
+            CheckStatus.WARNING,
+            "The names match, but Warren can't verify that these endpoints belong to this broker.",
+            "Give the user the monitoring tag. If a proxy filters the management API, allow /api/auth/attempts.",
+        )
     hidden = sorted(
         node for node, error in failed.items() if node and node not in down and error.kind in _NO_CONNECTION
     )

@@ -6,6 +6,8 @@ mix up the metrics of different nodes.
 
 from __future__ import annotations
 
+import math
+import secrets
 from collections.abc import Callable, Collection, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -26,6 +28,10 @@ _IDENTITY = "rabbitmq_identity_info"
 _NO_FAMILY = "identity"
 # The maximum number of URLs to try: enough for 80 nodes with three candidates each. A server could report any number.
 _MOST = 240
+_AUTH_ATTEMPTS = "rabbitmq_detailed_auth_attempts_total"
+ENTER_OWN_URL = (
+    "Enter this broker's Prometheus URL, or give each broker on the machine its own port (prometheus.tcp.port)."
+)
 _PLUGIN = "Enable the plugin: rabbitmq-plugins enable rabbitmq_prometheus"
 
 
@@ -68,6 +74,12 @@ class Prometheus:
         """Return the node name and cluster of the node at this URL, without fetching other metrics."""
         return self._scrape("/detailed", [_NO_FAMILY], ())[0]
 
+    def fetch_http_auth_attempts(self) -> int:
+        """Return the number of HTTP requests that the node has authenticated or refused so far."""
+        metrics = self._scrape("/detailed", ["auth_attempt_metrics"], [_AUTH_ATTEMPTS], uncached=True)[1]
+        samples = zip(*metrics.get(_AUTH_ATTEMPTS, ((), ())), strict=True)
+        return sum(int(count) for labels, count in samples if b'protocol="http"' in labels and math.isfinite(count))
+
     def fetch_metrics(self, names: Collection[str]) -> dict[str, Samples]:
         """Fetch `/metrics`, which has node-level metrics and global counters, and return the requested ones."""
         return self._scrape("", (), names)[1]
@@ -80,11 +92,13 @@ class Prometheus:
         return self._scrape("/detailed", families, names)[1]
 
     def _scrape(
-        self, path: str, families: Iterable[str], names: Collection[str]
+        self, path: str, families: Iterable[str], names: Collection[str], *, uncached: bool = False
     ) -> tuple[Identity, dict[str, Samples]]:
         query = urlencode([("family", family) for family in families])
         url = f"{self.url}{path}{'?' if query else ''}{query}"
-        answer = self._client.get(url, accept="text/plain", limits=self._limits, packed=self._packed)
+        # RabbitMQ ignores the parameter, which bypasses a caching proxy.
+        nonce = f"&nonce={secrets.token_hex(8)}" if uncached else ""
+        answer = self._client.get(url + nonce, accept="text/plain", limits=self._limits, packed=self._packed)
         if self._measured is not None:
             what = url.removeprefix(self.url.removesuffix("/metrics"))
             self._measured(RequestStats(what, answer.seconds, answer.body_size, answer.wire_bytes))
@@ -112,7 +126,7 @@ def build_other_broker_error(address: str, identity: Identity) -> ResponseError:
     return ResponseError(
         ErrorKind.WRONG_CLUSTER,
         f"{format_host_port(address)} is the Prometheus endpoint of another broker ({who}).",
-        "Give each broker on the machine its own port (prometheus.tcp.port), or enter this broker's Prometheus URL.",
+        ENTER_OWN_URL,
     )
 
 

@@ -57,12 +57,16 @@ class SimulatedNode:
         """The uptime in seconds."""
         return time.monotonic() - self.began
 
+    @property
+    def auth_attempts(self) -> int:
+        return sum(path.startswith("/api/") for path in self.asked)
+
 
 class SimulatedCluster:
     """A context manager that serves simulated nodes. `queues` is keyed by vhost and name."""
 
-    def __init__(self, *nodes: str, name: str = "depot", version: str = "4.3.6") -> None:
-        self.name, self.version = name, version
+    def __init__(self, *nodes: str, name: str = "depot", version: str = "4.3.6", cluster_id: str = "") -> None:
+        self.name, self.version, self.cluster_id = name, version, cluster_id
         self.nodes = {node: SimulatedNode(node) for node in nodes or ("rabbit@localhost",)}
         self.vhosts = ["/"]
         self.queues: dict[tuple[str, str], SimulatedQueue] = {}
@@ -167,7 +171,10 @@ class SimulatedCluster:
         )
 
     def _render_metrics(self, node: SimulatedNode, families: list[str], *, plain: bool) -> str:
-        lines = [f'rabbitmq_identity_info{{rabbitmq_node="{node.name}",rabbitmq_cluster="{self.name}"}} 1']
+        cluster = f'rabbitmq_cluster="{self.name}",rabbitmq_cluster_permanent_id="{self.cluster_id}"'
+        lines = [f'rabbitmq_identity_info{{rabbitmq_node="{node.name}",{cluster}}} 1']
+        if "auth_attempt_metrics" in families:
+            lines.append(f'rabbitmq_detailed_auth_attempts_total{{protocol="http"}} {node.auth_attempts}')
         if plain:
             published = sum(queue.published[node.name] for queue in self.queues.values())
             lines += [
@@ -231,6 +238,7 @@ class SimulatedCluster:
     def _build_api_response(self, segments: list[str], node: SimulatedNode) -> Any:
         told: dict[str, Callable[[], Any]] = {
             "whoami": lambda: {"name": "warren", "tags": ["monitoring"]},
+            "auth": lambda: [{"protocol": "http", "auth_attempts": self.nodes[segments[2]].auth_attempts}],
             "cluster-name": lambda: {"name": self.name},
             "overview": lambda: self._build_overview(node) | self.overview,
             "nodes": lambda: [self._serialize_node(one) for one in self.nodes.values()],

@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 
 class PortForward(socketserver.ThreadingTCPServer):
-    """Forwards each new connection to the port of `target`, an AMQP URL on this machine that a test may change."""
+    """Forwards each new connection to the port of `target`, a URL on this machine that a test may change."""
 
     daemon_threads = True
 
@@ -20,12 +20,21 @@ class PortForward(socketserver.ThreadingTCPServer):
         super().__init__(("127.0.0.1", 0), _Relay)
         self.target = target
         self.url = f"amqp://127.0.0.1:{self.server_address[1]}"
+        self.clients: list[socket.socket] = []
+
+    def switch_to(self, target: str) -> None:
+        """Change the target, and close the open connections."""
+        self.target = target
+        while self.clients:
+            with suppress(OSError):  # already closed
+                self.clients.pop().shutdown(socket.SHUT_RDWR)
 
 
 class _Relay(socketserver.BaseRequestHandler):
     server: PortForward
 
     def handle(self) -> None:
+        self.server.clients.append(self.request)
         port = urlsplit(self.server.target).port
         with suppress(ConnectionError), socket.create_connection(("127.0.0.1", port)) as upstream:
             other = {self.request: upstream, upstream: self.request}

@@ -17,6 +17,7 @@ from brokers.collect.fetching.prometheus_discovery import LIMITS, locate_prometh
 from brokers.collect.models import PollState
 from brokers.collect.pacing.plan import PollingCapabilities
 from brokers.collect.responses.costs import RequestCost
+from brokers.rabbitmq import prometheus_verification
 from brokers.rabbitmq.capabilities import detect_capabilities, explain_missing_prometheus_listener
 from brokers.rabbitmq.errors import BrokerError, UnreachableError
 from brokers.rabbitmq.identity import Identity
@@ -25,8 +26,8 @@ from brokers.rabbitmq.structs import Node
 from brokers.registry.connections import POLL_LIMITS, BrokerClients
 from brokers.registry.models import Broker
 
-# Allows for two management API requests plus Prometheus endpoint discovery.
-LONGEST_S = 2 * POLL_LIMITS.total + 3 * LIMITS.total
+# Allows for two management API requests plus Prometheus endpoint discovery and verification.
+LONGEST_S = 2 * POLL_LIMITS.total + 3 * LIMITS.total + prometheus_verification.TOTAL_S
 Measured = Callable[[RequestStats], None]
 
 

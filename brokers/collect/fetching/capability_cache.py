@@ -69,6 +69,9 @@ class CachedCapabilities(msgspec.Struct, frozen=True):
     entered: str = ""
     home: str = ""
     cluster: str = ""
+    # The cluster ID that every Prometheus response must have, and when it was last compared with the management API.
+    cluster_id: str = ""
+    verified_ms: int = 0
     # Candidate management URLs for each node, used for failover.
     managements: dict[str, tuple[str, ...]] = {}
     # The cluster's nodes, if reported.
@@ -112,7 +115,8 @@ def is_prometheus_discovery_due(cached: CachedCapabilities, failures: int, now_m
 
     `failures` is the number of consecutive failed polls.
     """
-    return bool(failures) or (not cached.whole and not 0 <= now_ms - cached.located_ms < LOCATE_MS)
+    unverified = bool(cached.prometheus) and not cached.verified_ms  # cached by an older version
+    return bool(failures) or unverified or (not cached.whole and not 0 <= now_ms - cached.located_ms < LOCATE_MS)
 
 
 def clear_refused_requests_if_expired(cached: CachedCapabilities, now_ms: int) -> CachedCapabilities:
@@ -283,5 +287,5 @@ def extract_polling_capabilities(cached: CachedCapabilities) -> PollingCapabilit
         remarks=cached.remarks,
         refused=cached.refused,
         unexposed=cached.unexposed,
-        home=Identity(cached.home, cached.cluster),
+        home=Identity(cached.home, cached.cluster, cached.cluster_id),
     )

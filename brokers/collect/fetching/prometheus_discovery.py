@@ -16,8 +16,9 @@ from brokers.rabbitmq.capabilities import Answers, choose_prometheus_urls, rejec
 from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.rabbitmq.http import Client, Limits
 from brokers.rabbitmq.identity import Identity
-from brokers.rabbitmq.management import RequestStats
+from brokers.rabbitmq.management import Management, RequestStats
 from brokers.rabbitmq.prometheus import build_load_balancer_error, identify_nodes
+from brokers.rabbitmq.prometheus_verification import PrometheusVerifier
 from brokers.registry.connections import BrokerClients
 
 # Errors that indicate an overloaded endpoint rather than a missing one.
@@ -59,6 +60,11 @@ def locate_prometheus_endpoints(
         if isinstance(error, BrokerError) and error.kind is ErrorKind.WRONG_NODE
     }
     answers = reject_responses_from_other_brokers(answers, Identity(cached.home, cached.cluster), cached.members)
+    management = Management(clients.endpoint, client=clients.management, measured=measured)
+    verified = PrometheusVerifier(management, clients.prometheus, cached.home).verify_endpoints(
+        answers, before.cluster_id if before is not None else ""
+    )
+    answers = verified.answers
     reached, failed = choose_prometheus_urls(addresses, answers)
     confirmed = {answer.node for answer in answers.values() if isinstance(answer, Identity)}
     misses = 0
@@ -76,6 +82,8 @@ def locate_prometheus_endpoints(
         whole=not failed and not unexposed,
         misses=misses,
         located_ms=now_ms,
+        cluster_id=verified.cluster_id,
+        verified_ms=now_ms,
         unfit=unfit,
         unexposed=unexposed,
         silent={},

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+
+import msgspec
 
 from brokers.collect.claims import POLL_SPAN_MS
-from brokers.collect.fetching import failover, same_cluster
+from brokers.collect.fetching import failover, prometheus_recheck, same_cluster
 from brokers.collect.fetching.capabilities import LONGEST_S, CapabilityCheck, get_or_detect_capabilities
 from brokers.collect.fetching.scrape import SLOW_DEADLINE_S, scrape_broker
 from brokers.collect.pacing import reasons
@@ -14,8 +16,10 @@ from brokers.collect.pacing.plan import PollPlan, build_poll_plan
 from brokers.collect.pacing.plan_descriptions import add_descriptions_to_poll_plan
 from brokers.collect.poll_context import PollContext
 from brokers.collect.responses.types import Scrape
+from brokers.collect.snapshot.events import decode_polled_broker
 from brokers.collect.snapshot.labels import get_label_cache
-from brokers.rabbitmq.errors import BrokerError
+from brokers.rabbitmq import prometheus_verification
+from brokers.rabbitmq.errors import BrokerError, ErrorKind
 from brokers.registry.connections import BrokerClients
 from brokers.registry.connections import get_http_clients as clients_of
 from brokers.series.metrics import Kind
@@ -51,6 +55,7 @@ def fetch_metrics(poll: PollContext) -> PollResponses:
         # The nodes with known Prometheus URLs have all been replaced.
         poll.broker.poll_state.capabilities = b""
         responses = _fetch_from_current_node(poll)
+    responses = _recheck_prometheus_if_due(poll, responses)
     if reasons.NODES not in responses.answers.untold:
         failover.mark_reachable(poll.broker)
     return responses
@@ -65,7 +70,34 @@ def _fail_over_if_node_is_down(poll: PollContext, error: BrokerError | None) -> 
     return failover.try_switch_to_another_node(poll.broker, error, poll.renew_claim, poll.began_ms)
 
 
+def _recheck_prometheus_if_due(poll: PollContext, responses: PollResponses) -> PollResponses:
+    """Return the responses, or new ones if the Prometheus metrics turn out to be from another cluster."""
+    cached, before = responses.check.capabilities, decode_polled_broker(poll.broker.poll_state.facts)
+    if not prometheus_recheck.is_recheck_due(cached, before, responses.answers, poll.began_ms):
+        return responses
+    poll.renew_claim(int(prometheus_verification.TOTAL_S * 1000))
+    if prometheus_recheck.are_metrics_from_other_cluster(clients_of(poll.broker), cached, responses.answers):
+        return _rediscover_and_fetch(poll)
+    poll.check = replace(responses.check, capabilities=msgspec.structs.replace(cached, verified_ms=poll.began_ms))
+    return replace(responses, check=poll.check)
+
+
 def _fetch_from_current_node(poll: PollContext) -> PollResponses:
+    try:
+        return _plan_and_fetch(poll)
+    except BrokerError as error:
+        if error.kind is not ErrorKind.WRONG_CLUSTER:
+            raise
+    # Either the Prometheus URL now reaches another broker, or this broker was recreated and has a new cluster ID.
+    return _rediscover_and_fetch(poll)
+
+
+def _rediscover_and_fetch(poll: PollContext) -> PollResponses:
+    poll.broker.poll_state.capabilities_ms = 0
+    return _plan_and_fetch(poll)
+
+
+def _plan_and_fetch(poll: PollContext) -> PollResponses:
     clients = clients_of(poll.broker)
     check = _get_or_detect_capabilities(poll, clients)
     get_label_cache(poll.broker.id).directory.refresh()
