@@ -9,6 +9,7 @@ from brokers.collect import clock_reset
 from brokers.collect.disk import REMEDY, get_disk_space
 from brokers.collect.models import PollState
 from brokers.collect.pacing.poll_schedule import compute_retry_delay_ms
+from brokers.collect.snapshot.events import decode_polled_broker
 from brokers.registry.models import Broker
 
 # Data is late when it is older than this many intervals plus this many milliseconds of response time.
@@ -45,6 +46,8 @@ class PollStatusInputs:
     error_kind: str = ""
     # The low disk space message. Empty if there is enough space.
     no_room: str = ""
+    # Why the last successful poll returned no queues. Empty if it did.
+    queues_error: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +58,7 @@ class BrokerState:
     - `reason`, `remedy`: what is wrong and how to fix it. Both are empty if there is no problem.
     - `collector_stopped`: True if polling stopped because of a problem in Warren, not in the broker.
     - `no_room`: True if Warren's disk is full.
+    - `lacks_queues`: True if the broker responds, but its queues can't be read.
     """
 
     condition: Condition
@@ -63,6 +67,7 @@ class BrokerState:
     remedy: str = ""
     collector_stopped: bool = False
     no_room: bool = False
+    lacks_queues: bool = False
 
 
 def is_data_late(at_ms: int, every_ms: int, now_ms: int) -> bool:
@@ -108,7 +113,7 @@ def determine_broker_state(facts: PollStatusInputs, now_ms: int) -> BrokerState:
         return BrokerState(
             Condition.LATE, facts.last_tick_ms, f"{facts.name} has not responded for {_format_duration(waited_ms)}."
         )
-    return BrokerState(Condition.LIVE, facts.last_ok_ms)
+    return BrokerState(Condition.LIVE, facts.last_ok_ms, facts.queues_error, lacks_queues=bool(facts.queues_error))
 
 
 def get_broker_state(broker: Broker, now_ms: int) -> BrokerState:
@@ -137,7 +142,15 @@ def build_poll_status_inputs(broker: Broker) -> PollStatusInputs:
         error_sentence=poll.error_sentence,
         error_remedy=poll.error_remedy,
         no_room=get_disk_space().sentence,
+        queues_error=_explain_missing_queues(poll),
     )
+
+
+def _explain_missing_queues(poll: PollState) -> str:
+    polled = decode_polled_broker(poll.facts)
+    if polled is None or not polled.lacks_queues:
+        return ""
+    return f"Warren can't read the queue list. {poll.unknown.get('queue.ready', '')}".rstrip()
 
 
 def _describe_stopped_collector(waited_ms: int) -> str:

@@ -39,6 +39,7 @@ def find_broker_problems(broker: Broker, now_ms: int) -> list[Problem]:
         analysis,
         failures=poll.failures if poll else 0,
         no_room=state.no_room,
+        lacks_queues=state.lacks_queues,
         away=get_unreachable_status(broker),
         unexposed=capabilities is not None and bool(describe_prometheus_problems(capabilities)),
     )
@@ -50,6 +51,7 @@ def evaluate_health(
     *,
     failures: int = 0,
     no_room: bool = False,
+    lacks_queues: bool = False,
     away: UnreachableAddress | None = None,
     unexposed: bool = False,
     blocked: bool = False,
@@ -60,6 +62,7 @@ def evaluate_health(
 
     - `failures`: the number of consecutive failed polls.
     - `no_room`: True if Warren's disk is full.
+    - `lacks_queues`: True if the broker responds, but its queues can't be read.
     - `away`: details of the failure, if the configured management URL is unreachable.
     - `unexposed`: True if an expected Prometheus endpoint is unusable.
     - `blocked`: True if publishers are blocked by an alarm on a node that `analysis` doesn't include.
@@ -73,6 +76,8 @@ def evaluate_health(
         problems += _check_broker(analysis, away, unexposed=unexposed)
         for node in analysis.nodes:
             problems += _check_node(node)
+        if lacks_queues:
+            problems.append(Problem(Code.QUEUES_UNREADABLE, Severity.WARNING, weight=70))
         if blocked:
             problems.append(Problem(Code.PUBLISHERS_BLOCKED, Severity.CRITICAL, weight=95))
         problems += [build_queue_problem(group) for group in analysis.queues]

@@ -33,6 +33,7 @@ class Code(StrEnum):
     PARTITION = "partition"
     VHOST_CLOSED = "vhost_closed"
     PROMETHEUS_UNUSABLE = "prometheus_unusable"
+    QUEUES_UNREADABLE = "queues_unreadable"
     PROBE_FAILED = "probe_failed"
     ADDED_TWICE = "added_twice"
     # Reported instead of a node alarm to users who can't view nodes.

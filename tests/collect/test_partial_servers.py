@@ -6,14 +6,19 @@ import math
 from typing import Any
 
 import pytest
+from django.test import Client
 
+from brokers.clock import now_ms
 from brokers.collect import poll
 from brokers.collect.models import PollState
 from brokers.collect.responses import costs
+from brokers.collect.state import Condition, get_broker_state
+from brokers.health.checks import find_broker_problems
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
+from dashboard.accounts.models import Role
 from tests.collect.conftest import Poll, load_detail, load_directory, load_latest_snapshot
-from tests.support.builders import make_broker
+from tests.support.builders import make_broker, make_user
 from tests.support.misbehaving import Behaviour, misbehaving_server, respond_with, route_by_path
 
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -163,3 +168,41 @@ def test_poll_fails_only_if_no_response_is_usable(tick: Poll) -> None:
         row.refresh_from_db()
         assert tick(row) == poll.PollOutcome.FAILED
         assert "Router login" in PollState.objects.get(broker=row).error_sentence
+
+
+def test_server_that_returns_the_overview_for_every_path_is_not_live(tick: Poll) -> None:
+    with misbehaving_server(respond_with(OVERVIEW)) as there:
+        row = make_broker_at(there.url)
+        assert {tick(row) for _ in range(3)} == {poll.PollOutcome.FAILED}
+    state = get_broker_state(Broker.objects.get(), now_ms())
+    assert state.condition is Condition.UNREACHABLE
+    assert "is not a RabbitMQ management API" in state.reason
+
+
+@pytest.mark.parametrize("status", [404, 504])
+def test_unreadable_queue_list_is_a_problem_with_its_reason(tick: Poll, client: Client, status: int) -> None:
+    with misbehaving_server(build_api_routes(**LIKE_LAVINMQ | {"queues": respond_with("", status)})) as there:
+        row = make_broker_at(there.url)
+        for _ in range(2):
+            assert tick(row) is poll.PollOutcome.STORED
+            assert str(status) in get_broker_state(Broker.objects.get(), now_ms()).reason
+    assert [problem.code for problem in find_broker_problems(Broker.objects.get(), now_ms())] == ["queues_unreadable"]
+    client.force_login(make_user("viewer", Role.VIEWER))
+    page = client.get("/", follow=True).content.decode()
+    assert "Queue metrics unavailable" in page
+    assert "No problems" not in page
+
+
+def test_zero_capacity_on_4_3_is_unknown_until_the_queue_is_known_to_be_classic(tick: Poll, read: Poll) -> None:
+    def poll_unknown() -> set[str]:
+        assert tick(row) is poll.PollOutcome.STORED
+        table, slots = load_latest_snapshot(row).table(Kind.QUEUE), load_directory(row).by_name[Kind.QUEUE]
+        return {name.name for name, slot in slots.items() if math.isnan(table.value(slot, "capacity"))}
+
+    overview = OVERVIEW | {"lavinmq_version": None, "rabbitmq_version": "4.3.6"}
+    queues = [QUEUES[0] | {"name": kind, "type": kind, "consumer_capacity": 0} for kind in ("classic", "quorum")]
+    with misbehaving_server(build_api_routes(**LIKE_LAVINMQ | {"overview": overview, "queues": queues})) as there:
+        row = make_broker_at(there.url)
+        assert poll_unknown() == {"classic", "quorum"}
+        read(row)
+        assert poll_unknown() == {"quorum"}

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
 
-from brokers.collect.models import PollState
+from brokers.clock import now_ms
+from brokers.collect.models import BrokerEvent, PollState
 from brokers.collect.outcome import PollOutcome
 from brokers.registry import services
 from brokers.registry.models import Broker
 from brokers.registry.settings import load_broker_settings
 from brokers.series.metrics import Kind
-from tests.collect.conftest import Poll, load_directory, load_latest_snapshot
+from tests.collect.conftest import Poll, get_gone_ms, load_directory, load_latest_snapshot
 from tests.support.builders import make_broker
 from tests.support.played_cluster import SimulatedCluster, SimulatedNode, simulated_cluster
 
@@ -98,3 +100,42 @@ def test_replacement_cluster_is_accepted_after_several_polls(tick: Poll, monkeyp
         assert tick(row) is PollOutcome.FAILED
         PollState.objects.filter(broker=row).update(failures=12)
         assert (tick(row), tick(row)) == (PollOutcome.STORED, PollOutcome.STORED)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seen_down", [True, False])
+def test_node_that_lost_its_disk_is_a_different_cluster(
+    tick: Poll, read: Poll, monkeypatch: pytest.MonkeyPatch, seen_down: bool
+) -> None:
+    names = [f"r{number}@localhost" for number in range(3)]
+    with simulated_cluster(*names) as cluster, simulated_cluster(names[2]) as lost:
+        cluster.declare("orders")
+        row = make_broker(management_url=cluster.url())
+        assert (tick(row), read(row)) == (PollOutcome.STORED, PollOutcome.STORED)
+        cluster.stop(names[2])
+        if seen_down:
+            assert tick(row) is PollOutcome.STORED
+        else:
+            PollState.objects.filter(broker=row).update(last_ok_ms=now_ms() - 30_000)
+            lost.nodes[names[2]].began = time.monotonic()
+
+        for turn in range(10):
+            with monkeypatch.context() as balancer:
+                balancer.setattr(cluster, "build_response", route_management_to(lost, cluster))
+                assert (tick(row), read(row)) == (PollOutcome.FAILED, PollOutcome.FAILED)
+            assert {tick(row), read(row)} == {PollOutcome.FAILED if turn else PollOutcome.STORED}
+        assert "r2@localhost instead of r0@localhost, r1@localhost." in PollState.objects.get(broker=row).error_sentence
+        assert not BrokerEvent.objects.filter(kind__in=["node_left", "node_joined"]).exists()
+        assert get_gone_ms(row, Kind.QUEUE, "/", "orders") is None
+
+        assert [tick(row) for _ in range(12)][-1] is PollOutcome.STORED
+
+
+def test_removing_nodes_is_not_a_different_cluster(tick: Poll) -> None:
+    with simulated_cluster(NODE, "b@localhost", "c@localhost") as cluster:
+        row = make_broker(management_url=cluster.url())
+        assert tick(row) is PollOutcome.STORED
+        for name in ("b@localhost", "c@localhost"):
+            cluster.stop(name)
+            del cluster.nodes[name]
+        assert tick(row) is PollOutcome.STORED

@@ -7,7 +7,6 @@ transactions so that polls don't have to wait for the database.
 from __future__ import annotations
 
 import logging
-import math
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TypeVar
@@ -27,6 +26,7 @@ from brokers.collect.outcome import PollOutcome
 from brokers.collect.pacing.poll_schedule import compute_definitions_interval_ms, compute_poll_interval_multiplier
 from brokers.collect.responses import channels, costs, streams
 from brokers.collect.responses.costs import PollCosts, RequestCost
+from brokers.collect.responses.management_metrics import build_node_reports
 from brokers.collect.snapshot.labels import count_polled_objects, get_label_cache
 from brokers.lag.pace_store import get_broker_paces
 from brokers.lag.time_lag_tracker import estimate_message_ages_by_queue
@@ -83,10 +83,10 @@ def _fetch_and_store_definitions(broker: Broker, token: str, began_ms: int) -> P
     cpu_started = time.thread_time()
     declared = fetch_definitions(clients_of(broker), known_connections=_connections.get(broker.id))
     _connections[broker.id] = declared.connections
-    uptimes = {node.name: math.nan if node.uptime is None else node.uptime for node in declared.nodes or ()}
+    nodes = build_node_reports(declared.nodes) or ()
     state = PollState.objects.filter(broker_id=broker.id).first()
     if state is not None:
-        same_cluster.raise_if_different_cluster_responds(broker, state, uptimes, began_ms)
+        same_cluster.raise_if_different_cluster_responds(broker, state, nodes, began_ms)
     # Metric polls have usually loaded the objects already.
     directory = get_label_cache(broker.id).directory.copy()
     directory.refresh()

@@ -270,6 +270,10 @@ def _raise_if_scrape_failed(
         source = [*([api_jobs[NODES]] if listed is None and NODES in api_jobs else []), *nodes.values()]
     else:
         source = [api_jobs[what] for what in (QUEUES, OVERVIEW, NODES) if what in api_jobs]
+        # If something else responds in place of the queue list, the overview's totals can't be trusted either.
+        queues_error = api_jobs[QUEUES].error if QUEUES in api_jobs else None
+        if queues_error is not None and queues_error.kind is ErrorKind.NOT_RABBITMQ:
+            raise queues_error
         if not source or any(job.answer is not None for job in source):
             return
     for job in source:

@@ -106,7 +106,7 @@ def build_snapshot(
     }
     tables = {kind: _replace_infinite_values_with_nan(table) for kind, table in tables.items()}
     snapshot = Snapshot(scrape.at_ms, tables, complete=not scrape.silent)
-    facts = _build_broker_status(nodes, node_table, labels, version, scrape.at_ms, listed=scrape.nodes is not None)
+    facts = _build_broker_status(nodes, node_table, labels, version, scrape)
     heads = extract_oldest_message_timestamps(scrape, labels)
     labels.prune(scrape.at_ms)
     return BuiltSnapshot(snapshot, parts, facts, queues.contested, heads, queues.missing, unavailable)
@@ -327,7 +327,7 @@ def _count_unconfirmed_messages(scrape: Scrape) -> tuple[float, float]:
 
 
 def _build_broker_status(
-    nodes: list[NodeReport], table: Table, labels: LabelCache, version: str, at_ms: int, *, listed: bool
+    nodes: list[NodeReport], table: Table, labels: LabelCache, version: str, scrape: Scrape
 ) -> PolledBroker:
     polled: dict[str, PolledNode] = {}
     for node in nodes:
@@ -338,10 +338,10 @@ def _build_broker_status(
             memory_alarm=_float_to_bool(table.value(row, "memory_alarm") if row >= 0 else math.nan),
             disk_alarm=_float_to_bool(table.value(row, "disk_alarm") if row >= 0 else math.nan),
             partitions=node.partitions,
-            started_ms=None if math.isnan(node.uptime_s) else at_ms - int(node.uptime_s * 1000),
-            said_ms=at_ms,
+            started_ms=None if math.isnan(node.uptime_s) else scrape.at_ms - int(node.uptime_s * 1000),
+            said_ms=scrape.at_ms,
         )
-    return PolledBroker(version, polled, listed)
+    return PolledBroker(version, polled, listed=scrape.nodes is not None, lacks_queues=scrape.lacks_queue_data)
 
 
 def _build_table_from_rows(kind: Kind, rows: Mapping[int, Mapping[str, float]]) -> Table:

@@ -61,6 +61,10 @@ class PolledBroker(msgspec.Struct, frozen=True):
     nodes: dict[str, PolledNode] = {}
     # True if the broker listed its nodes. Otherwise `nodes` may be incomplete.
     listed: bool = True
+    # True if neither Prometheus nor the management API returned the queues.
+    lacks_queues: bool = False
+    # For each recent poll, the nodes of the other cluster that responded, or "" if this cluster did.
+    other_responders: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +137,13 @@ def merge_broker_status(before: PolledBroker | None, after: PolledBroker) -> Pol
     nodes = {name: _merge_node_status(before.nodes.get(name, PolledNode()), node) for name, node in after.nodes.items()}
     if not after.listed:
         nodes = before.nodes | nodes
-    return PolledBroker(after.version or before.version, nodes, after.listed or before.listed)
+    return PolledBroker(
+        after.version or before.version,
+        nodes,
+        after.listed or before.listed,
+        after.lacks_queues,
+        before.other_responders,
+    )
 
 
 def _merge_node_status(before: PolledNode, after: PolledNode) -> PolledNode:

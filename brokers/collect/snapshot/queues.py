@@ -73,7 +73,9 @@ def build_queue_table(
     )
     slots, columns = queues.table.slots, dict(queues.table.columns)
     if release >= _NO_CAPACITY and "capacity" in columns:
-        nothing = (columns["capacity"] == 0) & np.isin(slots, labels.get_quorum_queue_ids())
+        # A queue whose definition hasn't been read yet may be a quorum queue too.
+        maybe_quorum = np.isin(slots, labels.get_quorum_queue_ids()) | ~np.isin(slots, labels.get_declared_queue_ids())
+        nothing = (columns["capacity"] == 0) & maybe_quorum
         columns["capacity"] = np.where(nothing, np.nan, columns["capacity"])
     return replace(
         queues, table=Table(slots, columns), missing=queues.missing or _has_any_queue_stopped_reporting(queues, last)

@@ -49,9 +49,10 @@ def fetch_metrics(poll: PollContext) -> PollResponses:
     else:
         if _fail_over_if_node_is_down(poll, responses.answers.untold.get(reasons.NODES)):
             responses = _fetch_from_current_node(poll)
-    uptimes = {node.name: node.uptime_s * 1000 for node in responses.answers.nodes or ()}
-    same_cluster.raise_if_different_cluster_responds(poll.broker, poll.broker.poll_state, uptimes, poll.began_ms)
-    if uptimes and responses.plan.prometheus and not responses.plan.prometheus.keys() & uptimes.keys():
+    nodes = responses.answers.nodes or ()
+    same_cluster.record_responding_cluster(poll.broker, poll.broker.poll_state, nodes, poll.began_ms)
+    same_cluster.raise_if_different_cluster_responds(poll.broker, poll.broker.poll_state, nodes, poll.began_ms)
+    if nodes and responses.plan.prometheus and not responses.plan.prometheus.keys() & {node.name for node in nodes}:
         # The nodes with known Prometheus URLs have all been replaced.
         poll.broker.poll_state.capabilities = b""
         responses = _fetch_from_current_node(poll)

@@ -98,6 +98,11 @@ def _build_no_prometheus_notice(facts: VisibleBrokerState, problem: Problem) -> 
     )
 
 
+def _build_unreadable_queues_notice(facts: VisibleBrokerState, problem: Problem) -> ProblemNotice:
+    detail = f"Queue problems can't be detected. {facts.describe_poll_failure()}".strip()
+    return build_problem_notice(facts, problem, "Queue metrics unavailable", detail, url=_get_broker_url(facts))
+
+
 def _build_probe_failed_notice(facts: VisibleBrokerState, problem: Problem) -> ProblemNotice:
     detail = "The test message was not delivered. Open the flow probe to see which step failed."
     url = reverse("pages:flow_probe", args=[facts.id])
@@ -141,6 +146,7 @@ _BROKER: dict[Code, Callable[[VisibleBrokerState, Problem], ProblemNotice]] = {
     Code.LATE: _build_no_data_notice,
     Code.ADDRESS_UNREACHABLE: _build_unreachable_url_notice,
     Code.PROMETHEUS_UNUSABLE: _build_no_prometheus_notice,
+    Code.QUEUES_UNREADABLE: _build_unreadable_queues_notice,
     Code.PARTITION: _build_partition_notice,
     Code.PROBE_FAILED: _build_probe_failed_notice,
     Code.VHOST_CLOSED: _build_no_vhost_access_notice,

@@ -62,6 +62,8 @@ class VisibleBrokerState:
     outdated: bool = False
     # Warren's disk is too full to store poll results.
     no_room: bool = False
+    # The broker responds, but its queues can't be read.
+    lacks_queues: bool = False
     # Why there is no new data, and how to fix that.
     reason_sentence: str = ""
     remedy: str = ""
@@ -113,6 +115,7 @@ class VisibleBrokerState:
             analysed,
             failures=self.failures,
             no_room=self.no_room,
+            lacks_queues=self.lacks_queues,
             away=self.away,
             unexposed=bool(self.prometheus_missing),
             blocked=self.blocked,
@@ -198,6 +201,7 @@ def _build_visible_broker_state(
         failing_since_ms=state.since_ms,
         failures=poll.failures if poll else 0,
         no_room=state.no_room,
+        lacks_queues=state.lacks_queues,
         reason_sentence=state.reason if sees_all_vhosts else _STOPPED if state.collector_stopped else "",
         remedy=state.remedy if sees_all_vhosts else "",
         begun=begun,
