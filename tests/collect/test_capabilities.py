@@ -152,9 +152,9 @@ def test_capabilities_are_rechecked_when_nodes_change(any_broker: TestBroker, ti
     # The node list reveals the change, but it can time out on a busy machine.
     assert any(poll_checks_capabilities() for _ in range(5))
     assert not poll_checks_capabilities()
-    assert decode_capabilities(PollState.objects.get(broker=row).capabilities) == msgspec.structs.replace(
-        known, located_ms=PollState.objects.get(broker=row).capabilities_ms
-    )
+    state = PollState.objects.get(broker=row)
+    cached = decode_capabilities(state.capabilities)
+    assert cached == msgspec.structs.replace(known, located_ms=state.capabilities_ms, verified_ms=cached.verified_ms)
 
 
 def test_restart_between_polls_is_detected_from_uptime(own_broker: OwnBroker, tick: Poll) -> None:

@@ -64,8 +64,8 @@ def test_another_broker_on_the_same_port_is_detected(tick: Poll) -> None:
         assert_stable_polls(tick, row, {"yard.gates": 31, "all": 31}, 1)
         cluster.name, other.name = other.name, cluster.name  # same URL, different broker
         cluster.overview["cluster_name"] = "yard"
-        assert tick(row) is PollOutcome.FAILED
-        assert "another broker" in PollState.objects.get(broker=row).error_sentence
+        assert tick(row) is PollOutcome.STORED
+        assert "another broker" in PollState.objects.get(broker=row).unknown["broker.dead_lettered"]
         assert_stable_polls(tick, row, {"yard.gates": 31, "all": 31})
 
 

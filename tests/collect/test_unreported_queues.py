@@ -78,7 +78,7 @@ def test_negative_values_make_totals_unknown() -> None:
 
 
 def test_quorum_consumer_capacity_is_unknown_on_newer_rabbitmq() -> None:
-    labels = make_label_cache([("/", "claims"), ("/", "old")], details={"claims": QUORUM})
+    labels = make_label_cache([("/", "claims"), ("/", "old")], details={"claims": QUORUM, "old": b'{"type":"classic"}'})
     told = {READY: make_queue_samples({"claims": 0, "old": 0}), CAPACITY: make_queue_samples({"claims": 0, "old": 0})}
     for version, unknown in (("4.3.1", True), ("4.2.4", False), ("", False)):
         queues = build_test_snapshot(Scrape(1000, RUNNING[:1], {"a": told}), labels, version=version).frame.table(
