@@ -17,6 +17,7 @@ from brokers.rabbitmq.amqp.channel import Channel, ReturnedMessage
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.errors import build_reply_timeout_error
 from brokers.rabbitmq.amqp.raw_message import RawMessage
+from brokers.rabbitmq.amqp.refusals import RefusalTracker
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, NotFoundError, UnreachableError, quote_name
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
@@ -106,6 +107,7 @@ class _Publisher:
         self._connection = connection
         self._exchange, self._key = exchange, key
         self._rules = rules
+        self._refusals = RefusalTracker()
         self._channel = self._open_channel()
         self._window, self._alone = 1, _ALONE
         self._closed = 0
@@ -190,6 +192,7 @@ class _Publisher:
 
     def _handle_confirm(self, tag: int, *, ok: bool) -> None:
         sent = self._in_flight.pop(tag)
+        self._refusals.record_confirm((self._exchange, sent.key))
         self._heard_at = clock.monotonic()
         self._closed = 0
         self._bytes -= len(sent.body)
@@ -203,10 +206,16 @@ class _Publisher:
     def _recover_from_channel_error(self, error: BrokerError) -> None:
         """Report the pending messages as failed after a channel error, and open a new channel.
 
-        If only one message was pending, it must have caused the error, so it is reported as refused. Otherwise all of
-        them are reported as unconfirmed.
+        If only one message was pending, it must have caused the error, so it is reported as refused. So are a message
+        that wasn't permitted and the messages after it. All others are reported as unconfirmed.
         """
         fate = PublishStatus.REFUSED if len(self._in_flight) == 1 else PublishStatus.UNCONFIRMED
+        targets = [(self._exchange, sent.key) for sent in self._in_flight.values()]
+        first_refused = self._refusals.find_first_refused(self._channel.publish_refusal, targets)
+        for index, tag in enumerate(list(self._in_flight)[first_refused:]):
+            number = self._in_flight.pop(tag).number
+            reason = f"Not sent, because an earlier message was refused: {error.sentence}" if index else error.sentence
+            self._unreported[number] = PublishOutcome(number, PublishStatus.REFUSED, reason, by_broker=True)
         self._fail_unconfirmed_messages(fate, error.sentence)
         self._closed += 1
         if self._closed >= _MOST_CLOSED or self._connection.error is not None:

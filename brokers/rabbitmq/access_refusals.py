@@ -11,6 +11,7 @@ from urllib.parse import unquote, urlsplit
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import (
     GRANT_LEVEL,
+    GRANT_TOPICS,
     ErrorKind,
     NoVhostPermissionsError,
     PermissionRefusedError,
@@ -39,7 +40,8 @@ def build_access_error(url: str, reason: str, endpoint: Endpoint) -> ResponseErr
     if collection in _KINDS and len(rest) == 2 and rest[1].startswith("amq."):
         sentence = f"{where} refused to change {resource}: names that start with amq. are reserved."
         return ResponseError(ErrorKind.REFUSED_REQUEST, sentence, "Use another name.", status=401)
-    return PermissionRefusedError(user, needs, resource, vhost, where, status=401)
+    remedy = f"{GRANT_LEVEL} {GRANT_TOPICS}" if collection == "bindings" else GRANT_LEVEL
+    return PermissionRefusedError(user, needs, resource, vhost, where, status=401, remedy=remedy)
 
 
 def build_permission_hint(url: str, endpoint: Endpoint) -> str:

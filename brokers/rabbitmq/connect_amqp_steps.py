@@ -17,11 +17,12 @@ from brokers.rabbitmq.amqp.address import Address, find_amqp_address
 from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.verification import STATISTICS_WAIT_S
+from brokers.rabbitmq.connect_topics import has_topic_permission, list_topic_exchanges
 from brokers.rabbitmq.connect_verdicts import CheckStatus, ConnectionCheck
 from brokers.rabbitmq.deadline_sockets import resolve_host
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, ForbiddenError, NotFoundError, truncate_as_single_line
-from brokers.rabbitmq.permission_levels import CONFIGURE_PREFIXES, VHOST_NEEDS, Requirement
+from brokers.rabbitmq.permission_levels import CONFIGURE_PREFIXES, TOPIC_NEEDS, VHOST_NEEDS, Requirement
 from brokers.rabbitmq.structs import Overview
 
 _NAME = "Warren: connection test"
@@ -110,9 +111,15 @@ def _check_permissions_per_vhost(
 def _check_vhost_permissions(address: Address, seconds: float) -> frozenset[Requirement]:
     try:
         with connect(address, _NAME, seconds) as connection:
-            return frozenset(
-                need for need in VHOST_NEEDS if need is Requirement.ROW or _has_permission(connection, need)
+            granted = frozenset(
+                need
+                for need in VHOST_NEEDS - TOPIC_NEEDS
+                if need is Requirement.ROW or _has_permission(connection, need)
             )
+            if Requirement.WRITE not in granted:  # both publishing and binding require it
+                return granted
+            exchanges = list_topic_exchanges(address.endpoint, address.vhost, seconds)
+            return granted | {need for need in TOPIC_NEEDS if has_topic_permission(connection, need, exchanges)}
     except BrokerError as error:
         if error.kind is ErrorKind.NO_PERMISSION_ROW:
             return frozenset()

@@ -14,6 +14,7 @@ from brokers.rabbitmq.permission_levels import (
     LEVELS,
     MONITOR,
     POLICIES,
+    TOPIC_NEEDS,
     VHOST_NEEDS,
     Feature,
     PermissionLevel,
@@ -71,6 +72,9 @@ def check_available_features(granted: GrantedPermissions) -> ConnectionCheck:
 def _add_suggested_fix(step: ConnectionCheck, level: PermissionLevel, granted: GrantedPermissions) -> ConnectionCheck:
     user = granted.management_user or granted.token_user
     grant = _compute_permissions_to_grant(user, level, granted)
+    if not grant.tags and not grant.vhosts and any(TOPIC_NEEDS - needs for needs in granted.by_vhost.values()):
+        remedy = "Topic permissions restrict the user's routing keys. To allow all keys, remove these permissions."
+        return replace(step, verdict=CheckStatus.WARNING, remedy=remedy)
     if granted.is_tenant or (granted.by_certificate and not grant.vhosts):
         return replace(step, verdict=CheckStatus.IDLE)
     if granted.by_certificate:
@@ -101,9 +105,12 @@ def _check_feature(feature: Feature, granted: GrantedPermissions) -> FeatureChec
     if not tags and not granted.by_vhost and VHOST_NEEDS.intersection(feature.needs):
         return FeatureCheck(feature.name, CheckStatus.IDLE, "Not tested.")
     vhosts_lacking: defaultdict[str, list[str]] = defaultdict(list)
+    works_partly = False
     for vhost, has in granted.by_vhost.items():
         if lacking := [need for need in feature.needs if need in VHOST_NEEDS - has]:
-            vhosts_lacking[", ".join(lacking) if has else Requirement.ROW].append(vhost)
+            basic = [need for need in lacking if need not in TOPIC_NEEDS]
+            works_partly |= not basic
+            vhosts_lacking[", ".join(basic or lacking) if has else Requirement.ROW].append(vhost)
     missing = [*tags, *(f"{needs} in {_format_vhost_list(vhosts)}" for needs, vhosts in vhosts_lacking.items())]
     if (
         not missing
@@ -113,7 +120,7 @@ def _check_feature(feature: Feature, granted: GrantedPermissions) -> FeatureChec
         return FeatureCheck(feature.name, CheckStatus.WARNING, _NO_STATUS)
     if not missing:
         return FeatureCheck(feature.name, CheckStatus.OK)
-    nowhere = tags or sum(map(len, vhosts_lacking.values())) == len(granted.by_vhost)
+    nowhere = tags or (not works_partly and sum(map(len, vhosts_lacking.values())) == len(granted.by_vhost))
     return FeatureCheck(
         feature.name, CheckStatus.IDLE if nowhere else CheckStatus.WARNING, f"Requires {'; '.join(missing)}."
     )
@@ -122,10 +129,12 @@ def _check_feature(feature: Feature, granted: GrantedPermissions) -> FeatureChec
 def _compute_permissions_to_grant(user: str, level: PermissionLevel, granted: GrantedPermissions) -> Grant:
     by_tags = get_requirements_met_by_tags(granted.tags)
     tags = tuple(tag for tag in level.tags if not get_requirements_met_by_tags([tag]) <= by_tags)
+    # A token's scopes include its topic permissions, but set_permissions doesn't change those of a user.
+    grantable = VHOST_NEEDS if granted.token_user else VHOST_NEEDS - TOPIC_NEEDS
     vhosts = tuple(
         vhost
         for vhost, needs in granted.by_vhost.items()
-        if not level.granted_tags_and_permissions & VHOST_NEEDS <= needs
+        if not level.granted_tags_and_permissions & grantable <= needs
     )
     return Grant(user, tags, granted.tags, vhosts, level.permissions)
 

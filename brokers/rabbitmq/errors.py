@@ -11,6 +11,10 @@ from enum import StrEnum
 from brokers.rabbitmq.secrets import hide_secrets
 
 GRANT_LEVEL = "Grant the permission on the broker. The broker's settings page in Warren has the commands."
+GRANT_TOPICS = (
+    "Topic exchanges also check the routing key. Check the user's topic permissions. With OAuth 2, the scopes need a "
+    "third segment, as in rabbitmq.write:*/*/* and rabbitmq.read:*/*/*."
+)
 
 
 class ErrorKind(StrEnum):
@@ -106,11 +110,21 @@ class PermissionRefusedError(ForbiddenError):
     `reason` is a short form of the error message that names the permission and the vhost.
     """
 
-    def __init__(self, username: str, needs: str, resource: str, vhost: str, where: str, *, status: int) -> None:
+    def __init__(
+        self,
+        username: str,
+        needs: str,
+        resource: str,
+        vhost: str,
+        where: str,
+        *,
+        status: int,
+        remedy: str = GRANT_LEVEL,
+    ) -> None:
         self.reason = (
             f"access to {resource} in vhost {quote_name(vhost)}: {truncate_as_single_line(username, 80)} needs {needs}."
         )
-        super().__init__(f"{where} refused {self.reason}", GRANT_LEVEL, missing_tag="", status=status)
+        super().__init__(f"{where} refused {self.reason}", remedy, missing_tag="", status=status)
 
 
 class NotFoundError(ResponseError):

@@ -82,7 +82,12 @@ class Grant:
             # Scopes have wildcards, not regular expressions. Any scope for a vhost lets the user list its objects.
             wildcards = {".*": "*", r"^warren\.": "warren.*"}
             pairs = zip(("configure", "write", "read"), self.patterns, strict=True)
-            permissions = [f"rabbitmq.{name}:*/{wildcards[pattern]}" for name, pattern in pairs if pattern]
+            # Topic exchanges refuse a read or write scope without a third segment, which is the routing key.
+            permissions = [
+                f"rabbitmq.{name}:*/{wildcards[pattern]}{'' if name == 'configure' else '/*'}"
+                for name, pattern in pairs
+                if pattern
+            ]
             scopes += permissions or ["rabbitmq.read:*/warren.none"]
         return scopes
 

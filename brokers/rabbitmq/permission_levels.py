@@ -29,6 +29,8 @@ class Requirement(StrEnum):
     ROW = "permissions"
     READ = "read on all queues"
     WRITE = "write on all exchanges"
+    TOPIC_READ = "topic read on all routing keys"
+    TOPIC_WRITE = "topic write on all routing keys"
     CONFIGURE_SAFETY = "configure on warren.safety.*"
     CONFIGURE_PROBE = "configure on warren.probe.*"
     CONFIGURE_LOAD = "configure on warren.load.*"
@@ -42,7 +44,8 @@ CONFIGURE_PREFIXES = {
     Requirement.CONFIGURE_LOAD: "warren.load.",
     Requirement.CONFIGURE: "connection-test.",
 }
-VHOST_NEEDS = frozenset({Requirement.ROW, Requirement.READ, Requirement.WRITE, *CONFIGURE_PREFIXES})
+TOPIC_NEEDS = frozenset({Requirement.TOPIC_READ, Requirement.TOPIC_WRITE})
+VHOST_NEEDS = frozenset({*TOPIC_NEEDS, Requirement.ROW, Requirement.READ, Requirement.WRITE, *CONFIGURE_PREFIXES})
 _TAGS = {
     "management": {Requirement.MANAGEMENT},
     "monitoring": {Requirement.MANAGEMENT, Requirement.MONITORING},
@@ -78,8 +81,8 @@ POLICIES = Feature("Policies, shovels and federation", (Requirement.POLICYMAKER,
 FEATURES = (
     MONITOR,
     Feature("Peek, archive and purge", (Requirement.READ,)),
-    Feature("Publish", (Requirement.WRITE,)),
-    Feature("Replay", (Requirement.READ, Requirement.WRITE)),
+    Feature("Publish", (Requirement.WRITE, Requirement.TOPIC_WRITE)),
+    Feature("Replay", (Requirement.READ, Requirement.WRITE, Requirement.TOPIC_WRITE)),
     Feature(
         "Safety queue for messages at their delivery limit",
         (Requirement.POLICYMAKER, Requirement.CONFIGURE_SAFETY, Requirement.READ),
@@ -89,14 +92,14 @@ FEATURES = (
     POLICIES,
     Feature(
         "Queues, exchanges and bindings",
-        (Requirement.MANAGEMENT, Requirement.CONFIGURE, Requirement.READ, Requirement.WRITE),
+        (Requirement.MANAGEMENT, Requirement.CONFIGURE, Requirement.READ, Requirement.WRITE, Requirement.TOPIC_READ),
     ),
     Feature("Retry builder", (Requirement.POLICYMAKER, Requirement.CONFIGURE, Requirement.READ, Requirement.WRITE)),
     Feature("Close connections", (Requirement.ADMINISTRATOR,)),
     Feature("Users, permissions, vhosts and operator policies", (Requirement.ADMINISTRATOR,)),
     Feature(
         "Definitions: export, backup and import",
-        (Requirement.ADMINISTRATOR, Requirement.CONFIGURE, Requirement.READ, Requirement.WRITE),
+        (Requirement.ADMINISTRATOR, Requirement.CONFIGURE, Requirement.READ, Requirement.WRITE, Requirement.TOPIC_READ),
     ),
     Feature("Keep user_id on replay", (Requirement.IMPERSONATOR, Requirement.READ, Requirement.WRITE)),
 )
@@ -120,7 +123,8 @@ class PermissionLevel:
         configure, write, read = self.permissions
         names = {need for need, prefix in CONFIGURE_PREFIXES.items() if configure and re.search(configure, prefix)}
         messages = {need for need, pattern in ((Requirement.WRITE, write), (Requirement.READ, read)) if pattern == ".*"}
-        return get_requirements_met_by_tags(self.tags) | {Requirement.ROW} | names | messages
+        topics = TOPIC_NEEDS if messages else frozenset()
+        return get_requirements_met_by_tags(self.tags) | {Requirement.ROW} | names | messages | topics
 
     @property
     def features(self) -> list[Feature]:

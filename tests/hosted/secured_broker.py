@@ -18,8 +18,8 @@ from tests.sso.provider import SECRET, Provider
 from tests.support.brokers import TestBroker
 from tests.support.own_broker import run_own_broker
 
-MONITOR_SCOPE = "rabbitmq.tag:monitoring rabbitmq.read:*/*"
-FULL_SCOPE = f"{MONITOR_SCOPE} rabbitmq.tag:policymaker rabbitmq.write:*/* rabbitmq.configure:*/warren.*"
+MONITOR_SCOPE = "rabbitmq.tag:monitoring rabbitmq.read:*/*/*"
+FULL_SCOPE = f"{MONITOR_SCOPE} rabbitmq.tag:policymaker rabbitmq.write:*/*/* rabbitmq.configure:*/warren.*"
 
 
 @dataclass(frozen=True)

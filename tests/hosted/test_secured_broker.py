@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from dataclasses import replace
 from pathlib import Path
@@ -16,9 +17,15 @@ from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.http import get_bearer_token
 from brokers.rabbitmq.management import Management
 from brokers.rabbitmq.oauth import get_token_expiry
+from brokers.registry.services import BrokerInput, add_broker
+from dashboard.accounts.models import Role
+from dashboard.data_folder import BASE_DIR
+from tests.api.conftest import make_api_client
 from tests.hosted.secured_broker import MONITOR_SCOPE, SecuredBroker, secured_broker
+from tests.support.builders import make_user
+from tests.support.letters import Shop, replay
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
 
 
 def steps(endpoint: Endpoint) -> dict[str, ConnectionCheck]:
@@ -59,6 +66,31 @@ def check_oauth(secured: SecuredBroker) -> None:
     assert "audience (“other”)" in failure(replace(endpoint, oauth_parameters="resource=urn:other"))
 
 
+def check_topic_scopes(secured: SecuredBroker) -> None:
+    documented = re.search(r"\| Manage \| `(.*)`", (BASE_DIR / "docs" / "brokers.md").read_text())[1]
+    features = {"Publish", "Replay", "Queues, exchanges and bindings"}
+    api, shop = make_api_client(make_user("ada", Role.ADMINISTRATOR)), Shop(secured.broker, "/")
+    shop.dead_letter([b"1", b"2"])
+    binding = {"vhost": "/", "source": "orders", "destination_type": "queue", "destination": "work", "routing_key": "x"}
+
+    settings = secured.oauth(documented.replace("*/*/*", "*/*"))
+    found, row = steps(Endpoint(**settings)), add_broker(BrokerInput(name="two segments", **settings))
+    assert not features & works(found)
+    assert "rabbitmq.write:*/*/* rabbitmq.read:*/*/*" in found["Features"].remedy
+    job = replay(row, "/")
+    assert (job.state, job.counts.get("in_doubt", 0), shop.count("work")) == ("failed", 0, 0)
+    assert "rabbitmq.write:*/*/*" in job.sentence
+    refusal = api.call("POST", f"/brokers/{row.pk}/operations/binding.add", binding).content.decode()
+    assert "rabbitmq.read:*/*/*" in refusal
+
+    settings = secured.oauth(documented)
+    assert features <= works(steps(Endpoint(**settings)))
+    row = add_broker(BrokerInput(name="documented", **settings))
+    assert api.status(f"/brokers/{row.pk}/operations/binding.add", "POST", binding) == 200
+    assert (replay(row, "/").state, shop.bodies("work")) == ("done", [b"1", b"2"])
+    shop.close()
+
+
 def check_renewal(secured: SecuredBroker) -> None:
     secured.broker.api("PUT", "queues/%2F/orders", {"durable": True})
     secured.provider.configure(client_token_s=8)
@@ -91,5 +123,6 @@ def check_certificate(secured: SecuredBroker) -> None:
 def test_warren_signs_in_with_oauth_and_a_client_certificate(tmp_path: Path) -> None:
     with secured_broker(tmp_path) as secured:
         check_oauth(secured)
+        check_topic_scopes(secured)
         check_certificate(secured)
         check_renewal(secured)

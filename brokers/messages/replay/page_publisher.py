@@ -8,7 +8,8 @@ from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.outgoing import Outgoing, read_deduplication_key
 from brokers.messages.replay.page import Page, ReplayMessage
 from brokers.rabbitmq.amqp.channel import Channel, ReturnedMessage
-from brokers.rabbitmq.errors import BrokerError, ForbiddenError
+from brokers.rabbitmq.amqp.refusals import RefusalTracker
+from brokers.rabbitmq.errors import BrokerError
 
 _PRECONDITION_FAILED = 406
 
@@ -25,6 +26,7 @@ class BatchPublisher:
         self.channel = channel
         self.connection = channel.connection
         self.proved = False
+        self._refusals = RefusalTracker()
         self._under_way: dict[int, ReplayMessage] = {}
 
     def __len__(self) -> int:
@@ -69,12 +71,13 @@ class BatchPublisher:
         """
         messages = list(self._under_way.values())
         error, outgoing = self.channel.error, [letter.outgoing for letter in messages]
-        refused = _was_sole_pending_message_rejected(error, outgoing) or (
-            not self.proved and _is_exchange_access_refused(error, outgoing)
-        )
-        for message in messages:
+        targets = [(one.exchange, one.routing_key) for one in outgoing]
+        first_refused = self._refusals.find_first_refused(self.channel.publish_refusal, targets)
+        if _was_sole_pending_message_rejected(error, outgoing):
+            first_refused = 0
+        for index, message in enumerate(messages):
             if message.outcome is MessageOutcome.INTENT:
-                message.outcome = MessageOutcome.REFUSED if refused else MessageOutcome.DOUBT
+                message.outcome = MessageOutcome.REFUSED if index >= first_refused else MessageOutcome.DOUBT
         self._under_way.clear()
 
     def _handle_return(self, returned: ReturnedMessage) -> None:
@@ -89,17 +92,9 @@ class BatchPublisher:
         if message is None:
             return
         self.proved = True
+        self._refusals.record_confirm((message.outgoing.exchange, message.outgoing.routing_key))
         if message.outcome is MessageOutcome.INTENT:
             message.outcome = MessageOutcome.SENT if ok else self._judge_nack(message)
-
-
-def _is_exchange_access_refused(error: BrokerError | None, under_way: Sequence[Outgoing]) -> bool:
-    """Return whether the broker refused every unconfirmed message for lack of access to the exchange."""
-    return (
-        isinstance(error, ForbiddenError)
-        and "access to exchange" in error.sentence
-        and len({outgoing.exchange for outgoing in under_way}) == 1
-    )
 
 
 def _was_sole_pending_message_rejected(error: BrokerError | None, under_way: Sequence[Outgoing]) -> bool:

@@ -13,12 +13,13 @@ from brokers.rabbitmq.amqp import frames as f
 from brokers.rabbitmq.amqp.errors import build_close_error, build_frame_too_large_error
 from brokers.rabbitmq.amqp.fields import Table, encode_table
 from brokers.rabbitmq.amqp.wire import FrameTransport
-from brokers.rabbitmq.errors import BrokerError
+from brokers.rabbitmq.errors import BrokerError, ForbiddenError
 
 _DELIVERY = struct.Struct(">QB")
 # `rabbit_quorum_queue:stat/1` waits 250 ms for the leader.
 _LEADER_ANSWERS_WITHIN_S = 0.2
 _COUNTED_AT_MOST = 10
+_PUBLISH = (60, 40)
 
 
 @dataclass(slots=True)
@@ -89,6 +90,8 @@ class Channel:
         self.confirms: deque[Confirm] = deque()
         self.cancelled = False
         self.error: BrokerError | None = None
+        # The broker's error text, if it closed the channel because a publish was not permitted.
+        self.publish_refusal = b""
         self.published = self.received = 0
         self._transacted = False
         self._content: Delivery | ReturnedMessage | None = None
@@ -144,6 +147,16 @@ class Channel:
             + f.encode_longstr(b"")
         )
         self.call(f.QUEUE_BIND, request, f.QUEUE_BIND_OK)
+
+    def unbind_queue(self, queue: bytes, exchange: bytes, key: bytes) -> None:
+        names = b"".join(map(f.encode_shortstr, (queue, exchange, key)))
+        self.call(f.QUEUE_UNBIND, b"\x00\x00" + names + f.encode_longstr(b""), f.QUEUE_UNBIND_OK)
+
+    def publish_and_roll_back(self, exchange: bytes, key: bytes) -> None:
+        """Raise the error that publishing would cause, without delivering a message."""
+        self._enable_transactions()
+        self.publish(exchange, key, b"\x00\x00", b"", mandatory=False)
+        self.call(f.TX_ROLLBACK, b"", f.TX_ROLLBACK_OK)
 
     def delete_queue(self, queue: bytes, *, only_empty: bool, only_unused: bool = False) -> int:
         """Delete a queue and return the number of messages it held.
@@ -232,9 +245,7 @@ class Channel:
         channel requeues the messages whose acks are still waiting (seen on RabbitMQ 3.10, 4.0 and 4.3). Don't call this
         on a channel that has publisher confirms enabled.
         """
-        if not self._transacted:
-            self._transacted = True
-            self.connection.write(f.build_method_frame(self.number, f.TX_SELECT))
+        self._enable_transactions()
         self._send_ack_or_reject_frames(f.build_ack_or_reject_frame(self.number, f.BASIC_ACK, tag, 0) for tag in tags)
 
     def reject(self, tag: int, *, requeue: bool) -> None:
@@ -252,6 +263,11 @@ class Channel:
         if self.error is None:
             self.call(f.CHANNEL_CLOSE, b"\x00\xc8\x00\x00\x00\x00\x00", f.CHANNEL_CLOSE_OK)
             self.error = build_close_error(200, "Warren closed the channel", self.connection.where, connection=False)
+
+    def _enable_transactions(self) -> None:
+        if not self._transacted:
+            self._transacted = True
+            self.connection.write(f.build_method_frame(self.number, f.TX_SELECT))
 
     def _send_ack_or_reject_frames(self, frames: Iterable[bytes]) -> None:
         self.connection.write(b"".join(frames))
@@ -312,6 +328,8 @@ class Channel:
             text = payload[7 : 7 + payload[6]].decode(errors="replace")
             method = struct.unpack(">HH", payload[-4:])
             self.error = build_close_error(code, text, self.connection.where, connection=False, method=method)
+            if method == _PUBLISH and isinstance(self.error, ForbiddenError):
+                self.publish_refusal = payload[7 : 7 + payload[6]]
             self.connection.write(f.build_method_frame(self.number, f.CHANNEL_CLOSE_OK))
         elif number not in {f.TX_SELECT_OK, f.TX_COMMIT_OK}:  # no call waits for these replies
             self.connection.store_reply(number, payload[4:])

@@ -6,6 +6,7 @@ import re
 
 from brokers.rabbitmq.errors import (
     GRANT_LEVEL,
+    GRANT_TOPICS,
     BrokerError,
     ErrorKind,
     ForbiddenError,
@@ -23,7 +24,7 @@ from brokers.rabbitmq.errors import (
 # RabbitMQ 3.10 doesn't name the permission. AMQP truncates the text to 255 bytes.
 _REFUSED = re.compile(
     r"(?:(?P<permission>configure|write|read) )?access to (?P<kind>queue|exchange|topic) '(?P<name>.*?)' "
-    r"(?:in exchange '.*?' )?in vhost '(?P<vhost>.*)' refused for user '(?P<user>.*)'",
+    r"(?:in exchange '(?P<exchange>.*?)' )?in vhost '(?P<vhost>.*)' refused for user '(?P<user>.*)'",
     re.DOTALL,
 )
 # The permission that a method needs on a queue and on an exchange, by class and method ID.
@@ -31,7 +32,7 @@ _NEEDED: dict[tuple[int, ...], dict[str, str]] = {
     (40, 10): {"exchange": "configure"},  # exchange.declare
     (40, 20): {"exchange": "configure"},  # exchange.delete
     (50, 10): {"queue": "configure", "exchange": "write"},  # queue.declare, with a dead-letter exchange
-    (50, 20): {"queue": "write", "exchange": "read"},  # queue.bind
+    (50, 20): {"queue": "write", "exchange": "read", "topic": "read"},  # queue.bind
     (50, 30): {"queue": "read"},  # queue.purge
     (50, 40): {"queue": "configure"},  # queue.delete
     (60, 20): {"queue": "read"},  # basic.consume
@@ -97,6 +98,15 @@ def parse_permission_error(text: str, where: str, method: tuple[int, ...] = ()) 
     if match is None:
         return None
     permission = match["permission"] or _NEEDED.get(method, {}).get(match["kind"], "required")
+    if match["exchange"] is not None:
+        # The routing key is left out, because it is message content that may be masked.
+        needs, resource = (
+            f"the {permission} topic permission for the routing key",
+            f"exchange {quote_name(match['exchange'])}",
+        )
+        return PermissionRefusedError(
+            match["user"], needs, resource, match["vhost"], where, status=403, remedy=GRANT_TOPICS
+        )
     needs, resource = f"the {permission} permission", f"{match['kind']} {quote_name(match['name'])}"
     return PermissionRefusedError(match["user"], needs, resource, match["vhost"], where, status=403)
 
