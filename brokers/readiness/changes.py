@@ -210,6 +210,24 @@ DELIVERY_LIMIT: Final = Change(
     "After 20 redeliveries, a message is dead-lettered. Without a dead-letter exchange, the message is deleted.",
     "Set dead-letter-exchange and delivery-limit in a policy.",
 )
+NACK_NOT_COUNTED: Final = Change(
+    "nack_not_counted",
+    (4, 3),
+    UpgradeEffect.CHANGES,
+    "basic.nack stops counting toward the delivery limit",
+    "If a consumer keeps requeuing a message with basic.nack, the message is redelivered forever instead of being "
+    "dead-lettered or dropped. Warren can't see which method a consumer uses.",
+    "Requeue failed messages with basic.reject, which still counts. In AMQP 1.0, use the modified outcome with "
+    "delivery-failed.",
+)
+TIMEOUT_CANCELS: Final = Change(
+    "consumer_timeout_cancels",
+    (4, 3),
+    UpgradeEffect.CHANGES,
+    "A consumer timeout cancels the consumer",
+    "The channel stays open, so a client that resubscribes only after a channel error stops consuming.",
+    "Handle basic.cancel in the consumer by subscribing again or exiting.",
+)
 TIMEOUT_POLICY: Final = Change(
     "consumer_timeout_policy",
     (4, 3),

@@ -132,7 +132,7 @@ def _check_queues(inventory: Inventory) -> _Matches:
         definition = merge_policy_definitions(
             policies.get((queue.vhost, queue.policy or ""), {}), operator.keys if operator else {}
         )
-        for change, detail in _check_queue(queue, definition):
+        for change, detail in _check_queue(queue, definition, inventory.version):
             yield change, AffectedObject(AffectedKind.QUEUE, queue.vhost, queue.name, detail)
 
 
@@ -145,13 +145,10 @@ def _find_operator_policy(queue: Queue, candidates: list[Policy], version: str) 
     )
 
 
-def _check_queue(queue: Queue, definition: Mapping[str, Any]) -> Iterator[tuple[Change, str]]:
+def _check_queue(queue: Queue, definition: Mapping[str, Any], version: str) -> Iterator[tuple[Change, str]]:
     arguments, kind = queue.declared_arguments, queue.type or "classic"
     if kind == "quorum":
-        if get_effective_value("delivery-limit", arguments, definition, kind) is None:
-            exchange = get_effective_value("dead-letter-exchange", arguments, definition, kind)
-            fate = "No dead-letter exchange" if exchange is None else f"Dead-letters to “{exchange or 'amq.default'}”"
-            yield changes.DELIVERY_LIMIT, fate
+        yield from _check_quorum_queue(arguments, definition, version)
         return
     if "x-consumer-timeout" in arguments:
         yield changes.TIMEOUT_QUEUE, _format_settings(arguments, "x-consumer-timeout")
@@ -159,6 +156,24 @@ def _check_queue(queue: Queue, definition: Mapping[str, Any]) -> Iterator[tuple[
         yield changes.TIMEOUT_POLICY, f"Policy “{queue.policy}”, {_format_settings(definition, 'consumer-timeout')}"
     if kind == "classic":
         yield from _check_classic_queue(queue, definition)
+
+
+def _check_quorum_queue(
+    arguments: Mapping[str, Any], definition: Mapping[str, Any], version: str
+) -> Iterator[tuple[Change, str]]:
+    limit, exchange, timeout = (
+        get_effective_value(name, arguments, definition, "quorum", version)
+        for name in ("delivery-limit", "dead-letter-exchange", "consumer-timeout")
+    )
+    if limit is None:
+        fate = "No dead-letter exchange" if exchange is None else f"Dead-letters to “{exchange or 'amq.default'}”"
+        yield changes.DELIVERY_LIMIT, fate
+        if parse_major_minor_version(version) >= changes.DELIVERY_LIMIT.since:
+            yield changes.NACK_NOT_COUNTED, "Delivery limit: 20 (default)"
+    elif isinstance(limit, int) and limit >= 0:
+        yield changes.NACK_NOT_COUNTED, f"Delivery limit: {limit}"
+    if timeout is not None:
+        yield changes.TIMEOUT_CANCELS, f"consumer-timeout: {timeout}"
 
 
 def _check_classic_queue(queue: Queue, definition: Mapping[str, Any]) -> Iterator[tuple[Change, str]]:

@@ -74,6 +74,7 @@ _MANUAL_CHECKS: Final = (
         "Replace mqtt.default_user and amqp1_0.default_user with anonymous_login_user.",
         (*_MQTT, "rabbitmq_amqp1_0"),
     ),
+    ManualCheck((4, 0), "Quorum queues no longer ignore message priorities, so the delivery order can change."),
     ManualCheck((4, 1), "The default MQTT packet size limit drops from 256 MiB to 16 MiB.", _MQTT),
     ManualCheck((4, 2), "AMQP 1.0 messages without a header section are no longer durable."),
     ManualCheck(
@@ -90,6 +91,39 @@ _MANUAL_CHECKS: Final = (
         (4, 3), "The cluster_partition_handling setting has no effect. A majority of the nodes must be online."
     ),
     ManualCheck((4, 3), "The consumer_timeout setting no longer applies to classic queues and streams."),
+    ManualCheck(
+        (4, 3),
+        "On all quorum queues, the consumer timeout (30 minutes by default) cancels the consumer instead of closing "
+        "its channel. The timeout now also applies to AMQP 1.0 and MQTT consumers.",
+    ),
+    ManualCheck(
+        (4, 3),
+        "Quorum queue priorities become strict, so high priorities can starve lower ones. A message without a "
+        "priority counts as 4. Check the publishers that set a priority.",
+    ),
+    ManualCheck(
+        (4, 3),
+        "If a network partition cuts off a consumer's node, a quorum queue requeues the unacked messages after 60 s. "
+        "To change the delay, set consumer_disconnected_timeout.",
+    ),
+    ManualCheck((4, 3), "Purging a quorum queue also deletes the messages that await at-least-once dead-lettering."),
+    ManualCheck((4, 3), "Binding a Direct Reply-to queue (amq.rabbitmq.reply-to) fails instead of having no effect."),
+    ManualCheck(
+        (4, 3),
+        "AMQP 1.0 stream filters and offsets are ignored unless the client sends them as described types. To keep "
+        "the old behavior, set deprecated_features.permit.amqp_filter_set_bug = true.",
+    ),
+    ManualCheck(
+        (4, 3),
+        "If the cluster ran rabbitmq_amqp1_0 on 3.13 and still has AMQP 1.0 clients, do a rolling restart after you "
+        "enable the rabbitmq_4.0.0 feature flag and before you install 4.3.",
+    ),
+    ManualCheck(
+        (4, 3),
+        "Some STOMP subscriptions get exclusive queues instead of transient ones.",
+        ("rabbitmq_stomp", "rabbitmq_web_stomp"),
+    ),
+    ManualCheck((4, 3), "Restarting a federation link or deleting a shovel requires the policymaker tag.", _LINKS),
     ManualCheck((4, 3), "The management plugin no longer serves rabbitmqadmin v1. Use rabbitmqadmin v2."),
 )
 

@@ -92,7 +92,10 @@ def test_unused_mirroring_policy_is_reported():
 def test_no_delivery_limit_warning_if_an_operator_policy_sets_one():
     limits = [Policy(vhost="/", name="limit", definition={"delivery-limit": 50})]
     queues = [Queue(vhost="/", name=name, type="quorum", operator_policy=name) for name in ("limit", "none")]
-    assert find("3.13.7", operator_policies=limits, queues=queues) == {"default_delivery_limit": ["none"]}
+    assert find("3.13.7", operator_policies=limits, queues=queues) == {
+        "default_delivery_limit": ["none"],
+        "nack_not_counted": ["limit"],
+    }
 
 
 def test_connections_are_grouped_by_client():
@@ -125,4 +128,14 @@ def test_passive_declare_check_is_listed_until_the_patch_release_that_added_it()
 def test_operator_policy_is_matched_to_queues_by_its_pattern():
     queues = [Queue(vhost="/", name=name, type="quorum") for name in ("limited", "other")]
     policy = Policy(vhost="/", name="cap", pattern="^limited", apply_to="queues", definition={"delivery-limit": 5})
-    assert find("3.10.25", queues=queues, operator_policies=[policy]) == {"default_delivery_limit": ["other"]}
+    assert find("3.10.25", queues=queues, operator_policies=[policy]) == {
+        "default_delivery_limit": ["other"],
+        "nack_not_counted": ["limited"],
+    }
+
+
+def test_quorum_queue_changes_apply_only_to_an_upgrade_to_4_3():
+    queues = [Queue(vhost="/", name="q", type="quorum", arguments={"x-consumer-timeout": 60_000})]
+    assert find("4.1.3", queues=queues) == {"consumer_timeout_cancels": ["q"], "nack_not_counted": ["q"]}
+    assert find("4.1.3", "4.2", queues=queues) == {}
+    assert any("strict" in check.text for check in list_manual_checks(Inventory(version="4.2.5"), BY_NAME["4.3"]))

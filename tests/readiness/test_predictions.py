@@ -50,7 +50,12 @@ def test_predicted_incompatibilities_match_a_real_rabbitmq_4_3(any_broker, vhost
     assert len(rejected | permitted) == 10
 
     assert predicted["ignored"] == {("queue", "lazy"), ("policy", "lazy"), ("policy", "version-1")}
-    assert predicted["changes"] == {("queue", "mirrored"), ("queue", "quorum"), ("client", "global-prefetch")}
+    assert predicted["changes"] == {
+        ("queue", "mirrored"),
+        ("queue", "quorum"),
+        ("queue", "quorum-limited"),
+        ("client", "global-prefetch"),
+    }
     # The fix for lazy queues warns that 4.3 still compares the argument.
     assert not accepts_queue(
         any_broker, vhost, {"name": "lazy", "durable": True, "auto_delete": False, "arguments": {}}
