@@ -194,6 +194,14 @@ def derive_broker_name(address: str, url: str) -> str:
     return fragment if fragment and not fragment.startswith("/") else format_host_port(url)
 
 
+def suggest_broker_name(address: str) -> str:
+    """Return the default name for a broker, or an empty string if its management URL is invalid."""
+    try:
+        return derive_broker_name(address, parse_http_url(address)[0])[:_NAME_LENGTH]
+    except BrokerError:
+        return ""
+
+
 def _register_broker_from_url(
     number: int, address: str, around: Callable[[PendingRegistration], AbstractContextManager[object]]
 ) -> Registration:

@@ -19,8 +19,9 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat,
 
 from brokers.rabbitmq.endpoint import get_url_port, parse_http_url, split_url_list
 from brokers.rabbitmq.errors import BadEndpointError
+from brokers.rabbitmq.typed_urls import complete_management_url
 from brokers.registry.credentials import SECRETS
-from brokers.registry.services import validate_broker
+from brokers.registry.services import suggest_broker_name, validate_broker
 from brokers.registry.settings import COLUMNS, NO_OAUTH, BrokerInput
 
 # The settings of an empty form.
@@ -81,7 +82,8 @@ def merge_settings(
     """Merge submitted values into a broker's current settings, `before`. For a new broker, pass BLANK.
 
     A secret that was left blank keeps its stored value. `sign_in` is the authentication method, which is inferred from
-    the submitted values if omitted. Credentials for the other methods are cleared.
+    the submitted values if omitted. Credentials for the other methods are cleared. A new broker without a name is
+    named after its URL.
     """
     values = {name: _normalize_value(name, value) for name, value in values.items()}
     typed = frozenset(name for name in SECRETS if values.get(name))
@@ -89,7 +91,11 @@ def merge_settings(
         entered = (method for method, names in _SIGN_IN_SETTINGS.items() if any(map(values.get, names)))
         sign_in = next(entered, get_sign_in_method(before))
     settings: dict[str, Any] = {name: value for name, value in values.items() if name in typed or name in COLUMNS}
+    if "management_url" in settings:
+        settings["management_url"] = complete_management_url(settings["management_url"])
     after = replace(before, **settings)
+    if not after.name and not before.name:
+        after = replace(after, name=suggest_broker_name(after.management_url))
     gone = [name for method, names in _SIGN_IN_SETTINGS.items() if method is not sign_in for name in names]
     gone += [secret for secret, owner in _OWNERS.items() if secret not in typed and not getattr(after, owner)]
     left: dict[str, Any] = dict.fromkeys(gone, "")
@@ -104,6 +110,8 @@ def validate_settings(
     When editing a broker, pass its stored settings as `before`.
     """
     errors = validate_broker(entered.broker, broker_id)
+    if before is None and not entered.broker.name and "management_url" in errors:
+        del errors["name"]  # a valid URL will provide the name
     if not entered.broker.name.isprintable():
         errors["name"] = "The name can't contain line breaks or control characters."
     return {**validate_credentials(entered, before), **errors, **_validate_client_certificate(entered.broker)}

@@ -174,9 +174,9 @@ class BrokerChange(StrictSchema):
     """The broker settings to update. Omitted fields keep their values."""
 
 
-@add_settings_to_request_schema("name", "management_url")
+@add_settings_to_request_schema("management_url")
 class BrokerNew(BrokerChange):
-    """A broker to add."""
+    """A broker to add. The default `name` is the host and port of the management URL."""
 
 
 class FeatureStatus(Schema):

@@ -11,6 +11,7 @@ from typing import Any, Final
 from django import forms
 
 from brokers.rabbitmq.endpoint import strip_credentials
+from brokers.rabbitmq.typed_urls import complete_management_url
 from brokers.registry.credentials import SECRETS
 from brokers.registry.settings import COLUMNS, BrokerInput
 from dashboard.actions.broker_form import (
@@ -49,6 +50,13 @@ class _UrlsField(Text):
         return strip_credentials(value or "")
 
 
+class _ManagementUrlField(_UrlsField):
+    """Renders the completed URL, so that the user sees which scheme Warren tried."""
+
+    def prepare_value(self, value: str | None) -> str:
+        return super().prepare_value(complete_management_url((value or "").strip()))
+
+
 class _PercentField(Number):
     """A percentage field. It accepts a decimal comma, since percentages need no thousands separator."""
 
@@ -69,9 +77,10 @@ class BrokerForm(Form):
         "Warren shows a “Production” label next to this broker's name. To start a load test, you must type the "
         "broker's name.",
     )
-    management_url = _UrlsField(
+    management_url = _ManagementUrlField(
         "Management URL",
-        "Enter the management URL of any node, or of a load balancer in front of the nodes.",
+        "Enter the URL or host of any node, or of a load balancer. Without a scheme, Warren uses https, except for "
+        "localhost and ports 15672 and 80.",
         example="http://rabbit.example:15672",
         mono=True,
         attrs={"maxlength": 500},
@@ -182,6 +191,8 @@ class BrokerForm(Form):
     ) -> None:
         super().__init__(data, initial=_build_initial_values(stored or BLANK))
         self.stored, self.broker_id = stored, broker_id
+        if stored is None:
+            self.fields["name"].help_text = "Leave blank to use the host and port."
         for name in SECRETS:
             if stored and getattr(stored, name):
                 self.fields[name].widget.attrs["placeholder"] = KEPT

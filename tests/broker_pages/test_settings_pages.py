@@ -12,6 +12,7 @@ from tests.support import misbehaving
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases
 from tests.support.pages import Page
+from tests.support.played_cluster import simulated_cluster
 
 # Audited actions commit their intent first, so these tests need real transactions.
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -66,11 +67,19 @@ def test_adding_a_broker_with_rejected_credentials_needs_confirmation(admin: Cli
     assert Broker.objects.get().name == "shop"
 
 
+def test_host_and_port_are_enough_to_add_a_broker(admin: Client) -> None:
+    with simulated_cluster() as cluster:
+        typed = cluster.url().removeprefix("http://")
+        form = {**FORM, "name": "", "management_url": f"{typed}/#/nodes/rabbit@localhost"}
+        assert admin.post("/settings/brokers/add", form).status_code == 302
+    assert Broker.objects.values_list("name", "management_url").get() == (typed, cluster.url())
+
+
 def test_invalid_form_shows_errors_without_the_password(admin: Client) -> None:
-    answer = admin.post("/settings/brokers/add", {**FORM, "name": "", "cadence_s": "soon"})
+    answer = admin.post("/settings/brokers/add", {**FORM, "name": "x" * 81, "cadence_s": "soon"})
     assert answer.status_code == 422
     text = answer.content.decode()
-    assert "Enter a name." in text
+    assert "The maximum is 80." in text
     assert "whole seconds" in text
     assert "typed-secret" not in text
     assert not Broker.objects.exists()

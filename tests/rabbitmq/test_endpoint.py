@@ -8,6 +8,7 @@ import pytest
 
 from brokers.rabbitmq.endpoint import Endpoint, parse_http_url, split_url_list, strip_credentials
 from brokers.rabbitmq.errors import BadEndpointError
+from brokers.rabbitmq.typed_urls import complete_management_url
 from tests.support.cases import all_cases
 
 
@@ -30,6 +31,32 @@ def parse(typed: str) -> Endpoint:
 )
 def test_pasted_urls_are_normalized(typed: str, url: str) -> None:
     assert parse(typed).management_url == url
+
+
+@all_cases(
+    ("typed", "url"),
+    [
+        ("rabbit:15672", "http://rabbit:15672"),
+        ("rabbit:15671", "https://rabbit:15671"),
+        ("rabbit:8080", "https://rabbit:8080"),
+        ("rabbit", "https://rabbit"),
+        ("localhost", "http://localhost:15672"),
+        ("localhost.example", "https://localhost.example"),
+        ("[::1]:8080", "http://[::1]:8080"),
+        ("rabbit.example/mq/#/queues/%2F/a", "https://rabbit.example/mq"),
+        ("https://rabbit:15672/#/nodes/rabbit@one", "https://rabbit:15672"),
+        ("http://rabbit:1/index.html#/", "http://rabbit:1"),
+        ("http://rabbit:1/api/index.html", "http://rabbit:1"),
+    ],
+)
+def test_typed_urls_are_completed(typed: str, url: str) -> None:
+    assert parse(complete_management_url(typed)).management_url == url
+
+
+@all_cases("typed", ["", "http:/rabbit", "http//rabbit", "amqp://rabbit", "rabbit:port", "not a host", "[::1"])
+def test_completion_does_not_make_a_mistyped_url_valid(typed: str) -> None:
+    with pytest.raises(BadEndpointError):
+        parse(complete_management_url(typed))
 
 
 def test_credentials_are_split_from_the_url() -> None:
