@@ -31,7 +31,9 @@ NOW_MS = 1_800_000_000_000
 A = NodeReport("a", running=True, uptime_s=86_400, runs="4.3.6 basic rabbitmq_management rabbitmq_prometheus")
 B = replace(A, name="b", uptime_s=5000)
 AWAY = NodeReport("c", running=False)
-KNOWN = CachedCapabilities("4.3.6", {"a": "http://a:15692"}, nodes={"a": A.runs, "b": B.runs, "c": ""})
+KNOWN = CachedCapabilities(
+    "4.3.6", {"a": "http://a:15692"}, nodes={"a": A.runs, "b": B.runs, "c": ""}, verified_ms=NOW_MS
+)
 
 
 def apply_responses(
@@ -106,7 +108,7 @@ def test_prometheus_discovery_is_repeated_if_a_node_stops_responding() -> None:
     found = apply_responses(A, B, AWAY, silent=("b",))
     assert (found.whole, found.doubted) == (False, False)
     assert is_prometheus_discovery_due(found, 0, NOW_MS + LOCATE_MS)
-    known = msgspec.structs.replace(found, located_ms=NOW_MS, verified_ms=NOW_MS)
+    known = msgspec.structs.replace(found, located_ms=NOW_MS)
     assert not is_prometheus_discovery_due(known, 0, NOW_MS + LOCATE_MS - 1)
     assert is_prometheus_discovery_due(known, 1, NOW_MS + 1)
     assert not is_prometheus_discovery_due(KNOWN, 0, NOW_MS + LOOK_MS)

@@ -6,7 +6,7 @@ import logging
 import sys
 
 from brokers import clock
-from brokers.jobs.running_job import RunningJob
+from brokers.jobs.running_job import JobFailedError, RunningJob
 from brokers.messages.durable_commits import durable_commits
 from brokers.messages.errors import ReplayError
 from brokers.messages.memory_budget import REORDERED
@@ -37,7 +37,7 @@ _LONGEST_REST_S = 15.0
 
 
 def run_replay(running: RunningJob) -> None:
-    """Run or resume a replay. Raises StopJob, ReplayError or BrokerError."""
+    """Run or resume a replay. Raises StopJob, JobFailedError, ReplayError or BrokerError."""
     spec = parse_replay_spec(running.params)
     source = running.job.broker
     target = source if spec.target.broker_id is None else Broker.objects.filter(pk=spec.target.broker_id).first()
@@ -82,10 +82,10 @@ def _replay_with_retries(running: RunningJob, one_pass: ArchiveReplayAttempt | Q
                 return
             one_pass.monitor.pause_if_needed()
             rest_s = 0.5
-        except ForbiddenError:
+        except ForbiddenError as error:
             # A retry would be denied too.
             _save_remaining_count(running, one_pass)
-            raise
+            raise JobFailedError(f"{error.sentence} {error.remedy}") from error
         except (BrokerError, QueueBusyError) as error:
             broke_off = True
             # A starting broker has no vhost or listener at first, and another user's peek ends within a minute.
