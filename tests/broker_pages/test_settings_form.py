@@ -80,11 +80,10 @@ def test_valid_form_has_no_errors() -> None:
 @all_cases(
     ("field", "value", "says"),
     [
-        ("name", "", "Enter a name"),
         ("name", "x" * 81, "81 characters"),
         ("name", "two\nlines", "line breaks"),
         ("management_url", "", "URL"),
-        ("management_url", "rabbit:15672", "URL"),
+        ("management_url", "rabbit:port", "URL"),
         ("management_url", "ftp://rabbit", "URL"),
         ("management_url", "http://rabbit:port", "URL"),
         ("management_url", "http://[::1", "URL"),

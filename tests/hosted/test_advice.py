@@ -13,6 +13,7 @@ from brokers.rabbitmq.connect_verdicts import report_vhost_access
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import ErrorKind, UnreachableError
 from brokers.rabbitmq.hosting import describe_how_to_add_tag, detect_hosting_provider
+from brokers.rabbitmq.prometheus_verification import VerifiedEndpoints
 from brokers.rabbitmq.structs import Listener, Overview, Whoami
 from tests.support.brokers import TestBroker
 
@@ -58,7 +59,8 @@ def test_unreachable_node_names_produce_a_single_warning() -> None:
     ]
     found = detect_capabilities(Overview(listeners=listeners), Endpoint("https://rabbit.example"))
     error = UnreachableError(ErrorKind.DNS, "The host name can't be resolved.", "Check the spelling.")
-    [step] = check_prometheus_endpoints(found, [], {url: error for urls in found.addresses.values() for url in urls})
+    answers = {url: error for urls in found.addresses.values() for url in urls}
+    [step] = check_prometheus_endpoints(found, [], VerifiedEndpoints(answers, "", proven=False))
     assert step.verdict is CheckStatus.WARNING
     assert "All queues are monitored" in step.sentence
     assert "spelling" not in step.remedy
