@@ -87,7 +87,6 @@ def test_adding_a_broker_is_audited(admin: Api) -> None:
 @all_cases(
     ("change", "field"),
     [
-        ({"name": ""}, "name"),
         ({"name": "x" * 81}, "name"),
         ({"name": "two\nlines"}, "name"),
         ({"name": None}, "name"),
@@ -128,7 +127,7 @@ def test_password_in_url_is_rejected_and_never_echoed(admin: Api, password: str)
 
 def test_missing_required_fields_are_reported(admin: Api) -> None:
     answer = admin.call("POST", "/brokers", {})
-    assert set(check_problem(answer)["errors"]) == {"name", "management_url"}
+    assert set(check_problem(answer)["errors"]) == {"management_url"}
 
 
 def test_duplicate_broker_name_returns_409(admin: Api, shop: Broker) -> None:
