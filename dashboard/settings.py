@@ -42,7 +42,11 @@ def _read_allowed_notification_networks() -> tuple[Network, ...]:
 
 def _configure_outbound_proxy() -> OutboundProxy | None:
     try:
-        return configure_proxy(env.get_text)
+        return configure_proxy(
+            env.get_text("WARREN_OUTBOUND_PROXY").strip(),
+            env.get_text("WARREN_OUTBOUND_NO_PROXY"),
+            env.get_text("WARREN_OUTBOUND_PROXY_DOMAINS"),
+        )
     except ValueError as error:
         raise ImproperlyConfigured(str(error)) from None
 

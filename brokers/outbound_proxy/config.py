@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from base64 import b64encode
-from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
@@ -62,11 +61,10 @@ class OutboundProxy:
 _configured: OutboundProxy | None = None
 
 
-def configure_proxy(get_setting: Callable[[str], str]) -> OutboundProxy | None:
+def configure_proxy(url: str = "", no_proxy: str = "", domains: str = "") -> OutboundProxy | None:
     """Set this process's proxy, and return it. Raises ValueError, whose message never contains credentials."""
     global _configured  # noqa: PLW0603 - the RabbitMQ client can't read Django's settings
-    url = get_setting(PROXY).strip()
-    exceptions, trusted = (_parse_hosts(name, get_setting(name)) for name in (NO_PROXY, TRUSTED_DOMAINS))
+    exceptions, trusted = _parse_hosts(NO_PROXY, no_proxy), _parse_hosts(TRUSTED_DOMAINS, domains)
     if trusted.networks:
         raise ValueError(f"{TRUSTED_DOMAINS} accepts only domains. Allow networks in WARREN_NOTIFY_NETWORKS.")
     _configured = OutboundProxy(*_parse_url(url), exceptions, trusted) if url else None

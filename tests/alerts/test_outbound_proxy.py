@@ -40,20 +40,16 @@ SENDERS = ("webhook", "alertmanager", "apprise", "jira", "heartbeat", "audit", "
 both_schemes = pytest.mark.parametrize("scheme", ["http", "https"])
 
 
-def configure(url: str = "", exceptions: str = "", domains: str = ""):
-    return configure_proxy({PROXY: url, NO_PROXY: exceptions, TRUSTED_DOMAINS: domains}.__getitem__)
-
-
 @pytest.fixture(autouse=True)
 def _reset_proxy():
     yield
-    configure()
+    configure_proxy()
 
 
 @pytest.fixture
 def proxy(tmp_path):
     with tinyproxy(tmp_path, "BasicAuth warren pass-hush") as server:
-        configure(build_url(server))
+        configure_proxy(build_url(server))
         yield server
 
 
@@ -114,7 +110,7 @@ def test_every_sender_uses_the_proxy_and_its_exceptions(proxy, receiver, send, m
 
     monkeypatch.setenv("no_proxy", "example.org")
     monkeypatch.setenv(f"{scheme}_proxy", build_url(proxy))
-    configure(build_url(proxy), "127.0.0.0/8")
+    configure_proxy(build_url(proxy), "127.0.0.0/8")
     for sender in SENDERS:
         send(sender)
     assert (len(receiver.requests), proxy.log.count("Request (file")) == (2 * len(SENDERS) + 1, len(SENDERS))
@@ -125,7 +121,7 @@ def test_every_sender_uses_the_proxy_and_its_exceptions(proxy, receiver, send, m
 @pytest.mark.slow
 @both_schemes
 def test_standard_variables_apply_as_before_without_the_setting(proxy, send, monkeypatch, scheme):
-    configure()
+    configure_proxy()
     monkeypatch.setenv("no_proxy", "example.org")
     monkeypatch.setenv(f"{scheme}_proxy", build_url(proxy))
     for sender in SENDERS:
@@ -145,7 +141,7 @@ def test_proxy_failures_are_named_without_the_password(proxy, receiver, send, ca
             (f"http://warren:hush@127.0.0.1:{proxy.port}", "valid credentials" if scheme == "https" else ""),
             (f"http://warren:hush@127.0.0.1:{closed.getsockname()[1]}", f"not responding. Check the proxy and {PROXY}"),
         ):
-            configure(url)
+            configure_proxy(url)
             for sender in SENDERS:
                 result = send(sender)
                 assert reason in result, sender
@@ -165,7 +161,7 @@ def test_certificate_is_verified_inside_the_tunnel(proxy, receiver, send, tmp_pa
 @pytest.mark.slow
 @both_schemes
 def test_address_guard_applies_behind_the_proxy(proxy, send, settings, monkeypatch):
-    configure(build_url(proxy), domains="*")
+    configure_proxy(build_url(proxy), domains="*")
     settings.WARREN_NOTIFY_NETWORKS = ()
     for host in ("127.0.0.1", "127.0.0.1.", "localhost"):
         assert "WARREN_NOTIFY_NETWORKS" in send("webhook", host)
@@ -186,12 +182,12 @@ def test_name_that_only_the_proxy_resolves_must_be_allowed(proxy, receiver, send
     for sender in SENDERS:
         assert (TRUSTED_DOMAINS in send(sender, "localhost")) == (sender in {"webhook", "alertmanager"})
     assert len(receiver.requests) == len(SENDERS) - 2
-    configure(build_url(proxy), domains="localhost")
+    configure_proxy(build_url(proxy), domains="localhost")
     assert "returned 200" in send("webhook", "localhost")
 
 
 def test_exceptions_match_whole_labels_and_networks():
-    proxy = configure("http://me:hush@proxy:3128/", "Example.org, .svc *.lan,10.0.0.0/8 [::1]")
+    proxy = configure_proxy("http://me:hush@proxy:3128/", "Example.org, .svc *.lan,10.0.0.0/8 [::1]")
     assert "hush" not in repr(proxy)
     for host in ("example.org", "a.EXAMPLE.org.:8443", "am.svc", "x.lan", "10.1.2.3", "[::1]"):
         assert get_proxy_for(f"https://{host}/") is None
@@ -202,6 +198,6 @@ def test_exceptions_match_whole_labels_and_networks():
 def test_invalid_settings_are_refused_without_the_password():
     for url in ("me:hush@p:1", "https://me:hush@p:1", "socks5://p:1", "http://me:hush/x@p:1", "http://me:1#hush@p:1"):
         with pytest.raises(ValueError, match=r"^(?!.*hush).*http://HOST:PORT"):
-            configure(url)
+            configure_proxy(url)
     with pytest.raises(ValueError, match=f"Entry 2 in {NO_PROXY}"):
-        configure("http://p:1", "a.org,https://b.org")
+        configure_proxy("http://p:1", "a.org,https://b.org")
