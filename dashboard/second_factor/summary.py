@@ -8,7 +8,8 @@ from datetime import datetime
 from allauth.mfa.models import Authenticator
 
 from dashboard.accounts.models import User
-from dashboard.second_factor.keys import can_decrypt_secret
+from dashboard.keys.fingerprints import identify_key
+from dashboard.keys.registry import SECOND_FACTORS
 from dashboard.second_factor.policy import get_factors, is_second_factor_required
 
 
@@ -43,6 +44,10 @@ def summarize_factors(user: User) -> FactorSummary:
     return FactorSummary(
         factors=[Factor(row.pk, describe_factor(row), row.created_at, row.last_used_at) for row in rows],
         has_app=any(row.type == Authenticator.Type.TOTP for row in rows),
-        codes_left=len(codes.wrap().get_unused_codes()) if codes and can_decrypt_secret(codes) else 0,
+        codes_left=_count_unused_codes(codes) if codes else 0,
         is_required=is_second_factor_required(user),
     )
+
+
+def _count_unused_codes(codes: Authenticator) -> int:
+    return len(codes.wrap().get_unused_codes()) if identify_key(SECOND_FACTORS.get_ciphertext(codes.data)) else 0

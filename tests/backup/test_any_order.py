@@ -5,6 +5,7 @@ Each step either refuses and changes nothing, or leaves every secret readable an
 
 from __future__ import annotations
 
+import random
 import shutil
 import tempfile
 from collections import Counter
@@ -30,7 +31,8 @@ pytestmark = pytest.mark.slow
 RUNS, STEPS = 6, 30
 ACTIONS = (
     *("back_up", "add_key", "put_key_back", "add_secrets", "add_token", "revoke_token"),
-    *("rotate", "remove_key", "restore") * 2,
+    *("rotate", "replace_key"),
+    *("remove_key", "restore") * 2,
 )
 
 
@@ -42,9 +44,9 @@ def read_secrets() -> dict[str, Any]:
 
 
 class Recovery(RuleBasedStateMachine):
-    def __init__(self, template: Path, totals: Counter[str]) -> None:
+    def __init__(self, template: Path, seed: int, totals: Counter[str]) -> None:
         super().__init__()
-        self.totals, self.stack = totals, ExitStack()
+        self.totals, self.chance, self.stack = totals, random.Random(seed), ExitStack()
         self.folder = Path(self.stack.enter_context(tempfile.TemporaryDirectory()))
         self.stack.enter_context(use_database(str(shutil.copyfile(template, self.folder / "warren.sqlite3"))))
         self.stack.enter_context(override_settings(WARREN_SECRET_KEYS=[run("make_key")]))
@@ -60,9 +62,10 @@ class Recovery(RuleBasedStateMachine):
         self.stack.close()
 
     # One rule with a uniform choice: with separate rules, Hypothesis disables most of them in each run.
-    @rule(chance=st.randoms(use_true_random=True))
-    def step(self, chance: Any) -> None:
-        action, number = chance.choice(ACTIONS), chance.randrange(60)
+    @rule(drawn=st.integers())
+    def step(self, drawn: int) -> None:
+        self.chance.seed(f"{self.chance.random()} {drawn}")
+        action, number = self.chance.choice(ACTIONS), self.chance.randrange(60)
         hypothesis.note(f"{action}({number})")
         self.totals.update(["steps", action])
         getattr(self, action)(number)
@@ -92,6 +95,12 @@ class Recovery(RuleBasedStateMachine):
     def add_key(self, _: int) -> None:
         self.all_keys.append(run("make_key"))
         self.restart([self.all_keys[-1], *settings.WARREN_SECRET_KEYS])
+
+    def replace_key(self, _: int) -> None:
+        """Follow all steps of the documented rotation."""
+        self.add_key(0)
+        self.rotate(0)
+        self.restart(settings.WARREN_SECRET_KEYS[:1])
 
     def put_key_back(self, number: int) -> None:
         self.restart([*dict.fromkeys([*settings.WARREN_SECRET_KEYS, self.all_keys[number % len(self.all_keys)]])])
@@ -159,6 +168,6 @@ def test_recovery_is_safe_in_any_order(empty_file: Path, seed: int) -> None:
         report_multiple_bugs=False,
         suppress_health_check=list(hypothesis.HealthCheck),
     )
-    run_state_machine_as_test(hypothesis.seed(seed)(lambda: Recovery(empty_file, totals)), settings=options)
+    run_state_machine_as_test(hypothesis.seed(seed)(lambda: Recovery(empty_file, seed, totals)), settings=options)
     print(dict(totals))  # noqa: T201 - `pytest -rP` shows the counts
-    assert {*ACTIONS, "refused starts"} <= set(totals)
+    assert {*ACTIONS, "refused starts", "refused restores"} <= set(totals)
