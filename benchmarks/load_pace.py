@@ -8,6 +8,7 @@ core" is the received rate divided by the client's CPU share, which estimates th
 from __future__ import annotations
 
 import argparse
+import multiprocessing
 import time
 from concurrent.futures import ProcessPoolExecutor
 
@@ -52,7 +53,7 @@ def _consume(broker: TestBroker, load: LoadTestSettings, begins: float) -> Clien
 
 def _run_pika_load(broker: TestBroker, load: LoadTestSettings) -> ClientCounters:
     broker.api("PUT", f"queues/{load.vhost}/{QUEUE}", {"durable": True})
-    with ProcessPoolExecutor(2) as pool:
+    with ProcessPoolExecutor(2, multiprocessing.get_context("fork")) as pool:
         begins = time.monotonic() + 1
         clients = [pool.submit(client, broker, load, begins) for client in (_publish, _consume)]
         producer, consumer = (client.result() for client in clients)

@@ -35,6 +35,8 @@ from brokers.rabbitmq.tls import create_verifying_tls_context
 TOTAL_S = 10.0
 CONNECT_S = 5.0
 MOST_BYTES = 64 * 1024
+# Python 3.14 reads ahead by 128 kB, which would exceed the limit before the status is parsed.
+_READ_BYTES = 8 * 1024
 # The longest Retry-After delay that is honored.
 LONGEST_PAUSE_S = 3600.0
 # How much of an error response's body is read for the error message.
@@ -59,13 +61,13 @@ _ANSWER = _ResponseSizeLimit()
 
 
 class _Socket(DeadlineSocket):
-    def recv_into(self, *args: Any, **kwargs: Any) -> int:
-        return _ANSWER.count_received_bytes(super().recv_into(*args, **kwargs))
+    def recv_into(self, buffer: Any, *args: Any, **kwargs: Any) -> int:
+        return _ANSWER.count_received_bytes(super().recv_into(memoryview(buffer)[:_READ_BYTES], *args, **kwargs))
 
 
 class _TLSSocket(DeadlineSSLSocket):
-    def recv_into(self, *args: Any, **kwargs: Any) -> int:
-        return _ANSWER.count_received_bytes(super().recv_into(*args, **kwargs))
+    def recv_into(self, buffer: Any, *args: Any, **kwargs: Any) -> int:
+        return _ANSWER.count_received_bytes(super().recv_into(memoryview(buffer)[:_READ_BYTES], *args, **kwargs))
 
 
 @contextmanager
