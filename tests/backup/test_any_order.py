@@ -54,7 +54,7 @@ class Recovery(RuleBasedStateMachine):
         self.needed_keys, self.valid, self.revoked, self.entries = set(), set(), set(), set()
         self.tokens, self.backups = [], []
         add_user("root")
-        for prepare in (self.add_secrets, self.add_token, self.back_up):
+        for prepare in (self.add_secrets, self.add_token, self.back_up, self.add_token, self.back_up):
             prepare(0)
         totals["runs"] += 1
 
