@@ -111,12 +111,7 @@ async function refresh(first) {
   if (url !== location.href) return;
   if (!page.getElementById("graph")) throw new Error("The answer has no graph.");
   const { scrollLeft, scrollTop } = getSvg()?.parentElement ?? {};
-  for (const id of ["graph", "advice", "topology-size"]) {
-    const part = document.getElementById(id);
-    // The user may be typing a reason in the advice.
-    if (id === "advice" && part.querySelector("details[open]")) continue;
-    morph(part, page.getElementById(id));
-  }
+  for (const id of ["graph", "topology-size"]) morph(document.getElementById(id), page.getElementById(id));
   applyZoom();
   getSvg()?.parentElement.scrollTo(scrollLeft, scrollTop);
 }

@@ -133,6 +133,10 @@ def test_5_topology(page):
     page.get_by_role("textbox", name="Routing key").fill("capture.card")
     click(page, "Trace")
     see(page, "Routed to 2 queues")
+    # The second refresh starts after the first has been applied.
+    for _ in range(2):
+        page.wait_for_event("request", lambda request: "x-refresh" in request.headers)
+    assert page.get_by_text("Update failed").is_hidden()
 
 
 def test_6_alert_rule(page):
