@@ -71,11 +71,12 @@ def list_processes() -> list[Child]:
 def list_processes_with_embedded_beat(wait_for_file: str) -> list[Child]:
     """Return the processes that `warren up` runs.
 
-    There is no separate Celery beat process, because beat runs as a thread in the Celery worker. The worker doesn't
-    start until the file `wait_for_file` exists.
+    There is no separate Celery beat process, because beat runs as a thread in the Celery worker. The worker and
+    jobs don't start until the file `wait_for_file` exists.
     """
     web, worker, jobs, _beat = list_processes()
     worker = replace(worker, argv=[*worker.argv, "--include", "dashboard.embedded_beat"], after_file=wait_for_file)
+    jobs = replace(jobs, after_file=wait_for_file)
     return [replace(child, forked=can_fork_without_exec()) for child in (web, worker, jobs)]
 
 
