@@ -1,4 +1,4 @@
-"""No request body ignores a field: a misspelled `dry_run` would otherwise run the action."""
+"""No request body silently ignores a field: a misspelled `dry_run` would otherwise run the action."""
 
 from __future__ import annotations
 
@@ -29,7 +29,8 @@ def test_every_request_body_rejects_unknown_fields() -> None:
         f"{method.upper()} {path}": operation["requestBody"]
         for path, operations in described["paths"].items()
         for method, operation in operations.items()
-        if "requestBody" in operation
+        # Operations check unknown fields themselves: see tests/operations/test_extra_fields.py.
+        if "requestBody" in operation and "/operations/" not in path
     }
     assert len(bodies) > 30
     schemas = described["components"]["schemas"]
