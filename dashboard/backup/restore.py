@@ -168,7 +168,7 @@ def move_to_postgresql(url: str, *, replace: bool) -> Replacement:
     if not url.startswith(("postgres://", "postgresql://")):
         raise BackupError("Enter a PostgreSQL URL, such as postgres://user:password@host/name.")
     if find_spec("psycopg") is None:
-        raise BackupError("The Python package psycopg is not installed. Install Warren as warren[machines].")
+        raise BackupError("The Python package psycopg is not installed. Run: pip install 'psycopg[binary]'")
     try:
         target_settings = dj_database_url.parse(url)
     except ValueError as error:
