@@ -20,7 +20,7 @@ from tests.support.letters import Shop, register_test_broker, replay
 @pytest.mark.parametrize(("letters", "outcome"), [(1, MessageOutcome.REFUSED), (2, MessageOutcome.DOUBT)])
 def test_size_error_rejects_a_message_only_if_published_alone(letters, outcome):
     tags = iter(range(1, 9))
-    channel = SimpleNamespace(connection=None, error=None, publish=lambda *_: next(tags))
+    channel = SimpleNamespace(connection=None, error=None, publish_refusal=b"", publish=lambda *_: next(tags))
     out = SimpleNamespace(edited_body=None, exchange=b"", routing_key=b"work", properties=b"")
     source = SimpleNamespace(letter=SimpleNamespace(body=b""))
     flight, page = (

@@ -139,7 +139,7 @@ class ModelChannel:
     def __init__(self, connection):
         self.connection = connection
         self.deliveries, self.returned, self.confirms = deque(), deque(), deque()
-        self.cancelled, self.error = False, None
+        self.cancelled, self.error, self.publish_refusal = False, None, b""
         self._tags = itertools.count(1)
         self._published = itertools.count(1)
         self._held = {}

@@ -20,10 +20,13 @@ class RecordedBroker:
         self.recording, self.prometheus = recording, prometheus
         self.at_s = 0.0
         self.unrecorded: set[str] = set()
+        # The authentication counter depends on Warren's own requests, so it can't be recorded.
+        self._api_requests = 0
 
     def respond(self, url: str) -> BrokerResponse:
         address, _, query = url.partition("?")
         if address.startswith(f"{self.recording.url}/api/"):
+            self._api_requests += 1
             status, value = self._read_management(address.partition("/api/")[2], parse_qs(query))
             body, content_type = msgspec.json.encode(value), "application/json"
         else:
@@ -41,6 +44,9 @@ class RecordedBroker:
         for url in [f"{address}?family={family}" for family in families] or [plain]:
             if url in self.recording.responses:
                 metrics |= self.recording.find_response(url, self.at_s).get("metrics", {})
+            elif url.endswith("family=auth_attempt_metrics"):
+                metrics |= self.recording.find_response(f"{address}?family=identity", self.at_s).get("metrics", {})
+                metrics['rabbitmq_detailed_auth_attempts_total{protocol="http"}'] = self._api_requests
             elif "family=stream_" not in url:  # No workload uses streams.
                 self.unrecorded.add(url)
         body = "".join(f"{key} {metrics[key]}\n" for key in sorted(metrics))
@@ -49,6 +55,8 @@ class RecordedBroker:
     def _read_management(self, path: str, query: dict[str, list[str]]) -> tuple[int, Any]:
         root = f"{self.recording.url}/api/"
         kind, *names = [path] if root + path in self.recording.responses else map(unquote, path.split("/"))
+        if path.startswith("auth/attempts/"):
+            return 200, [{"protocol": "http", "auth_attempts": self._api_requests}]
         if kind == "topic-permissions":
             return 200, self._read_management("definitions", {})[1]["topic_permissions"]
         if kind == "vhosts" and len(names) == 2:
