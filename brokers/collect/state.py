@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from brokers.collect import clock_reset
@@ -118,10 +118,12 @@ def determine_broker_state(facts: PollStatusInputs, now_ms: int) -> BrokerState:
 
 def get_broker_state(broker: Broker, now_ms: int) -> BrokerState:
     """Return a broker's polling status. Load the broker with `select_related("poll_state")` to save a query."""
-    return determine_broker_state(build_poll_status_inputs(broker), now_ms)
+    inputs = replace(build_poll_status_inputs(broker), queues_error=_explain_missing_queues(broker))
+    return determine_broker_state(inputs, now_ms)
 
 
 def build_poll_status_inputs(broker: Broker) -> PollStatusInputs:
+    """Read only the poll state's small columns, which leaves `queues_error` empty."""
     created_ms = int(broker.created_at.timestamp() * 1000)
     cadence_ms = broker.cadence_s * 1000
     try:
@@ -142,11 +144,12 @@ def build_poll_status_inputs(broker: Broker) -> PollStatusInputs:
         error_sentence=poll.error_sentence,
         error_remedy=poll.error_remedy,
         no_room=get_disk_space().sentence,
-        queues_error=_explain_missing_queues(poll),
     )
 
 
-def _explain_missing_queues(poll: PollState) -> str:
+def _explain_missing_queues(broker: Broker) -> str:
+    if (poll := getattr(broker, "poll_state", None)) is None:
+        return ""
     polled = decode_polled_broker(poll.facts)
     if polled is None or not polled.lacks_queues:
         return ""

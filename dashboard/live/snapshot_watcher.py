@@ -22,7 +22,7 @@ from django.db.models import Max
 from brokers import by_broker, clock
 from brokers.alerts.models import Change
 from brokers.collect.models import BrokerEvent
-from brokers.collect.state import get_broker_state
+from brokers.collect.state import build_poll_status_inputs, determine_broker_state
 from brokers.jobs.models import LIVE, Job
 from brokers.registry.models import Broker, ObjectRevision
 from brokers.series.models import Snapshot
@@ -96,7 +96,8 @@ def _compute_broker_fingerprint(broker: Broker, revision: int, now_ms: int) -> H
     """Return a value that changes whenever the broker's displayed status changes."""
     poll = getattr(broker, "poll_state", None)
     polled = (poll.last_tick_ms, poll.failures, poll.definitions_ms, poll.cadence_ms) if poll is not None else None
-    return broker.name, broker.revision, broker.paused, revision, polled, get_broker_state(broker, now_ms)
+    state = determine_broker_state(build_poll_status_inputs(broker), now_ms)
+    return broker.name, broker.revision, broker.paused, revision, polled, state
 
 
 def find_changed_brokers(before: DatabaseState, after: DatabaseState) -> frozenset[int] | None:
