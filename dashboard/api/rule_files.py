@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import partial
-from typing import Any, Final
+from typing import Any
 
 from django.http import HttpRequest, HttpResponse
 from ninja import Query, Router, Schema
@@ -12,9 +11,9 @@ from pydantic import Field
 
 from brokers.alerts import rule_import
 from brokers.alerts.document import RuleDocument
-from brokers.alerts.import_file import ImportFile, prepare_import, read_import_file
+from brokers.alerts.import_file import prepare_import, read_import_file
 from brokers.alerts.models import Rule
-from brokers.alerts.rules_file import LARGEST, RulesFileError, dump_rules
+from brokers.alerts.rules_file import dump_rules
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role
 from dashboard.actions import alert_rules as acting
@@ -22,16 +21,10 @@ from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.openapi import build_openapi_media_types
 from dashboard.api.problems import ProblemError
 from dashboard.api.schemas import reject_unknown_params
+from dashboard.api.yaml_files import FILE_BODY, parse_file_body
 from dashboard.queries.alerts.rule_access import RuleAccess
 
 router = Router(tags=["alerts"])
-_FILE_BODY: Final = {
-    "requestBody": {
-        "required": True,
-        "description": f"Warren or Prometheus rules in YAML or JSON, of up to {LARGEST // 1_000_000} MB.",
-        "content": {"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}},
-    }
-}
 
 
 class RuleFileQuery(Schema):
@@ -101,7 +94,7 @@ def export_rule_file(request: HttpRequest) -> HttpResponse:
     by_alias=True,
     operation_id="validate_rule_file",
     summary="Validate a rules file",
-    openapi_extra=_FILE_BODY,
+    openapi_extra=FILE_BODY,
 )
 def validate_rule_file(request: HttpRequest) -> dict[str, Any]:
     """Validate an alert rules file and return its rules as JSON, without storing them.
@@ -109,7 +102,7 @@ def validate_rule_file(request: HttpRequest) -> dict[str, Any]:
     If the file is invalid, the response lists the errors with their line numbers.
     """
     reject_unknown_params(request)
-    file = _parse_rules_body(request, read_import_file)
+    file = parse_file_body(request, read_import_file)
     rules = [rule.model_dump(mode="json", by_alias=True) for rule in file.documents]
     return {"rules": rules, "conversions": file.summarize_conversions()}
 
@@ -119,7 +112,7 @@ def validate_rule_file(request: HttpRequest) -> dict[str, Any]:
     response=RuleFileChanges,
     operation_id="apply_rule_file",
     summary="Apply a rules file",
-    openapi_extra=_FILE_BODY,
+    openapi_extra=FILE_BODY,
 )
 def apply_rule_file(request: HttpRequest, query: Query[RuleFileQuery]) -> dict[str, Any]:
     """Add or update the alert rules in a rules file, in one transaction.
@@ -128,7 +121,7 @@ def apply_rule_file(request: HttpRequest, query: Query[RuleFileQuery]) -> dict[s
     """
     reject_unknown_params(request, RuleFileQuery)
     require_role(get_api_rights(request), Role.ADMINISTRATOR)
-    file = _parse_rules_body(
+    file = parse_file_body(
         request, partial(prepare_import, broker=query.broker, prune=query.prune, is_accepted=query.accept_conversion)
     )
     documents = file.documents
@@ -144,13 +137,3 @@ def apply_rule_file(request: HttpRequest, query: Query[RuleFileQuery]) -> dict[s
     else:
         diff = rule_import.preview_rule_import(documents)
     return rule_import.summarize_difference(diff) | {"conversions": file.summarize_conversions()}
-
-
-def _parse_rules_body(request: HttpRequest, parse: Callable[[bytes], ImportFile]) -> ImportFile:
-    if request.content_type == "multipart/form-data":
-        raise ProblemError(422, errors={"body": "Send the file itself as the body: curl --data-binary @FILE."})
-    try:
-        # Unlike `request.body`, reading the stream isn't limited to 2.5 MB.
-        return parse(request.read(LARGEST + 1))
-    except RulesFileError as error:
-        raise ProblemError(422, errors={"body": str(error)}) from error
