@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Sequence
 from fnmatch import fnmatchcase
 
@@ -15,6 +14,7 @@ from brokers.clock import DAY_MS
 from brokers.health.checks import get_severity_rank
 from brokers.health.problem import Severity
 from brokers.problems.faults import ProblemIdentity
+from brokers.units.patterns import unescape_glob
 
 _REASON_MOST = 2000
 LONGEST_MS = 366 * DAY_MS
@@ -86,20 +86,6 @@ def validate_silence(
             problems[name] = "This pattern is too long."
     if any(problems.values()):
         raise SilenceError({name: sentence for name, sentence in problems.items() if sentence})
-
-
-def escape_glob(name: str) -> str:
-    """Return a glob pattern that matches exactly this name, such as `orders[*]` for `orders*`.
-
-    Leading and trailing whitespace is escaped too, because forms strip it.
-    """
-    return re.sub(r"[*?[]|\A\s|\s\Z", r"[\g<0>]", name)
-
-
-def unescape_glob(pattern: str) -> str:
-    """Convert an escaped glob pattern back to a plain name. Return "" if the pattern has wildcards."""
-    parts = re.split(r"\[([*?[]|\s)\]", pattern)
-    return "" if any(char in part for part in parts[::2] for char in "*?[") else "".join(parts)
 
 
 def end_silence(silence: Silence) -> None:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase, translate
 from functools import lru_cache
 
-from brokers.alerts.silences import unescape_glob
+from brokers.units.patterns import unescape_glob
 
 _WILDCARD = re.compile(r"\*|\?")
 _CHARACTER_SET = re.compile(r"\[!?.[^\]]*\]", re.DOTALL)

@@ -14,6 +14,20 @@ _TOKEN: Final = re.compile(r"(\\.|\[[^\]]+\]|.)([*+]\??)?", re.DOTALL)
 _MOST_GLOBS: Final = 8
 
 
+def escape_glob(name: str) -> str:
+    """Return a glob pattern that matches exactly this name, such as `orders[*]` for `orders*`.
+
+    Leading and trailing whitespace is escaped too, because forms strip it.
+    """
+    return re.sub(r"[*?[]|\A\s|\s\Z", r"[\g<0>]", name)
+
+
+def unescape_glob(pattern: str) -> str:
+    """Convert an escaped glob pattern back to a plain name. Return "" if the pattern has wildcards."""
+    parts = re.split(r"\[([*?[]|\s)\]", pattern)
+    return "" if any(char in part for part in parts[::2] for char in "*?[") else "".join(parts)
+
+
 def filter_names(pattern: str, names: Collection[str]) -> Iterator[str]:
     """Yield the names that a pattern matches. An empty pattern matches every name."""
     if pattern and not any(char in pattern for char in "*?["):

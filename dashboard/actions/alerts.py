@@ -15,6 +15,7 @@ from brokers.rabbitmq.management import Management
 from brokers.registry.connections import get_http_clients
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
+from brokers.units.patterns import escape_glob, unescape_glob
 from dashboard.accounts import members
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
@@ -104,8 +105,8 @@ def create_silence(actor: Actor, document: SilenceDocument) -> Silence:
             by_whom=actor.who,
             starts_ms=document.starts_ms,
             rule=rule,
-            broker=silences.escape_glob(broker.name) if broker else "",
-            vhost=silences.escape_glob(document.vhost),
+            broker=escape_glob(broker.name) if broker else "",
+            vhost=escape_glob(document.vhost),
             object_=document.object,
         )
 
@@ -128,7 +129,7 @@ def get_error_if_vhost_is_unknown(rights: Rights, broker: Broker, vhost: str) ->
     """
     if not rights.has_role(Role.OPERATOR, broker.pk, vhost):
         return ""
-    matching, vhosts = members.find_matching_vhosts(broker, silences.escape_glob(vhost))
+    matching, vhosts = members.find_matching_vhosts(broker, escape_glob(vhost))
     # No vhosts are known before the first poll, and a vhost that was just created has not been polled yet.
     if matching or not vhosts or _vhost_exists_on_broker(broker, vhost):
         return ""
@@ -150,9 +151,9 @@ def _vhost_exists_on_broker(broker: Broker, vhost: str) -> bool:
 
 def end_silence(actor: Actor, silence: Silence) -> None:
     """End a silence now. Requires the same role as creating it."""
-    name = silences.unescape_glob(silence.broker)
+    name = unescape_glob(silence.broker)
     broker = Broker.objects.filter(name=name).first() if name else None
-    vhost = silences.unescape_glob(silence.vhost) if broker else ""
+    vhost = unescape_glob(silence.vhost) if broker else ""
     subject = silence.object or silence.reason
     with act(actor, "alert.unsilence", needs=Role.OPERATOR, broker=broker, vhost=vhost, subject=subject):
         silences.end_silence(silence)

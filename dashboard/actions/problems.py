@@ -13,6 +13,7 @@ from brokers.alerts import silences
 from brokers.alerts.models import OPEN, Alert, Silence
 from brokers.problems.models import Occurrence, Source
 from brokers.registry.slots import BATCH
+from brokers.units.patterns import escape_glob
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.rights import Role
 from dashboard.problems.tracking import build_problem_record
@@ -118,9 +119,9 @@ def _create_silences(
                 reason=reason,
                 ends_ms=ends_ms,
                 by_whom=actor.who,
-                broker=silences.escape_glob(first.broker.name),
-                vhost=silences.escape_glob(first.fault.vhost),
-                object_=silences.escape_glob(first.fault.name) if names and SilenceScope.OBJECT in allowed else "",
+                broker=escape_glob(first.broker.name),
+                vhost=escape_glob(first.fault.vhost),
+                object_=escape_glob(first.fault.name) if names and SilenceScope.OBJECT in allowed else "",
                 fault=code,
                 title=first.title if code else "",
                 severity=first.severity.value if code else "",

@@ -10,8 +10,8 @@ from pydantic import Field
 from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.document import RuleDocument, rule_to_document
 from brokers.alerts.models import Alert, AlertPhase, AlertSeverity, Channel, Rule, Silence
-from brokers.alerts.silences import unescape_glob
 from brokers.series.metrics import Kind
+from brokers.units.patterns import unescape_glob
 from dashboard.api.broker_names import BrokerId
 from dashboard.api.schemas import (
     Id,

@@ -19,8 +19,8 @@ from django.views.decorators.http import require_http_methods
 from brokers.alerts import rule_import
 from brokers.alerts.import_file import prepare_import
 from brokers.alerts.rules_file import LARGEST, RulesFileError
-from brokers.alerts.silences import escape_glob
 from brokers.registry.models import Broker
+from brokers.units.patterns import escape_glob
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role, get_request_rights

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from django.http import HttpRequest
 
 from brokers.alerts.models import Rule
-from brokers.alerts.silences import escape_glob
 from brokers.registry.models import Broker
+from brokers.units.patterns import escape_glob
 from dashboard.accounts.rights import Role
 from dashboard.formats import format_display_name
 from dashboard.queries.alerts.rule_access import RuleAccess, is_rule_applicable

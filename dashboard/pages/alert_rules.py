@@ -17,10 +17,10 @@ from brokers.alerts.document import document_to_rule, dump_rule_document, rule_t
 from brokers.alerts.models import Channel, Rule
 from brokers.alerts.problems import PROBLEMS
 from brokers.alerts.rule_warnings import list_rule_warnings
-from brokers.alerts.silences import escape_glob
 from brokers.alerts.templates import NUMBERED_TEMPLATES
 from brokers.series.metrics import Kind
 from brokers.teams.models import Team
+from brokers.units.patterns import escape_glob
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Rights, Role, get_request_rights

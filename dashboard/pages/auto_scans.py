@@ -13,10 +13,10 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_safe
 
-from brokers.alerts.silences import escape_glob
 from brokers.auto_scans.models import AutoScanRule
 from brokers.registry.models import Broker
 from brokers.registry.pattern_check import PatternCheck
+from brokers.units.patterns import escape_glob
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import require_global_admin
 from dashboard.actions import auto_scans as acting

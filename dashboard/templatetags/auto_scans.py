@@ -8,9 +8,9 @@ from urllib.parse import urlencode
 from django import template
 from django.urls import reverse
 
-from brokers.alerts.silences import escape_glob
 from brokers.auto_scans.status import get_auto_scan_status
 from brokers.registry.models import Broker
+from brokers.units.patterns import escape_glob
 from dashboard.accounts.rights import get_request_rights
 
 register = template.Library()

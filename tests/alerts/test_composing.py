@@ -20,6 +20,7 @@ from brokers.clock import now_ms
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
+from brokers.units.patterns import escape_glob
 from dashboard import formats
 from dashboard.notifying.compose import create_due_notifications
 from dashboard.notifying.due_check import has_pending_notifications
@@ -189,7 +190,7 @@ def test_silenced_alerts_are_sent_after_the_silence_ends(clock) -> None:
         reason="New release", ends_ms=NOW + 10 * MINUTE, by_whom="ann", broker="shop", vhost="sh*", object_="orders.*"
     )
     one = silences.create_silence(
-        reason="Known", ends_ms=NOW + 20 * MINUTE, by_whom="ann", object_=silences.escape_glob("orders[1]")
+        reason="Known", ends_ms=NOW + 20 * MINUTE, by_whom="ann", object_=escape_glob("orders[1]")
     )
     create_due_notifications(NOW + MINUTE)
     assert Notification.objects.get().message["lines"][0].startswith("mails in shop on shop: consumer lag")

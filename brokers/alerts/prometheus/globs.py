@@ -10,7 +10,7 @@ from collections import deque
 from typing import Final
 
 from brokers.alerts.prometheus.promql import NotConvertibleError
-from brokers.alerts.silences import escape_glob
+from brokers.units.patterns import escape_glob
 
 MOST_GLOBS: Final = 20
 _PART: Final = re.compile(r"\.[*+]\??|\(\?:|\\.|\[\^?(?:\w-\w|[\w./])+-?\]|.", re.DOTALL)

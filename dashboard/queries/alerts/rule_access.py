@@ -14,10 +14,10 @@ from fnmatch import fnmatchcase
 from django.http import Http404
 
 from brokers.alerts.models import Channel, Rule
-from brokers.alerts.silences import escape_glob, unescape_glob
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from brokers.teams.models import Team
+from brokers.units.patterns import escape_glob, unescape_glob
 from dashboard.accounts.rights import Rights, Role
 from dashboard.formats import format_display_name
 

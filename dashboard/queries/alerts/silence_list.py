@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from itertools import islice
 
-from brokers.alerts import silences
 from brokers.alerts.models import Silence
 from brokers.problems.faults import FINDING_PREFIX
 from brokers.registry.models import Broker
+from brokers.units.patterns import unescape_glob
 from dashboard.accounts.rights import Rights, Role
 from dashboard.formats import format_display_name
 from dashboard.queries.alerts.visible_alerts import can_view_alerts_in_vhost
@@ -47,11 +47,9 @@ def list_silence_rows(
     shown += islice((one for one in ended if _should_list_silence(rights, one, ids, vhost)), _ENDED_SHOWN)
     listed = []
     for silence in shown:
-        broker_id = ids.get(silences.unescape_glob(silence.broker))
+        broker_id = ids.get(unescape_glob(silence.broker))
         state = "over" if silence.ends_ms <= now_ms else "coming" if silence.starts_ms > now_ms else "on"
-        may = rights.has_role(
-            Role.OPERATOR, broker_id, (silences.unescape_glob(silence.vhost) or None) if broker_id else None
-        )
+        may = rights.has_role(Role.OPERATOR, broker_id, (unescape_glob(silence.vhost) or None) if broker_id else None)
         starts, ends = (dt.datetime.fromtimestamp(at / 1000, zone) for at in (silence.starts_ms, silence.ends_ms))
         listed.append(SilenceRow(silence, describe_silence(silence), starts, ends, state, may and state != "over"))
     return listed
@@ -68,7 +66,7 @@ def count_silences(rights: Rights, broker_ids: Mapping[str, int], vhost: str, no
 
 
 def can_view_silence(rights: Rights, silence: Silence) -> bool:
-    name = silences.unescape_glob(silence.broker)
+    name = unescape_glob(silence.broker)
     broker_id = Broker.objects.filter(name=name).values_list("pk", flat=True).first() if name else None
     return _can_view_silence_on_broker(rights, silence, broker_id)
 
@@ -77,12 +75,12 @@ def _should_list_silence(rights: Rights, silence: Silence, broker_ids: Mapping[s
     return (
         (not silence.broker or any(fnmatchcase(name, silence.broker) for name in broker_ids))
         and (not vhost or not silence.vhost or fnmatchcase(vhost, silence.vhost))
-        and _can_view_silence_on_broker(rights, silence, broker_ids.get(silences.unescape_glob(silence.broker)))
+        and _can_view_silence_on_broker(rights, silence, broker_ids.get(unescape_glob(silence.broker)))
     )
 
 
 def _can_view_silence_on_broker(rights: Rights, silence: Silence, broker_id: int | None) -> bool:
-    vhost = silences.unescape_glob(silence.vhost)
+    vhost = unescape_glob(silence.vhost)
     if silence.fault.startswith(FINDING_PREFIX):
         return rights.has_role(Role.OPERATOR, broker_id, vhost or None)
     return rights.has_role(Role.VIEWER) or (
@@ -96,7 +94,7 @@ def describe_silence(silence: Silence) -> str:
     For example, `All problems on payments.capture in payments on shop-prod` names a queue, its vhost and its broker.
     """
     broker, vhost, name = (
-        format_display_name(silences.unescape_glob(pattern) or pattern) if pattern else ""
+        format_display_name(unescape_glob(pattern) or pattern) if pattern else ""
         for pattern in (silence.broker, silence.vhost, silence.object)
     )
     if silence.names:
