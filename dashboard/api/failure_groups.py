@@ -34,8 +34,9 @@ from dashboard.accounts.rights import Power
 from dashboard.actions import scans as acting
 from dashboard.api import failure_group_schemas as shapes
 from dashboard.api.auth import get_api_actor, get_api_rights
-from dashboard.api.message_export import stream_messages
+from dashboard.api.message_export import MEDIA_TYPES, stream_messages
 from dashboard.api.message_schemas import serialize_content
+from dashboard.api.openapi import build_openapi_media_types
 from dashboard.api.problems import ProblemError
 from dashboard.api.raw_path import decode_path_segment
 from dashboard.api.schemas import Page, build_json_response, build_page, format_timestamp, reject_unknown_params
@@ -56,7 +57,7 @@ _QUEUE: Final = "/brokers/{id:broker_id}/queues/{vhost}/{name}"
 _GROUP: Final = f"{_QUEUE}/failure-groups/{{key}}"
 # Bodies beyond this many bytes in one response are omitted.
 _MAX_RESPONSE_BODIES: Final = 16 << 20
-_JSON_LINES: Final = {"description": "OK", "content": {"application/x-ndjson": {"schema": {"type": "string"}}}}
+_JSON_LINES: Final = {"description": "OK", **build_openapi_media_types(MEDIA_TYPES)}
 
 
 class FailureGroups(Page[shapes.FailureGroupItem]):

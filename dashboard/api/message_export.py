@@ -14,6 +14,9 @@ from dashboard.actions.scans import record_export_in_audit_log
 from dashboard.api.series_rows import BrokenOffError
 from dashboard.api.streaming import build_abort_checker, build_download_response
 
+# Client generators don't support application/x-ndjson.
+MEDIA_TYPES = {"application/x-ndjson": "One JSON object per line.", "text/plain": "The same lines."}
+
 
 def stream_messages(request: HttpRequest, actor: Actor, exports: Sequence[ScanExport]) -> StreamingHttpResponse:
     """Return the download. Raises ProblemError if too many are running."""
@@ -32,7 +35,8 @@ def stream_messages(request: HttpRequest, actor: Actor, exports: Sequence[ScanEx
             yield msgspec.json.encode({"error": reason})
             raise BrokenOffError
 
-    response = build_download_response(request, actor.rights, iter_pieces(), "application/x-ndjson", "messages.jsonl")
+    media_type = request.get_preferred_type(list(MEDIA_TYPES)) or "application/x-ndjson"
+    response = build_download_response(request, actor.rights, iter_pieces(), media_type, "messages.jsonl")
     response["Warren-Messages"] = sum(export.count for export in exports)
     response["Warren-Messages-Too-Large"] = sum(export.too_large for export in exports)
     for export in exports:
