@@ -59,7 +59,13 @@ def test_chart_meets_the_restricted_pod_security_standard(tools: Tools) -> None:
         assert tools.run("helm", "upgrade", "warren", CHART, "--set", "image.tag=next").stderr == ""
         assert list_names("deployments") == {"warren"}
         assert "warren restore" in tools.run("helm", "upgrade", "warren", CHART, "--set", "maintenance=true").stdout
-        notes = tools.run("helm", "upgrade", "warren", CHART, "--set", "settings.WARREN_COLOR=red").stdout
+        misspelled = {
+            "settings": {"WARREN_COLOR": "red", "WARREN_PASSWORD_SIGNIN": 0, "WARREN_REQUIRE_2FA": "viewer"},
+            "secretSettings": {"WARREN_OIDC_SECRET": {"name": "a", "key": "b"}},
+        }
+        notes = tools.run("helm", "upgrade", "warren", CHART, "--values", "-", stdin=misspelled).stdout
+        for closest in ("PASSWORD_SIGN_IN", "REQUIRE_SECOND_FACTOR", "OIDC_CLIENT_SECRET"):
+            assert f"has no effect. Did you mean WARREN_{closest}?" in notes
         assert "WARNING: WARREN_COLOR is not a Warren setting" in notes
         assert "WARNING: image.repository is not set" in notes
         assert "sleep" not in json.dumps(get("deployments"))
@@ -124,9 +130,6 @@ def test_invalid_values_are_rejected(tools: Tools) -> None:
     cases: list[tuple[dict[str, Any], str]] = [
         ({"replicas": 2}, "replicas"),
         ({"image": {}}, "Set image.repository"),
-        ({"settings": {"WARREN_PASSWORD_SIGNIN": 0}}, "Did you mean WARREN_PASSWORD_SIGN_IN?"),
-        ({"settings": {"WARREN_REQUIRE_2FA": "viewer"}}, "Did you mean WARREN_REQUIRE_SECOND_FACTOR?"),
-        ({"secretSettings": {"WARREN_OIDC_SECRET": {"name": "a", "key": "b"}}}, "mean WARREN_OIDC_CLIENT_SECRET?"),
         ({"commonLabels": {"app.kubernetes.io/name": "x"}}, "Remove it from commonLabels"),
         ({"url": "warren.example.org"}, "/url"),
         ({"url": "https://tools.example.org/.warren"}, "/url"),

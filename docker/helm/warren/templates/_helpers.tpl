@@ -74,9 +74,6 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- fail (printf "%s is in both settings and secretSettings. Remove one." $name) -}}
 {{- end -}}
 {{- end -}}
-{{- range $name, $closest := include "warren.unknownSettings" . | fromJson -}}
-{{- if $closest }}{{ fail (printf "%s is not a Warren setting. Did you mean %s? To set the variable anyway, use extraEnv." $name $closest) }}{{ end -}}
-{{- end -}}
 {{- range $name, $_ := .Values.commonLabels -}}
 {{- if regexMatch "^(app.kubernetes.io/(name|instance|component|version|managed-by)|helm.sh/chart)$" $name -}}
 {{- fail (printf "The chart sets the label %s. Remove it from commonLabels." $name) -}}
