@@ -25,7 +25,6 @@ from dashboard.backup.databases import (
     open_temporary_connection,
 )
 from dashboard.keys.registry import KeyUsage, read_key_usage
-from dashboard.keys.required import ADD_KEY
 
 _ALIAS = "backup"
 
@@ -38,7 +37,7 @@ class BackupOutcome:
     usage: KeyUsage
 
 
-def write_backup_file(path: Path, *, allow_unreadable: bool = False) -> BackupOutcome:
+def write_backup_file(path: Path) -> BackupOutcome:
     """Write and verify a backup, then give it its final name.
 
     Raises BackupError if `path` exists and is not a backup.
@@ -46,17 +45,17 @@ def write_backup_file(path: Path, *, allow_unreadable: bool = False) -> BackupOu
     if path.exists() and not (path.is_file() and contents.is_backup(path)):
         raise BackupError(f"{path} already exists and is not a backup. Choose another file.")
     with create_temp_file_next_to(path) as part:
-        outcome = _copy_database_to_file(part, allow_unreadable=allow_unreadable)
+        outcome = _copy_database_to_file(part)
         with part.open("rb") as file:
             os.fsync(file.fileno())
         part.replace(path)
     return outcome
 
 
-def write_backup_stream(stream: BinaryIO, *, allow_unreadable: bool = False) -> BackupOutcome:
+def write_backup_stream(stream: BinaryIO) -> BackupOutcome:
     """Write a backup to a stream, using a temporary file in the data folder."""
     with create_temp_file_in_data_folder() as part:
-        outcome = _copy_database_to_file(part, allow_unreadable=allow_unreadable)
+        outcome = _copy_database_to_file(part)
         with part.open("rb") as file:
             shutil.copyfileobj(file, stream)
         stream.flush()
@@ -81,7 +80,7 @@ def create_temp_file_next_to(path: Path) -> Iterator[Path]:
         Path(name).unlink(missing_ok=True)
 
 
-def _copy_database_to_file(part: Path, *, allow_unreadable: bool = False) -> BackupOutcome:
+def _copy_database_to_file(part: Path) -> BackupOutcome:
     source = connections[DEFAULT_DB_ALIAS]
     where = describe_database(source)
     if find_unknown_migrations(source):
@@ -99,11 +98,6 @@ def _copy_database_to_file(part: Path, *, allow_unreadable: bool = False) -> Bac
         with transaction.atomic(using=_ALIAS):
             counts = rows.copy_tables(rows.select_models_to_back_up(models), DEFAULT_DB_ALIAS, _ALIAS)
         usage = read_key_usage(_ALIAS)
-    if usage.unreadable and not allow_unreadable:
-        raise BackupError(
-            f"The backup was not written, because it wouldn't restore with these keys. {usage.describe_unreadable()} "
-            f"{ADD_KEY} To back up without the key, add `--allow-unreadable`."
-        )
     contents.finalize_backup(part, sorted(usage.keys))
     written = contents.verify_backup(part).tables
     if wrong := sorted(name for name, count in counts.items() if written[name].rows != count):

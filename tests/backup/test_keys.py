@@ -167,11 +167,13 @@ def test_restore_refuses_if_the_kept_data_needs_another_key(start: Any, tmp_path
 
 
 @pytest.mark.slow
-def test_backup_and_move_refuse_a_wrong_key(start: Any, tmp_path: Path, postgres: Postgres) -> None:
+def test_wrong_key_stops_a_move_but_not_a_backup(start: Any, tmp_path: Path, postgres: Postgres) -> None:
     store_secrets()
     start(NEW)
-    for command in (("backup", tmp_path / "backup"), ("move-to", postgres.create_database())):
-        with pytest.raises(CommandError, match="No key decrypts"):
-            run(*command)
-    assert not list(tmp_path.glob("backup*"))
-    assert "Warning: restoring needs a key" in run("backup", tmp_path / "backup", "--allow-unreadable")
+    with pytest.raises(CommandError, match="No key decrypts"):
+        run("move-to", postgres.create_database())
+    output = run("backup", tmp_path / "backup")
+    assert "Warning: restoring needs a key" in output
+    assert "Verified" not in output
+    start(OLD)
+    run("restore", tmp_path / "backup", "--replace")

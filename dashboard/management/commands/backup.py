@@ -22,18 +22,15 @@ class Command(WarrenCommand):
 
     def add_arguments(self, parser: CommandParser) -> None:
         parser.add_argument("file", help="the file to write, or - for standard output; overwrites an existing backup")
-        parser.add_argument(
-            "--allow-unreadable", action="store_true", help="write the backup even if no key decrypts some secrets"
-        )
 
     def handle(self, *_args: Any, **options: Any) -> None:
         with convert_to_command_error("The backup was not written"):
             if options["file"] == "-":
                 if sys.stdout.isatty():
                     raise CommandError("Backups are binary. Specify a file, or redirect standard output to one.")
-                done = write_backup_stream(sys.stdout.buffer, allow_unreadable=options["allow_unreadable"])
+                done = write_backup_stream(sys.stdout.buffer)
             else:
-                done = write_backup_file(Path(options["file"]), allow_unreadable=options["allow_unreadable"])
+                done = write_backup_file(Path(options["file"]))
         self.write_note_to_stderr(f"Backed up:\n{format_row_counts(done.counts)}")
         if done.usage.unreadable:
             note = f"Warning: restoring needs a key that is not in the key list. {done.usage.describe_unreadable()}"
