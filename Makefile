@@ -44,7 +44,7 @@ setup: ## Create .venv with the dependencies of Warren and its tests
 
 # Installs only what runs Warren and builds its manual. Other packages in .venv stay.
 runtime:
-	@bash .ci/make-venv "$(PYTHON)" "$(VENV)" install requirements.txt requirements-docs.txt
+	@bash .ci/make-venv "$(PYTHON)" "$(VENV)" install requirements.txt .ci/requirements-checkout.txt
 
 run: docs ## Run Warren for your own brokers: http://127.0.0.1:8000
 	@exec $(BIN)/python manage.py up
@@ -119,7 +119,7 @@ screenshots: setup test-needs ## Retake the screenshots in docs/images (15 minut
 lock: setup ## Compile the requirement files from pyproject.toml
 	@$(COMPILE) $(RUNTIME) -o requirements.txt
 	@$(COMPILE) $(RUNTIME) --group dev --constraints requirements.txt -o requirements-dev.txt
-	@$(COMPILE) --group docs --constraints requirements-dev.txt --no-annotate -o requirements-docs.txt
+	@$(COMPILE) --group docs --constraints requirements-dev.txt --no-annotate -o .ci/requirements-checkout.txt
 
 clean: ## Remove generated files; keeps your data in var/
 	@rm -rf $(VENV) site .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache

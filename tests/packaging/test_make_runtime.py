@@ -23,8 +23,8 @@ def read_pins(name):
 
 @pytest.mark.parametrize("target", ["run", "demo"])
 def test_target_installs_no_development_tools(target):
-    files = re.findall(r"requirements\S*", run("make", "--dry-run", target))
-    assert files == ["requirements.txt", "requirements-docs.txt"]
+    files = re.findall(r"\S*requirements\S*", run("make", "--dry-run", target))
+    assert files == ["requirements.txt", ".ci/requirements-checkout.txt"]
     # Otherwise, alternating with `make test` would change versions.
     assert all(read_pins(file) < read_pins("requirements-dev.txt") for file in files)
 
@@ -35,7 +35,7 @@ def test_install_keeps_other_packages_and_survives_a_missing_layout_wheel(tmp_pa
     run(sys.executable, "-m", "venv", venv)
     run(venv / "bin/pip", "install", "iniconfig")
     layout.write_text(f"fast-sugiyama==0.0.0 --hash=sha256:{'0' * 64}\n")
-    command = ("bash", ".ci/make-venv", sys.executable, venv, "install", "requirements-docs.txt", layout)
+    command = ("bash", ".ci/make-venv", sys.executable, venv, "install", ".ci/requirements-checkout.txt", layout)
     assert "will use the basic layout" in run(*command)
     run(venv / "bin/python", "-c", "import iniconfig, mkdocs")
     assert run(*command) == ""
