@@ -119,7 +119,7 @@ screenshots: setup test-needs ## Retake the screenshots in docs/images (15 minut
 lock: setup ## Compile the requirement files from pyproject.toml
 	@$(COMPILE) $(RUNTIME) -o requirements.txt
 	@$(COMPILE) $(RUNTIME) --group dev --constraints requirements.txt -o requirements-dev.txt
-	@$(COMPILE) --group docs --constraints requirements-dev.txt --no-annotate -o .ci/requirements-checkout.txt
+	@$(COMPILE) --group checkout --constraints requirements-dev.txt --no-annotate -o .ci/requirements-checkout.txt
 
 clean: ## Remove generated files; keeps your data in var/
 	@rm -rf $(VENV) site .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
