@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Collection
 
-from django.db import transaction
+from django.db import DEFAULT_DB_ALIAS, transaction
 
 from dashboard.data_folder import COMMAND
-from dashboard.keys.fingerprints import describe_keys, list_own_fingerprints
+from dashboard.keys.fingerprints import describe_keys, identify_key, list_own_fingerprints
 from dashboard.keys.models import RequiredKey
 from dashboard.keys.processes import find_running_process
-from dashboard.keys.registry import read_key_usage
+from dashboard.keys.registry import BROKER_CREDENTIALS, read_key_usage
+
+logger = logging.getLogger(__name__)
 
 ADD_KEY = "Add the missing key to the key list (WARREN_SECRET_KEYS, or the secret-keys file in the data folder)."
 ADD_KEY_OR_DISCARD = (
@@ -32,7 +35,10 @@ def verify_and_record_keys() -> None:
     Values are decrypted only if no fingerprint is recorded yet, or if a recorded key is missing.
     """
     own, recorded = list_own_fingerprints(), load_required_keys()
-    required = recorded if recorded and recorded <= set(own) else verify_data_is_readable()
+    if not recorded:
+        required = _find_keys_of_upgraded_database()
+    else:
+        required = recorded if recorded <= set(own) else verify_data_is_readable()
     if other := find_running_process(lambda theirs: own[0] not in theirs or theirs[0] not in own):
         if other.fingerprints[0] not in own:
             raise WrongKeysError(
@@ -44,6 +50,21 @@ def verify_and_record_keys() -> None:
         )
     if required | {own[0]} != recorded:
         record_required_keys(required | {own[0]}, replacing=recorded)
+
+
+def _find_keys_of_upgraded_database() -> set[str]:
+    """Return the keys that the data needs. Raises WrongKeysError.
+
+    An earlier release kept running after a key was lost and the credentials were entered again. The values that the
+    lost key left behind must not stop the upgrade.
+    """
+    usage = read_key_usage()
+    if usage.unreadable:
+        credentials = BROKER_CREDENTIALS.iter_ciphertexts(DEFAULT_DB_ALIAS)
+        if not usage.keys or not all(identify_key(ciphertext) for _, ciphertext in credentials):
+            raise WrongKeysError(usage.describe_unreadable(), ADD_KEY_OR_DISCARD)
+        logger.warning("%s %s", usage.describe_unreadable(), ADD_KEY_OR_DISCARD)
+    return usage.keys
 
 
 def verify_data_is_readable() -> set[str]:

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from allauth.mfa.models import Authenticator
+from cryptography.fernet import Fernet
 from django.core.management import CommandError
 from django.db.models import F
 
@@ -64,6 +65,15 @@ def test_upgraded_database_does_not_adopt_a_wrong_key(start: Any) -> None:
     assert not RequiredKey.objects.exists()
     assert not start(NEW, OLD)
     assert compute_fingerprint(OLD) in start(NEW)
+
+
+def test_leftovers_of_a_key_lost_before_the_upgrade_only_warn(start: Any, caplog: pytest.LogCaptureFixture) -> None:
+    store_secrets()
+    Broker.objects.update(sealed=Fernet(NEW).encrypt(b"{}"))
+    assert "No key decrypts the credentials of shop" in start(OLD)
+    assert not start(NEW)
+    assert "definitions backups of shop" in caplog.text
+    assert "--discard-unreadable" in check_encryption_keys().remedy
 
 
 def test_new_key_can_be_withdrawn_until_it_encrypts_something(start: Any) -> None:
