@@ -172,6 +172,8 @@ def test_unknown_vhost_is_an_error_and_lower_bounds_are_marked(warren):
         assert warren(*command, "--vhost", "shpo") == (status, "", error)
     assert warren("queues", "prod", "--vhost", "shop", "--name", "none")[0] == 0
     assert "> 42 s" in warren("queues", "prod", "--no-color", "-v", "2")[1]
+    with pytest.raises(SystemExit, match="2"):
+        warren("queues", "prod", "-v", "shop")
 
 
 @pytest.mark.slow
