@@ -42,11 +42,15 @@ def check_brokers() -> Iterator[Finding]:
 
 
 def _check_broker(name: str, endpoint: Endpoint) -> Finding:
-    failed = next(
-        (step for step in run_connection_test(endpoint, total_s=_SECONDS) if step.verdict is CheckStatus.CRITICAL), None
-    )
+    steps = list(run_connection_test(endpoint, total_s=_SECONDS))
+    failed = next((step for step in steps if step.verdict is CheckStatus.CRITICAL), None)
     if failed is None:
-        return Finding(name, f"Reachable at {endpoint.management_url}.")
+        notes = [
+            f"{step.name}: {step.sentence}"
+            for step in steps
+            if step.verdict is CheckStatus.WARNING and step.name.startswith("Prometheus")
+        ]
+        return Finding(name, " ".join([f"Reachable at {endpoint.management_url}.", *notes]))
     todo = " ".join([failed.remedy, *failed.commands]).strip()
     return Finding(
         name, f"{failed.name}: {failed.sentence}", todo or "Test the connection on the broker's settings page."

@@ -25,6 +25,7 @@ from brokers.registry.models import Broker
 from brokers.registry.services import get_broker_endpoint
 from brokers.series.metrics import Kind
 from dashboard.demo.local_rabbitmq import reserve_free_ports
+from dashboard.install.broker_check import check_brokers
 from tests.collect.conftest import Poll, load_directory, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker
@@ -74,6 +75,24 @@ def test_discovered_endpoint_of_a_twin_is_rejected_even_if_the_counts_coincide(o
         twin.nodes[NODE].asked += ["/api/overview"] * 3
         ours.nodes[NODE].prometheus_port = twin.nodes[NODE].port
         assert OTHER_BROKER in poll_problem(make_broker(management_url=ours.url()), tick)
+
+
+def test_endpoint_is_not_used_while_its_verification_keeps_failing(ours, tick):
+    with simulated_cluster(cluster_id="twin") as twin:
+        twin.declare("foreign")
+        ours.nodes[NODE].prometheus_port = twin.nodes[NODE].port
+        ours.refuses["/api/auth"] = (504, {})
+        row = make_broker(management_url=ours.url())
+        assert [tick(row) for _ in range(3)] == [PollOutcome.FAILED] * 3
+        assert "504" in poll_problem(row, tick)
+        let_a_minute_pass(row)
+        assert "504" in poll_problem(row, tick)
+
+
+def test_doctor_reports_endpoints_that_match_only_by_name(ours):
+    ours.refuses |= {"/api/auth": (403, {}), "/api/global-parameters": (403, {})}
+    make_broker(management_url=ours.url())
+    assert "can't verify" in next(check_brokers()).sentence
 
 
 def test_recreated_broker_keeps_its_metrics(ours, tick):

@@ -41,7 +41,7 @@ def locate_prometheus_endpoints(
 ) -> CachedCapabilities:
     """Find each node's Prometheus URL, and return the updated capabilities.
 
-    Raises BrokerError if a configured URL times out before Warren learns which node it belongs to.
+    Raises BrokerError if the broker seems too overloaded to identify or verify the endpoints.
     """
     addresses = {
         node: tuple(address for address in several if address not in cached.unfit)
@@ -64,6 +64,11 @@ def locate_prometheus_endpoints(
     verified = PrometheusVerifier(management, clients.prometheus, cached.home).verify_endpoints(
         answers, before.cluster_id if before is not None else ""
     )
+    unverified = [
+        error
+        for url, error in verified.answers.items()
+        if isinstance(answers[url], Identity) and isinstance(error, BrokerError) and error.kind in _STRUGGLING
+    ]
     answers = verified.answers
     reached, failed = choose_prometheus_urls(addresses, answers)
     confirmed = {answer.node for answer in answers.values() if isinstance(answer, Identity)}
@@ -71,7 +76,11 @@ def locate_prometheus_endpoints(
     if not reached:
         misses = before.misses if before is not None else failures
         previous = before.prometheus if before is not None else None
-        reached = _guess_prometheus_urls(addresses, failed, previous, min(failures, misses))
+        if not unverified:
+            reached = _guess_prometheus_urls(addresses, failed, previous, min(failures, misses))
+        elif previous != {} and failures < PATIENCE:
+            # Falling back at once would add load to a management API that is already failing.
+            raise unverified[0]
         misses += 1
     unexposed = _find_nodes_without_prometheus(cached, reached, failed, confirmed) if reached else {}
     exposed = {node: address for node, address in reached.items() if node not in unexposed}
