@@ -16,6 +16,7 @@ import msgspec
 from brokers import clock
 from dashboard.accounts import members
 from dashboard.accounts.models import AuditEntry, Power, Role, User
+from dashboard.accounts.tokens import hash_token
 from dashboard.backup.access_items import MODELS, AccessItem, load_access_items
 from dashboard.backup.history import History
 from dashboard.backup.models import RolledBackAccess
@@ -30,6 +31,7 @@ _CHANGED_BY = {
 }
 # The audited actions that may have revoked an item, for when its absence from the database proves nothing.
 _REVOKED_BY = {
+    "user": ("user.deactivate", "user.remove"),
     "token": ("user.deactivate",),
     "invitation": ("user.deactivate", "user.invite", "user.reset_password"),
     "grant": ("user.withdraw", "user.sync_groups"),
@@ -96,8 +98,9 @@ class AccessMerge:
         if known is None:
             # Deleting a broker or team also deletes its grants. They return with it, unless they may be revoked.
             is_scope_gone = item.scope and ("scope", item.scope) not in self._known
+            revoked_by = _REVOKED_BY.get(item.kind, ()) + (_CHANGED_BY.get(item.kind, ()) if is_scope_gone else ())
             is_revoked = (not is_scope_gone and self._history.has_database_seen(item.created)) or (
-                self._history.has_backup_missed(item.subject, _REVOKED_BY.get(item.kind, ()))
+                self._history.has_backup_missed(item.subject, revoked_by)
             )
             return [item.label] if is_revoked and row.delete()[0] else []
         revoked, limits = [], _intersect_limits(item.limits, known.limits)
@@ -131,6 +134,13 @@ class AccessMerge:
                     item.sign_in.omit_encrypted_values()
                 at = self._rolled_back_at.get(item.key, clock.now())
                 RolledBackAccess.objects.create(at=at, item=msgspec.msgpack.encode(item))
+
+
+def find_rolled_back_tokens(text: str) -> list[tuple[RolledBackAccess, AccessItem]]:
+    """Find a token that a restore removed, by its text or prefix. Deleting its row keeps it from returning."""
+    rows = ((row, msgspec.msgpack.decode(row.item, type=AccessItem)) for row in RolledBackAccess.objects.all())
+    key, label = ("token", hash_token(text)), f"token {text.rstrip('…')}… of "
+    return [(row, item) for row, item in rows if item.key == key or item.label.startswith(label)]
 
 
 def _intersect_limits(first: dict[str, Any], second: dict[str, Any]) -> dict[str, Any]:

@@ -134,9 +134,9 @@ class Recovery(RuleBasedStateMachine):
 
     def revoke_token(self, number: int) -> None:
         token = self.tokens[number % len(self.tokens)]
-        if token in self.valid:
+        if token not in self.revoked:
             run("token", "revoke", token)
-            self.valid.remove(token)
+            self.valid.discard(token)
             self.revoked.add(token)
         else:
             with pytest.raises(CommandError, match="No token matches"):

@@ -178,3 +178,27 @@ def test_moving_again_keeps_the_revocations_of_the_target(postgres: Postgres) ->
     with use_database(url):
         assert (is_accepted(revoked), is_accepted(newer)) == (False, True)
         assert AuditEntry.objects.get(action="user.api_token.revoke").intent["previous_id"]
+
+
+def test_lowered_role_does_not_return_with_a_deleted_broker() -> None:
+    shop = make_broker("shop")
+    add_user("ann", "administrator", "--broker", "shop")
+    run("backup", "monday")
+    run("user", "grant", "ann", "--role", "viewer", "--broker", "shop")
+    shop.delete()
+    run("restore", "monday", "--replace")
+    assert not Grant.objects.filter(user__username="ann", role="administrator").exists()
+
+
+def test_access_can_be_revoked_while_it_is_rolled_back() -> None:
+    run("backup", "sunday")
+    add_user("ann", "administrator")
+    tokens = [create_token("ann"), create_token("root"), create_token("root")]
+    run("backup", "monday")
+    run("restore", "sunday", "--replace")
+    add_user("ann")
+    run("user", "deactivate", "ann")
+    run("token", "revoke", tokens[1][:12])
+    run("restore", "monday", "--replace")
+    assert not User.objects.filter(username="ann", is_active=True).exists()
+    assert [*map(is_accepted, tokens)] == [False, False, True]

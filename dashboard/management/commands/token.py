@@ -13,6 +13,7 @@ from dashboard.accounts import tokens
 from dashboard.accounts.audit import act, get_command_line_actor
 from dashboard.accounts.models import ApiToken, Role, User
 from dashboard.actions import people
+from dashboard.backup.access_merge import find_rolled_back_tokens
 from dashboard.cli.quantities import build_int_type
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import (
@@ -89,9 +90,19 @@ class Command(WarrenCommand):
         rows = ApiToken.objects.select_related("user")
         matches = list(rows.filter(digest=tokens.hash_token(text)) or rows.filter(prefix=text.rstrip("…")))
         if not matches:
-            raise CommandError("No token matches.")
+            self._revoke_rolled_back_token(text)
+            return
         if len(matches) > 1:
             raise CommandError(f"{len(matches)} tokens start with these characters. Enter the whole token.")
         row = matches[0]
         people.revoke_token(get_command_line_actor(), row)
         self.stdout.write(f"Revoked {row.user.username}'s token {row.prefix}…")
+
+    def _revoke_rolled_back_token(self, text: str) -> None:
+        if not (matches := find_rolled_back_tokens(text)):
+            raise CommandError("No token matches.")
+        for row, item in matches:
+            with act(get_command_line_actor(), "user.api_token.revoke", needs=None, subject=item.subject) as done:
+                row.delete()
+                done.sentence = f"Revoked {item.label}, which a restore had removed. No backup will bring it back."
+            self.stdout.write(done.sentence)
