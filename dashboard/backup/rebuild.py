@@ -54,10 +54,11 @@ _SALVAGED: tuple[Any, ...] = (
 
 @dataclass(frozen=True, slots=True)
 class Rebuild:
-    """The models whose tables couldn't be read, and the new name of the old SQLite file."""
+    """The models whose tables couldn't be read, and where the old SQLite file or PostgreSQL tables are now."""
 
     lost: list[Any]
     old_file: Path | None = None
+    old_schema: str = ""
 
     @property
     def lost_tables(self) -> list[str]:
@@ -89,12 +90,13 @@ def rebuild_database(*, ignore_damage: bool) -> Iterator[Rebuild]:
         with create_temp_file_in_data_folder() as part:
             lost = _salvage_tables(part, ignore_damage=ignore_damage)
             with open_temporary_connection(_ALIAS, build_writable_sqlite_settings(part)), transaction.atomic():
+                old_schema = _set_aside_unknown_tables()
                 _drop_tables()
                 _create_tables(DEFAULT_DB_ALIAS)
                 rows.copy_tables(_SALVAGED, _ALIAS, DEFAULT_DB_ALIAS)
                 # PostgreSQL can't truncate a table that has deferred checks pending.
                 connection.check_constraints()
-                yield Rebuild(lost)
+                yield Rebuild(lost, old_schema=old_schema)
         return
     path = Path(connection.settings_dict["NAME"]).resolve()
     old_file = path.with_name(f"{path.name}.replaced-{clock.now_ms()}")
@@ -153,12 +155,41 @@ def _create_tables(alias: str) -> None:
     rows.create_tables(apps.get_models(), connections[alias], MigrationLoader(None).graph.nodes)
 
 
-def _drop_tables() -> None:
-    """Drop the tables of every migrated app, including apps that only the newer version has."""
-    labels = {label for label, _ in MigrationRecorder(connection).applied_migrations()}
-    prefixes = tuple(f"{label}_" for label in labels)
-    known = {"django_migrations", *(model._meta.db_table for model in apps.get_models(include_auto_created=True))}
+def _list_known_tables() -> set[str]:
+    return {"django_migrations", *(model._meta.db_table for model in apps.get_models(include_auto_created=True))}
+
+
+def _set_aside_unknown_tables() -> str:
+    """Move the newer version's tables to a new schema, and return its name, or "" if there are none.
+
+    They would block the next upgrade. They are recognized only by their prefix, so some may be the user's own.
+    """
+    prefixes = tuple({f"{label}_" for label, _ in MigrationRecorder(connection).applied_migrations()})
+    unknown = set(connection.introspection.table_names()) - _list_known_tables()
+    if not (names := sorted(name for name in unknown if name.startswith(prefixes))):
+        return ""
+    schema = f"replaced_{clock.now_ms()}"
     with connection.cursor() as cursor:
-        for name in connection.introspection.table_names():
-            if name in known or name.startswith(prefixes):
-                cursor.execute(f"DROP TABLE {connection.ops.quote_name(name)} CASCADE")
+        cursor.execute(f"CREATE SCHEMA {schema}")
+        for name in names:
+            cursor.execute(f"ALTER TABLE {connection.ops.quote_name(name)} SET SCHEMA {schema}")
+    return schema
+
+
+def _drop_tables() -> None:
+    """Drop this version's tables. Raises BackupError, to roll back, if that also drops a view."""
+    views = _list_views()
+    with connection.cursor() as cursor:
+        for name in sorted(_list_known_tables()):
+            cursor.execute(f"DROP TABLE IF EXISTS {connection.ops.quote_name(name)} CASCADE")
+    if dropped := sorted(views - _list_views()):
+        raise BackupError(
+            f"Rebuilding Warren's tables would drop these views: {', '.join(dropped)}. Nothing was changed. Save their "
+            "definitions, drop them, and try again."
+        )
+
+
+def _list_views() -> set[str]:
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT oid::regclass::text FROM pg_class WHERE relkind IN ('v', 'm')")
+        return {name for (name,) in cursor.fetchall()}

@@ -101,3 +101,16 @@ def test_dropped_table_is_created_again(tokens: list[str], tmp_path: Path) -> No
     run("restore", tmp_path / "backup", "--replace", "--ignore-damage")
     assert [*map(is_accepted, tokens)] == [True, False]
     assert "root: administrator" in run("user", "list")
+
+
+@pytest.mark.parametrize("database", ["postgresql"], indirect=True)
+def test_rollback_destroys_no_table_or_view_of_the_user(tokens: list[str], tmp_path: Path) -> None:
+    execute(*UPGRADE, "CREATE TABLE accounts_copy AS SELECT * FROM accounts_user")
+    execute("CREATE VIEW report AS SELECT id FROM accounts_auditentry")
+    with pytest.raises(CommandError, match="would drop these views: report"):
+        run("restore", tmp_path / "backup", "--replace")
+    execute("DROP VIEW report")
+    schema = run("restore", tmp_path / "backup", "--replace").partition("in the schema ")[2].partition(".")[0]
+    with connection.cursor() as cursor:
+        cursor.execute(f"TABLE {schema}.accounts_copy")
+        assert len(cursor.fetchall()) == 2

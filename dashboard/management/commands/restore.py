@@ -53,6 +53,8 @@ class Command(WarrenCommand):
             self.stdout.write(f"Nothing was kept from these unreadable tables: {', '.join(done.rebuild.lost_tables)}.")
         if done.rebuild.old_file:
             self.stdout.write(f"The replaced database is now {done.rebuild.old_file}. Delete it once Warren works.")
+        if done.rebuild.old_schema:
+            self.stdout.write(f"Tables that this version doesn't use are now in the schema {done.rebuild.old_schema}.")
         if not done.replacement.access.knows_revocations:
             self.stdout.write(
                 "Warning: this database has no record of what happened after the backup. Tokens, users, roles, "
