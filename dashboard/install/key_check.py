@@ -33,4 +33,5 @@ def check_encryption_keys() -> Finding:
         return Finding("Keys", f"Other users of this machine can read {path}.", f"chmod 600 {path}")
     old = ", ".join(sorted(needed - {list_own_fingerprints()[0]}))
     unfinished = f" Some need an old key ({old}) until you run `rotate_keys`." if old else ""
-    return Finding("Keys", f"All stored credentials can be decrypted.{unfinished}")
+    own = ", ".join(list_own_fingerprints())
+    return Finding("Keys", f"All stored credentials can be decrypted.{unfinished} Fingerprints: {own}.")

@@ -31,6 +31,8 @@ from dashboard.data_folder import FILES_DIR
 from dashboard.install.install_lock import hold_installation_lock
 from dashboard.install.registry import Stage
 from dashboard.install.startup import AFTER_MIGRATING, enforce_checks
+from dashboard.keys.required import WrongKeysError, verify_keys_for_upgrade
+from dashboard.supervisor.start_checks import CannotStartError
 
 # Packages that provide static files. Their versions stand in for the files' content in the fingerprint.
 _PACKAGES = ("django-htmx", "plotly", "django-ninja", "whitenoise")
@@ -59,7 +61,7 @@ def prepare_installation(
     the first administrator is skipped. Raises OSError, DatabaseError or CannotStartError.
     """
     with hold_installation_lock(say):
-        migrated = apply_migrations()
+        migrated = _migrate_if_keys_fit()
         # Before anything is encrypted with what may be the wrong key.
         enforce_checks(Stage.PREPARE if strict else Stage.START, AFTER_MIGRATING)
         collect_static_files_if_changed()
@@ -71,6 +73,17 @@ def prepare_installation(
         # Do this last, because a generated password would be lost if a later step failed.
         sign_in = [] if strict and invalid else create_first_admin()
         return PrepareOutcome(migrated, brokers, sign_in, invalid_config=invalid)
+
+
+def _migrate_if_keys_fit() -> bool:
+    """Check the keys first, because a refused upgrade can't reverse its migrations."""
+    if not list_unapplied_migrations():
+        return False
+    try:
+        verify_keys_for_upgrade()
+    except WrongKeysError as error:
+        raise CannotStartError(str(error)) from error
+    return apply_migrations()
 
 
 def list_unapplied_migrations(alias: str = DEFAULT_DB_ALIAS) -> list[str]:

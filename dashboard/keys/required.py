@@ -36,7 +36,7 @@ def verify_and_record_keys() -> None:
     """
     own, recorded = list_own_fingerprints(), load_required_keys()
     if not recorded:
-        required = _find_keys_of_upgraded_database()
+        required = verify_keys_for_upgrade()
     else:
         required = recorded if recorded <= set(own) else verify_data_is_readable()
     if other := find_running_process(lambda theirs: own[0] not in theirs or theirs[0] not in own):
@@ -52,7 +52,7 @@ def verify_and_record_keys() -> None:
         record_required_keys(required | {own[0]}, replacing=recorded)
 
 
-def _find_keys_of_upgraded_database() -> set[str]:
+def verify_keys_for_upgrade() -> set[str]:
     """Return the keys that the data needs. Raises WrongKeysError.
 
     An earlier release kept running after a key was lost and the credentials were entered again. The values that the

@@ -12,11 +12,13 @@ from allauth.mfa.models import Authenticator
 from cryptography.fernet import Fernet
 from django.core.management import CommandError
 from django.db.models import F
+from django.test import override_settings
 
 from brokers import clock
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry
 from dashboard.install.key_check import check_encryption_keys, check_key_matches_database
+from dashboard.install.preparation import list_unapplied_migrations
 from dashboard.keys import processes, rotation
 from dashboard.keys.fingerprints import compute_fingerprint
 from dashboard.keys.models import ProcessKeys, RequiredKey
@@ -187,3 +189,16 @@ def test_wrong_key_stops_a_move_but_not_a_backup(start: Any, tmp_path: Path, pos
     assert "Verified" not in output
     start(OLD)
     run("restore", tmp_path / "backup", "--replace")
+
+
+@pytest.mark.slow
+def test_upgrade_with_a_wrong_key_is_refused_before_it_migrates(start: Any) -> None:
+    store_secrets()
+    run("migrate", "keys", "zero")
+    with override_settings(WARREN_SECRET_KEYS=[NEW]):
+        with pytest.raises(CommandError, match="No key decrypts"):
+            run("prepare")
+        assert list_unapplied_migrations() == ["keys.0001_initial"]
+        run("rotate_keys", "--discard-unreadable")
+    assert not start(NEW)
+    assert compute_fingerprint(NEW) in check_encryption_keys().sentence

@@ -6,7 +6,10 @@ from typing import Any
 
 from django.core.management.base import CommandError, CommandParser
 
+from dashboard.install.install_lock import hold_installation_lock
+from dashboard.install.preparation import apply_migrations
 from dashboard.keys.fingerprints import list_own_fingerprints
+from dashboard.keys.registry import read_key_usage
 from dashboard.keys.required import WrongKeysError
 from dashboard.keys.rotation import rotate_keys
 from dashboard.management.base import WarrenCommand
@@ -25,6 +28,10 @@ class Command(WarrenCommand):
 
     @convert_db_errors_to_command_errors()
     def handle(self, *_args: Any, **options: Any) -> None:
+        if options["discard_unreadable"] and read_key_usage().unreadable:
+            # `prepare` doesn't migrate a database whose key is lost.
+            with hold_installation_lock(self.stdout.write):
+                apply_migrations()
         try:
             done = rotate_keys(discard_unreadable=options["discard_unreadable"])
         except WrongKeysError as error:
