@@ -20,6 +20,7 @@ def replace_range(threshold: Threshold, for_s: float) -> tuple[Threshold, float,
     window = format_rule_duration(round(window_s * 1000))
     needs_all = function == ("min_over_time" if threshold.is_above else "max_over_time")
     needs_any = function == ("max_over_time" if threshold.is_above else "min_over_time")
+    needs_any |= function == "delta" and threshold.is_above and threshold.level == 0
     if function in {"rate", "increase"} and threshold.series.measure.endswith("_rate"):
         # Prometheus extrapolates, so one event is an increase of slightly more than 1.
         events = round(threshold.level * window_s, 6)
@@ -31,9 +32,12 @@ def replace_range(threshold: Threshold, for_s: float) -> tuple[Threshold, float,
             raise NotConvertibleError(f"{_RATE_NOTE}, so it can't distinguish {events:g} events in {window} from one.")
     if needs_all:
         return threshold, for_s + window_s, f"The condition must hold throughout {window}, which was added to `for`."
-    if needs_any and for_s < window_s:
+    if needs_any and for_s <= window_s:
         note = f"One occurrence keeps the original true for {window}. Warren fires at once and resolves a minute later."
         return threshold, 0, note
+    if needs_any:
+        note = f"One occurrence every {window} fires the original, but not this rule. Remove `for` to catch every one."
+        return threshold, for_s, note
     return threshold, for_s, _describe_lost_range(function, window)
 
 
