@@ -60,4 +60,4 @@ def _post_lines_to_webhook(destination: Destination, lines: Sequence[SerializedE
     body = b"".join(line.json + b"\n" for line in lines)
     tls = build_forwarding_tls_context() if destination.uses_tls else ""
     response = outgoing.post(destination.url, body, headers, tls, is_from_settings=True)
-    outgoing.summarize_response_or_raise(destination.url, response)
+    outgoing.summarize_response_or_raise(destination.url, response, allow_web_page=destination.url.endswith("#html"))
