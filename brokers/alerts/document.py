@@ -12,7 +12,9 @@ from pydantic import (
     BeforeValidator,
     ConfigDict,
     Field,
+    ModelWrapValidatorHandler,
     PlainSerializer,
+    PrivateAttr,
     ValidationInfo,
     model_validator,
 )
@@ -57,7 +59,7 @@ def _parse_state(name: str) -> str:
 MAY_EXCEED_ONE = {"disk_margin"}
 _THRESHOLDS = ("above", "below", "clear")
 _RATIO_METRICS = {
-    "disk_free": "disk_margin (free space relative to RabbitMQ's limit, not to the disk)",
+    "disk_free": "disk_margin (relative to RabbitMQ's limit, not to the disk: 200% is twice the limit)",
     "memory_used": "memory_share",
     "fd_used": "fd_share",
     "processes_used": "processes_share",
@@ -182,6 +184,21 @@ class RuleDocument(BaseModel):
     ] = True
     note: Annotated[str, Field(max_length=4000, description="What to do, or a link to a runbook.")] = ""
     enabled: bool = True
+    # The value of `for`, if it was written without a unit.
+    _bare_for: int = PrivateAttr(default=0)
+
+    @model_validator(mode="wrap")
+    @classmethod
+    def _note_missing_unit(cls, data: Any, validate: ModelWrapValidatorHandler[RuleDocument]) -> RuleDocument:
+        rule = validate(data)
+        if isinstance(data, dict) and str(data.get("for")).isdecimal():
+            rule._bare_for = rule.for_ // 1000  # noqa: SLF001 - an instance of this class
+        return rule
+
+    def describe_missing_unit(self) -> str:
+        """Return a warning if `for` is a bare number that may mean minutes, as it does in the form, or else ""."""
+        number = self._bare_for
+        return f"for: {number} means {number} seconds. Write {number}s or {number}m." if 0 < number < 60 else ""
 
     @model_validator(mode="after")
     def _fits(self) -> RuleDocument:

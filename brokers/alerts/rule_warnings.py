@@ -18,7 +18,12 @@ _NODE_SIZES: Final = {"disk_free", "disk_limit", "memory_used", "memory_limit"}
 def list_import_warnings(documents: Iterable[RuleDocument]) -> tuple[str, ...]:
     """Return the warnings for several rules, each starting with its rule's name."""
     check = PatternCheck()
-    return tuple(f"{rule.name}: {warning}" for rule in documents for warning in list_rule_warnings(rule, check))
+    return tuple(
+        f"{rule.name}: {warning}"
+        for rule in documents
+        for warning in (*list_rule_warnings(rule, check), rule.describe_missing_unit())
+        if warning
+    )
 
 
 def list_rule_warnings(rule: RuleDocument, check: PatternCheck | None = None) -> list[str]:
@@ -43,6 +48,8 @@ def find_threshold_warning(rule: RuleDocument) -> str:
             return (
                 f"This rule {outcome} in practice, because its threshold is {level:g} bytes. Write a size such as 5 GB."
             )
+        if rule.measure == "disk_margin" and not is_above and level < 1:
+            return "The disk alarm blocks publishers at 100%, before this rule fires. Write a multiple such as 2x."
         if is_above and level == 1 and rule.measure in _AT_MOST_ONE:
             return f"This rule can never fire, because {rule.measure} is never above 100%. Lower the threshold."
     if unit == "ratio" and level > 1 and rule.measure not in MAY_EXCEED_ONE:

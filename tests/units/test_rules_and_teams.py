@@ -11,7 +11,7 @@ from django.core.management import call_command
 
 from brokers.alerts.document import dump_rule_document, rule_to_document
 from brokers.alerts.models import Rule
-from brokers.alerts.rule_warnings import find_threshold_warning
+from brokers.alerts.rule_warnings import find_threshold_warning, list_import_warnings
 from brokers.alerts.rules_file import RulesFileError, diff_rules, dump_rules, read_rules
 from brokers.alerts.templates import TEMPLATES
 from brokers.registry.models import Broker
@@ -150,3 +150,18 @@ def test_unchanged_form_and_export_keep_every_value(root: User) -> None:
         Page.open(client, f"/alerts/rules/{rule.pk}").press("Save")
         rule.refresh_from_db()
         assert (rule.changed_by, dump_rule_document(rule_to_document(rule))) == ("root", before)
+
+
+@pytest.mark.django_db
+@pytest.mark.parametrize(
+    ("fields", "warning"),
+    [
+        ("measure: ready, above: 1, for: 5", "Write 5s or 5m"),
+        ("measure: ready, above: 1, for: 5s", ""),
+        ("measure: disk_margin, kind: node, below: 20%", "before this rule fires"),
+        ("measure: disk_margin, kind: node, below: 2x", ""),
+    ],
+)
+def test_valid_value_that_probably_means_something_else_gets_a_warning(fields, warning):
+    warnings = list_import_warnings(read_rules(f"{{name: a, {fields}}}".encode()))
+    assert [warning in text for text in warnings] == [True] * bool(warning)
