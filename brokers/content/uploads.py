@@ -112,7 +112,7 @@ def _compile_proto_files(files: Mapping[str, bytes]) -> bytes:
     """Return the descriptor set for `.proto` files."""
     if importlib.util.find_spec("grpc_tools") is None:
         raise SchemaError(
-            "The .proto compiler is not installed. Install Warren as warren[proto], or upload a descriptor set: "
+            "The .proto compiler is not installed. Install the package grpcio-tools, or upload a descriptor set: "
             "protoc --include_imports --descriptor_set_out=schema.pb *.proto"
         )
     sources = _rename_files_to_match_imports(files)

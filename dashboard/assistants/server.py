@@ -59,7 +59,7 @@ async def handle_mcp_request(scope: Scope, receive: Receive, send: Send) -> None
     CALLER.set(asker)
     # DNS rebinding protection is unnecessary, because every request needs a token that a browser page doesn't have.
     manager = StreamableHTTPSessionManager(
-        app=get_mcp_server()._lowlevel_server,  # noqa: SLF001 - its own app needs a lifespan, which Channels has none of
+        app=get_mcp_server()._lowlevel_server,  # noqa: SLF001 - the SDK's app needs a lifespan of its own
         json_response=True,
         stateless=True,
         security_settings=TransportSecuritySettings(enable_dns_rebinding_protection=False),
