@@ -54,7 +54,7 @@ def find_intended_field(name: str, known: Collection[str], sent: Collection[str]
         real, stem = _normalize(field), typed.removesuffix("s")
         score = 1.0 if sorted(typed) == sorted(real) else SequenceMatcher(None, typed, real).ratio()
         # Such as `args` for `arguments`, and `exchange_type` for `type`.
-        is_variant = (len(stem) >= 3 and real.startswith(stem)) or typed.endswith(real)
+        is_variant = (len(typed) >= 4 and real.startswith(stem)) or typed.endswith(real)
         if score >= 0.8 or (field not in sent and (score >= 0.75 or is_variant)):
             scores[field] = score
     return max(scores, key=scores.__getitem__, default=None)

@@ -11,7 +11,20 @@ from tests.replays.conftest import shop, watched_broker
 from tests.support.builders import make_user
 
 __all__ = ["shop", "watched_broker"]
-HARMLESS = ("comment", "note", "owner", "team", "ticket", "request_id", "id", "labels", "namespace", "created_by", "")
+HARMLESS = (
+    "app",
+    "comment",
+    "note",
+    "owner",
+    "team",
+    "ticket",
+    "request_id",
+    "id",
+    "labels",
+    "namespace",
+    "created_by",
+    "",
+)
 
 
 def test_typos_are_recognized_in_every_operation_and_ordinary_fields_are_not():
