@@ -165,6 +165,14 @@ def test_sign_in_page_or_redirect_is_not_a_delivery(webhook: Receiver) -> None:
         assert get_unforwarded_entries().count() == bool(reason)
 
 
+def test_receiver_may_confirm_with_a_web_page_if_its_url_says_so(webhook: Receiver, settings: Any) -> None:
+    settings.WARREN_AUDIT_FORWARD = parse_destination(f"{settings.WARREN_AUDIT_FORWARD.url}#html")
+    webhook.answer = status(200, b"<html>Stored</html>", **{"Content-Type": "text/html"})
+    write_entry("orders")
+    forward_entries()
+    assert not get_unforwarded_entries().exists()
+
+
 def test_invalid_tls_file_is_named(webhook: Receiver, settings: Any, tmp_path: Path) -> None:
     write_entry("orders")
     settings.WARREN_AUDIT_FORWARD = parse_destination(f"syslog+tls://127.0.0.1:{webhook.port}")
