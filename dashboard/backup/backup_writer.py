@@ -19,6 +19,7 @@ from dashboard.backup import contents, rows
 from dashboard.backup.contents import BackupError
 from dashboard.backup.databases import (
     begin_consistent_read,
+    build_read_only_sqlite_settings,
     build_writable_sqlite_settings,
     describe_database,
     find_unknown_migrations,
@@ -46,10 +47,21 @@ def write_backup_file(path: Path) -> BackupOutcome:
         raise BackupError(f"{path} already exists and is not a backup. Choose another file.")
     with create_temp_file_next_to(path) as part:
         outcome = _copy_database_to_file(part)
+        if outcome.usage.unreadable and path.exists() and _has_only_readable_secrets(path):
+            raise BackupError(
+                f"{path} was not replaced, because it restores with these keys and the new backup wouldn't. "
+                f"{outcome.usage.describe_unreadable()} Add the missing key, or choose another file."
+            )
         with part.open("rb") as file:
             os.fsync(file.fileno())
         part.replace(path)
     return outcome
+
+
+def _has_only_readable_secrets(path: Path) -> bool:
+    with open_temporary_connection(_ALIAS, build_read_only_sqlite_settings(path)):
+        usage = read_key_usage(_ALIAS)
+    return bool(usage.keys) and not usage.unreadable
 
 
 def write_backup_stream(stream: BinaryIO) -> BackupOutcome:

@@ -115,9 +115,12 @@ class Recovery(RuleBasedStateMachine):
         settings.WARREN_SECRET_KEYS = keys
         if check_key_matches_database().remedy:
             assert not self.needed_keys <= set(keys), "refused although no key is missing"
-            for command in (["rotate_keys"], ["backup", self.backups[0][0]]):
-                with pytest.raises(CommandError):
-                    run(*command)
+            with pytest.raises(CommandError):
+                run("rotate_keys")
+            self.back_up(0)  # It restores once the key is back.
+            for path in [path for path, *_, needed in self.backups if needed <= set(keys)][:1]:
+                with pytest.raises(CommandError, match="was not replaced"):
+                    run("backup", path)
             assert dump_database() == before
             settings.WARREN_SECRET_KEYS = previous
             self.totals["refused starts"] += 1

@@ -171,6 +171,8 @@ def test_restore_refuses_if_the_kept_data_needs_another_key(start: Any, tmp_path
     start(NEW, OLD)
     store_secrets()
     start(OLD)
+    with pytest.raises(CommandError, match="was not replaced"):
+        run("backup", tmp_path / "backup")
     before = dump_database()
     with pytest.raises(CommandError, match="No key decrypts undo data"):
         run("restore", tmp_path / "backup", "--replace")
@@ -184,6 +186,7 @@ def test_wrong_key_stops_a_move_but_not_a_backup(start: Any, tmp_path: Path, pos
     start(NEW)
     with pytest.raises(CommandError, match="No key decrypts"):
         run("move-to", postgres.create_database())
+    run("backup", tmp_path / "backup")
     output = run("backup", tmp_path / "backup")
     assert "Warning: restoring needs a key" in output
     assert "Verified" not in output
