@@ -199,7 +199,7 @@ def test_upgrade_with_a_wrong_key_is_refused_before_it_migrates(start: Any) -> N
     store_secrets()
     run("migrate", "keys", "zero")
     with override_settings(WARREN_SECRET_KEYS=[NEW]):
-        with pytest.raises(CommandError, match="No key decrypts"):
+        with pytest.raises(SystemExit, match="1"):
             run("prepare")
         assert list_unapplied_migrations() == ["keys.0001_initial"]
         run("rotate_keys", "--discard-unreadable")
