@@ -38,6 +38,12 @@ def send_frames(destination: Destination, frames: bytes, *, is_retry: bool) -> N
         _exchange(destination, context)
 
 
+def check_connection(destination: Destination) -> None:
+    """Connect without sending an entry. Raises DeliveryError."""
+    with outgoing.enforce_request_limits(destination.label):
+        _exchange(destination, build_forwarding_tls_context() if destination.uses_tls else None)
+
+
 def _exchange(destination: Destination, context: ssl.SSLContext | None, frames: bytes = b"", wait_s: float = 0) -> None:
     plain = outgoing.open_socket(destination.host, destination.port)
     try:

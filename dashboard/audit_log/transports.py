@@ -15,7 +15,7 @@ from django.conf import settings
 from brokers.alerts.channels import outgoing
 from brokers.alerts.channels.base import DeliveryError
 from dashboard.audit_log.destination import STDOUT, Destination
-from dashboard.audit_log.syslog import send_frames
+from dashboard.audit_log.syslog import check_connection, send_frames
 from dashboard.audit_log.syslog_format import build_frames
 from dashboard.audit_log.tls import CA_FILE, build_forwarding_tls_context
 
@@ -41,6 +41,18 @@ def send_lines(destination: Destination, lines: Sequence[SerializedEntry], failu
         if isinstance(error.__cause__, ssl.SSLCertVerificationError):
             raise DeliveryError(f"{error.sentence} Check the receiver's certificate and {CA_FILE}.") from error
         raise
+
+
+def find_connection_error(destination: Destination) -> str:
+    """Connect without sending an entry, and return the error message, or ""."""
+    try:
+        if destination.scheme.startswith("syslog"):
+            check_connection(destination)
+        elif destination.scheme != STDOUT:
+            outgoing.check_connection(destination.url, build_forwarding_tls_context() if destination.uses_tls else None)
+    except DeliveryError as error:
+        return error.sentence
+    return ""
 
 
 def _write_lines_to_stdout(lines: Sequence[SerializedEntry]) -> None:

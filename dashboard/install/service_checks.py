@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from django.conf import settings
 from django.db import connection
 from django.db.migrations.executor import MigrationExecutor
 
@@ -108,9 +109,12 @@ def check_clock() -> Finding:
 
 def check_audit_forwarding() -> list[Finding]:
     """Report whether audit log forwarding works, if it is configured. Raises DatabaseError."""
-    status = get_forwarding_status()
-    if status is None:
+    from dashboard.audit_log.transports import find_connection_error  # noqa: PLC0415 - probes don't need HTTP clients
+
+    status, destination = get_forwarding_status(), settings.WARREN_AUDIT_FORWARD
+    if status is None or destination is None:
         return []
+    error = status.error or find_connection_error(destination)
     pending = f"Pending entries for {status.destination}: {status.pending:,}."
-    remedy = "Check the receiver and WARREN_AUDIT_FORWARD. Warren retries automatically." if status.error else ""
-    return [Finding("Audit forwarding", f"{status.error} {pending}".strip(), remedy)]
+    remedy = "Check the receiver and WARREN_AUDIT_FORWARD. Warren retries automatically." if error else ""
+    return [Finding("Audit forwarding", f"{error} {pending}".strip(), remedy)]

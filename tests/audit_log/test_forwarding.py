@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import socket
 from contextlib import suppress
 from datetime import timedelta
 from ipaddress import ip_network
@@ -211,3 +212,14 @@ def test_error_message_does_not_leak_credentials() -> None:
     for text in ("udp://logs:514", "logs:514", "https://", "syslog://logs:x", "https://a:hush@logs", "http://a/ hush"):
         with pytest.raises(ValueError, match=r"^(?!.*hush).*(Use stdout|Percent-encode|Remove the credentials)"):
             parse_destination(text)
+
+
+@pytest.mark.parametrize("scheme", ["syslog", "http"])
+def test_doctor_connects_even_if_no_entry_is_pending(webhook: Receiver, settings: Any, scheme: str) -> None:
+    assert (check_audit_forwarding()[0].remedy, len(webhook.requests)) == ("", 0)
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        settings.WARREN_AUDIT_FORWARD = parse_destination(f"{scheme}://127.0.0.1:{closed.getsockname()[1]}")
+        (finding,) = check_audit_forwarding()
+    assert finding.remedy
+    assert "refused the connection" in finding.sentence

@@ -12,7 +12,7 @@ import socket
 import ssl
 import threading
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
 from http.client import HTTPConnection, HTTPException, HTTPResponse
@@ -122,6 +122,16 @@ class ReceiverResponse:
     location: str = ""
     retry_after: str = ""
     is_web_page: bool = False
+
+
+def check_connection(url: str, tls: ssl.SSLContext | None) -> None:
+    """Connect to a URL from the environment, without sending a request. Raises DeliveryError."""
+    parts, proxy = urlsplit(url), get_proxy_for(url)
+    with enforce_request_limits(url):
+        if proxy:
+            check_proxied_url(url, proxy, is_from_settings=True)
+        with closing(_GuardedConnection(parts.hostname or "", parts.port, tls, proxy)) as connection:
+            connection.connect()
 
 
 def post(
