@@ -23,13 +23,14 @@ class RotationOutcome:
     brokers: int
     values: int
     discarded: list[str]
+    # True if no value needed another key than the first.
+    was_current: bool
 
 
 def rotate_keys(*, discard_unreadable: bool) -> RotationOutcome:
     """Re-encrypt every value with the first key. Warren can keep running. Raises WrongKeysError."""
     first = list_own_fingerprints()[0]
-    if not discard_unreadable:
-        verify_data_is_readable()
+    was_current = not discard_unreadable and verify_data_is_readable() == {first}
     if other := find_running_process(lambda theirs: theirs[0] != first):
         raise WrongKeysError(
             f"Warren's {other.process} still encrypts with {describe_keys(other.fingerprints[:1])}.", _RESTART
@@ -47,7 +48,7 @@ def rotate_keys(*, discard_unreadable: bool) -> RotationOutcome:
             raise WrongKeysError(f"A value was encrypted with {describe_keys(old)} during the rotation.", _RESTART)
         record_required_keys([first], replacing=list_own_fingerprints())
         running.sentence = " ".join([f"Re-encrypted all stored secrets with key {first}.", *discarded])
-    return RotationOutcome(counts[BROKER_CREDENTIALS], sum(counts.values()), discarded)
+    return RotationOutcome(counts[BROKER_CREDENTIALS], sum(counts.values()), discarded, was_current)
 
 
 def discard_unreadable_values() -> list[str]:

@@ -95,6 +95,7 @@ def test_rolling_rotation_works_and_no_step_can_be_skipped(start: Any) -> None:
         with pytest.raises(CommandError, match="web-1 doesn't have"):
             run("definitions", "export", "shop")
         assert not start(OLD, NEW)
+        assert run("rotate_keys").startswith("Nothing was rotated")
     with another_process(OLD, NEW):
         assert not start(NEW, OLD)
         with pytest.raises(CommandError, match="web-1 still encrypts with"):

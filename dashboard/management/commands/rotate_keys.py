@@ -37,6 +37,12 @@ class Command(WarrenCommand):
         except WrongKeysError as error:
             raise CommandError(str(error)) from error
         first, *old = list_own_fingerprints()
+        if old and done.was_current:
+            self.stdout.write(
+                f"Nothing was rotated: all secrets were already encrypted with the first key ({first}). To change the "
+                "key, put the new one first in the key list, restart Warren, and run this command again."
+            )
+            return
         for message in done.discarded:
             self.stdout.write(message)
         self.stdout.write(
