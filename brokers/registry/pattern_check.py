@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from brokers.registry.models import Broker, BrokerObject
-from brokers.units.patterns import explain_pattern_mistake, filter_names
+from brokers.units.patterns import explain_near_miss, explain_pattern_mistake, filter_names
 
 
 class PatternCheck:
@@ -31,7 +31,9 @@ class PatternCheck:
         if vhost and not groups and not self._list_names_by_vhost(broker_ids, "vhost", vhost):
             return _describe("vhost", vhost, place, entry)
         if not any(True for names in groups for _ in filter_names(name, names)):
-            return _describe(kind, name or "*", f' in vhost "{vhost}"{place}' if vhost else place, entry)
+            return _describe(
+                kind, name or "*", f' in vhost "{vhost}"{place}' if vhost else place, entry, set().union(*groups)
+            )
         return ""
 
     def _list_names_by_vhost(self, broker_ids: Iterable[int], kind: str, vhost: str) -> list[set[str]]:
@@ -47,5 +49,6 @@ class PatternCheck:
         return self._names[broker_id, kind]
 
 
-def _describe(kind: str, pattern: str, place: str, entry: str) -> str:
-    return f'No known {kind}{place} matches "{pattern}". {explain_pattern_mistake(pattern, entry)}'.strip()
+def _describe(kind: str, pattern: str, place: str, entry: str, names: Collection[str] = ()) -> str:
+    advice = explain_pattern_mistake(pattern, entry) or explain_near_miss(pattern, names)
+    return f'No known {kind}{place} matches "{pattern}". {advice}'.strip()

@@ -51,8 +51,6 @@ def explain_pattern_mistake(pattern: str, entry: str = "pattern") -> str:
     elif "," in pattern:
         reason = "A pattern can't list names."
         globs = _expand_alternatives(re.sub(r" ?, ?", "|", _BRACES.sub(r"(\1)", pattern)))
-    elif ".*" in pattern:
-        reason, globs = "In a glob, a period matches only a period.", [pattern.replace(".*", "*")]
     elif "#" in pattern or "%" in pattern:
         reason, globs = (
             "The wildcards are * and ?.",
@@ -64,6 +62,15 @@ def explain_pattern_mistake(pattern: str, entry: str = "pattern") -> str:
     if len(globs) > 1:
         return f"{reason} Use one {entry} for each of {quoted}."
     return f"{reason} Use {quoted}." if globs else f"{reason} Use * for any text and ? for one character."
+
+
+def explain_near_miss(pattern: str, names: Collection[str]) -> str:
+    """Return advice if a small change would make a valid glob match one of the names, or else ""."""
+    if any(filter_names(pattern.lower(), {name.lower() for name in names})):
+        return "Patterns are case-sensitive."
+    if any(filter_names(glob := pattern.replace(".*", "*"), names)):
+        return f'In a glob, a period matches only a period. Use "{glob}".'
+    return ""
 
 
 def suggest_globs(expression: str) -> list[str]:

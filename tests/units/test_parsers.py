@@ -11,7 +11,7 @@ import pytest
 
 from brokers import clock
 from brokers.units.durations import parse_duration_list
-from brokers.units.patterns import explain_pattern_mistake
+from brokers.units.patterns import explain_near_miss, explain_pattern_mistake
 from brokers.units.quantities import parse_quantity, parse_whole_quantity
 from brokers.units.times import parse_time_ms
 from tests.support.cases import all_cases
@@ -105,7 +105,6 @@ def test_times() -> None:
         ("^x", 'Use "x*".'),
         (r"\.dlq$", 'Use "*.dlq".'),
         (r"^orders[.]\d+$", 'Use "orders.*".'),
-        ("order.*", 'only a period. Use "order*".'),
         ("a|b", 'each of "a", "b".'),
         (r"^(a|b)\..+", 'each of "a.*", "b.*".'),
         ("a.*|b.*", 'each of "a*", "b*".'),
@@ -136,3 +135,10 @@ def test_garbage_is_parsed_or_refused_with_a_sentence() -> None:
             except ValueError as error:
                 errors.add(str(error))
     assert [error for error in errors if not error.endswith(".")] == []
+
+
+def test_valid_glob_gets_advice_only_if_it_would_help() -> None:
+    assert not explain_pattern_mistake("billing.*")
+    assert not explain_near_miss("billing.*", ["orders.new"])
+    assert 'Use "order*"' in explain_near_miss("order.*", ["orders.new"])
+    assert "case-sensitive" in explain_near_miss("Orders.*", ["orders.new"])
