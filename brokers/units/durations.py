@@ -35,7 +35,7 @@ class _Part(NamedTuple):
 
 def parse_duration(value: object, bare: str = "s") -> Fraction:
     """Parse a duration into seconds. The caller checks the range, including the sign."""
-    text = normalize_text(value)
+    text = normalize_text(value).removeprefix("> ")  # Warren prints a lower bound for lag this way.
     parts = _read_parts(text, bare)
     if " " in text and any(left.unit_seconds <= right.unit_seconds for left, right in pairwise(parts)):
         raise ValueError(

@@ -12,7 +12,9 @@ from brokers import clock
 from brokers.units.durations import parse_duration
 from brokers.units.numbers import NotANumberError, normalize_text
 
-_EXPECTED: Final = "Enter a time in RFC 3339 format (2026-11-24T18:00:00Z), in Unix seconds, or such as now-1h."
+_EXPECTED: Final = (
+    "Enter a time in RFC 3339 format (2026-11-24T18:00:00Z), in Unix seconds, or such as now-1h or now+2h."
+)
 _EPOCH: Final = dt.datetime(1970, 1, 1, tzinfo=dt.UTC)
 _MILLISECOND: Final = dt.timedelta(milliseconds=1)
 _LATEST_MS: Final = (dt.datetime(2200, 1, 1, tzinfo=dt.UTC) - _EPOCH) // _MILLISECOND
@@ -84,7 +86,8 @@ def _parse_calendar_time_ms(text: str, zone: dt.tzinfo | None, *, latest: bool) 
     folds = [at.replace(tzinfo=zone, fold=fold) for fold in (0, 1)] if zone else []
     times = [(one - _EPOCH) // _MILLISECOND for one in folds if zone_name.upper() in {"", one.tzname()}]
     if not times:
-        raise ValueError(f"The time zone is ambiguous. Add Z or a UTC offset, as in RFC 3339: {at.isoformat()}Z.")
+        example = at.isoformat() + ("+HH:MM" if zone_name else "Z")
+        raise ValueError(f"The time zone is ambiguous. Add Z or a UTC offset, as in RFC 3339: {example}.")
     # For a time skipped by daylight saving time, the two folds are in reverse order.
     return max(times) if latest else times[0]
 

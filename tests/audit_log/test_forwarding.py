@@ -223,3 +223,9 @@ def test_doctor_connects_even_if_no_entry_is_pending(webhook: Receiver, settings
         (finding,) = check_audit_forwarding()
     assert finding.remedy
     assert "refused the connection" in finding.sentence
+
+
+def test_resend_accepts_a_time(webhook: Receiver, capsys: pytest.CaptureFixture[str]) -> None:
+    write_entry("orders")
+    call_command("resend_audit", "--since", "2h ago")
+    assert "Queued 1 entry" in capsys.readouterr().out

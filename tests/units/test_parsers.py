@@ -142,3 +142,7 @@ def test_valid_glob_gets_advice_only_if_it_would_help() -> None:
     assert not explain_near_miss("billing.*", ["orders.new"])
     assert 'Use "order*"' in explain_near_miss("order.*", ["orders.new"])
     assert "case-sensitive" in explain_near_miss("Orders.*", ["orders.new"])
+
+
+def test_printed_lower_bound_of_a_lag_is_accepted() -> None:
+    assert parse_quantity("> 2 min", "s") == 120

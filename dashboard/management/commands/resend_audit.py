@@ -9,7 +9,7 @@ from typing import Any
 from django.conf import settings
 from django.core.management.base import CommandError
 
-from brokers.units.times import parse_date
+from brokers.units.times import parse_date, parse_time
 from dashboard.accounts.audit import act, get_command_line_actor
 from dashboard.accounts.models import AuditEntry
 from dashboard.management.base import WarrenCommand
@@ -22,7 +22,7 @@ class Command(WarrenCommand):
     help = "Forward audit log entries again, after the receiver lost data or you changed WARREN_AUDIT_FORWARD."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument("--since", metavar="YYYY-MM-DD", help="the first day, in UTC (default: all entries)")
+        parser.add_argument("--since", metavar="TIME", help="the first day or time, in UTC (default: all entries)")
 
     @convert_db_errors_to_command_errors()
     def handle(self, *_args: Any, since: str | None, **_options: Any) -> None:
@@ -31,10 +31,18 @@ class Command(WarrenCommand):
         entries = AuditEntry.objects.all()
         if since:
             try:
-                entries = entries.filter(at__gte=datetime.combine(parse_date(since), time.min, UTC))
-            except ValueError:
-                raise CommandError("--since must be a date, such as 2026-11-24.") from None
+                entries = entries.filter(at__gte=_parse_start(since))
+            except ValueError as error:
+                raise CommandError(f"--since must be a date or time. {error}") from None
         with act(get_command_line_actor(), "audit.resend", needs=None, intent={"since": since}) as done:
             count = entries.exclude(pk=done.entry_id).update(forwarded_version=None)
             done.sentence = f"Queued {count:,} {'entry' if count == 1 else 'entries'} for forwarding."
         self.stdout.write(done.sentence)
+
+
+def _parse_start(text: str) -> datetime:
+    try:
+        # Try a date first, so that 20261124 isn't read as Unix seconds.
+        return datetime.combine(parse_date(text), time.min, UTC)
+    except ValueError:
+        return parse_time(text, UTC)
