@@ -19,6 +19,8 @@ from dashboard.install.redis_check import check_redis
 
 UNAVAILABLE = "Redis unavailable"
 _MAX_AGE_S = 5.0
+# While a check is running, an older success is not reported.
+_MAX_SUCCESS_AGE_S = 15.0
 # The request that starts a check waits this long, which is enough unless Redis is timing out.
 _WAIT_S = 0.25
 
@@ -47,7 +49,8 @@ class _StatusCache:
             if self._pending and self._pending.done():
                 finished, self._pending = self._pending, None
                 finished.result()
-            return self._status
+            is_outdated = clock.monotonic() - self._checked_at > _MAX_SUCCESS_AGE_S
+            return None if is_outdated and self._status and not self._status.connection.remedy else self._status
 
     def _refresh(self) -> None:
         connection = check_redis()
@@ -63,7 +66,7 @@ def _get_status() -> RedisStatus | None:
 
 
 def check_redis_without_blocking() -> list[Finding]:
-    """Return the latest result of `check_redis`, unless Redis isn't used or its first check is still running."""
+    """Return the latest result of `check_redis`, unless Redis isn't used or has no current result yet."""
     status = _get_status()
     return [status.connection] if status else []
 
