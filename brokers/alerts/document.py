@@ -249,6 +249,8 @@ class RuleDocument(BaseModel):
             return f"{self.measure} is 1 or 0. Use above: 0 to fire at 1, or below: 1 to fire at 0."
         if definition is not None and definition.unit == "ratio" and not (self.usual or self.measure in MAY_EXCEED_ONE):
             too_much = next((level for level in (self.above, self.below, self.clear) if level and level > 1), None)
+            if too_much is not None and not 5 <= too_much <= 100:
+                return f"{self.measure} is a ratio between 0 and 1. Write at most 100%, such as 0.8 or 80%."
             if too_much is not None:
                 return f"{self.measure} is a ratio between 0 and 1. Write {too_much / 100:g} or {too_much:g}%."
         if self.above is not None and self.clear is not None and self.clear > self.above:

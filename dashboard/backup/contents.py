@@ -59,7 +59,7 @@ def verify_backup(path: Path) -> BackupManifest:
     Raises BackupError if the file is incomplete, damaged or in a newer format.
     """
     if not is_backup(path):
-        raise BackupError("This file is not a complete Warren backup.")
+        raise BackupError("This file is not a complete Warren backup. If it is compressed, decompress it first.")
     try:
         with closing(sqlite3.connect(build_read_only_uri(path), uri=True)) as file:
             (version,) = file.execute("PRAGMA user_version").fetchone()

@@ -206,7 +206,7 @@ def _prevent_warren_from_starting() -> Iterator[None]:
     Raises BackupError or CannotStartError if Warren is already running.
     """
     here = connections[DEFAULT_DB_ALIAS]
-    lock = lock_data_folder(settings.WARREN_DATA_DIR)
+    lock = lock_data_folder(settings.WARREN_DATA_DIR, "Stop it first. With Helm, set maintenance=true.")
     try:
         require_exclusive_access(here)
         yield

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
 from difflib import get_close_matches
 
@@ -27,6 +28,7 @@ def find_misspelled_settings(names: Iterable[str]) -> Iterator[Finding]:
         candidates = [*known]
         if rest.endswith(FILE_SUFFIX):
             candidates += [other + FILE_SUFFIX for other in known if not other.endswith((FILE_SUFFIX, "_DIR"))]
-        closest = get_close_matches(rest.replace("DB_", "DATABASE_"), candidates, 1, cutoff=0.55)
+        rest = re.sub(r"^(DATABASE|REDIS)_(HOST|PORT|USER|PASSWORD|NAME)$", r"\1_URL", rest.replace("DB_", "DATABASE_"))
+        closest = get_close_matches(rest, candidates, 1, cutoff=0.55)
         remedy = f"Did you mean {_PREFIX}{closest[0]}?" if closest else "See Settings in the manual."
         yield Finding("Settings", f"{name} is not a Warren setting and has no effect.", remedy)

@@ -21,12 +21,14 @@ STORAGE_REMEDY = (
     "WARREN_DATABASE_URL."
 )
 
+_STOP_OR_MOVE = "Stop it with Ctrl-C, or set WARREN_DATA_DIR to another folder and WARREN_PORT to another port."
+
 
 class CannotStartError(Exception):
     """Warren can't start. The message is shown to the user."""
 
 
-def lock_data_folder(data_dir: Path) -> int:
+def lock_data_folder(data_dir: Path, remedy: str = _STOP_OR_MOVE) -> int:
     """Lock the data folder, and return the lock's file descriptor.
 
     The descriptor stays open across `exec`, and the lock is held until every process has closed it. Raises
@@ -39,9 +41,7 @@ def lock_data_folder(data_dir: Path) -> int:
     except BlockingIOError:
         os.close(descriptor)
         raise CannotStartError(
-            f"Warren is already running on {data_dir}{_describe_running_process(data_dir)}. "
-            "Stop it with Ctrl-C, or set WARREN_DATA_DIR "
-            "to another folder and WARREN_PORT to another port."
+            f"Warren is already running on {data_dir}{_describe_running_process(data_dir)}. {remedy}"
         ) from None
     os.set_inheritable(descriptor, True)
     return descriptor
