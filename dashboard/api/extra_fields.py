@@ -55,6 +55,7 @@ def find_intended_field(name: str, known: Collection[str], sent: Collection[str]
         score = 1.0 if sorted(typed) == sorted(real) else SequenceMatcher(None, typed, real).ratio()
         # Such as `args` for `arguments`, and `exchange_type` for `type`.
         is_variant = (len(typed) >= 4 and real.startswith(stem)) or typed.endswith(real)
+        is_variant |= field == "routing_key" and typed in {"key", "bindingkey"}
         if score >= 0.8 or (field not in sent and (score >= 0.75 or is_variant)):
             scores[field] = score
     return max(scores, key=scores.__getitem__, default=None)

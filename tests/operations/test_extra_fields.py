@@ -43,6 +43,10 @@ def test_typos_are_recognized_in_every_operation_and_ordinary_fields_are_not():
             assert {find_intended_field(typo, known, sent) for typo in typos} == {name}
 
 
+def test_other_names_for_the_routing_key_are_recognized():
+    assert {find_intended_field(name, ["routing_key"], []) for name in ("key", "binding_key")} == {"routing_key"}
+
+
 @pytest.fixture
 def operate(db, watched_broker, vhost):
     api = make_api_client(make_user("root", Role.ADMINISTRATOR))
