@@ -11,8 +11,10 @@ from django.db import transaction
 from brokers.alerts import rule_storage
 from brokers.alerts.document import RuleDocument, document_to_rule
 from brokers.alerts.models import Channel, Rule
+from brokers.alerts.prometheus.result import IMPORTED
 from brokers.alerts.rule_warnings import list_import_warnings
 from brokers.alerts.rules_file import Difference, FileDifference, diff_rules
+from brokers.teams.routing import choose_notification_channels
 
 
 def find_missing_channels(documents: Sequence[RuleDocument]) -> dict[str, str]:
@@ -34,7 +36,18 @@ def preview_rule_import(documents: Sequence[RuleDocument]) -> Difference:
     names = {document.name for document in documents}
     # Operators' rules are not expected in the file, so pruning must not delete them.
     rules = (rule for rule in Rule.objects.order_by("name") if not rule.self_service or rule.name in names)
-    return replace(diff_rules(documents, rules), warnings=list_import_warnings(documents))
+    return replace(
+        diff_rules(documents, rules), warnings=(*_warn_about_channels(documents), *list_import_warnings(documents))
+    )
+
+
+def _warn_about_channels(documents: Sequence[RuleDocument]) -> list[str]:
+    """Warn if converted rules would notify nobody. Prometheus rules name no channel, because Alertmanager has those."""
+    converted = [rule for rule in documents if IMPORTED in rule.note and rule.enabled and not rule.notify_owners]
+    channels = list(Channel.objects.filter(enabled=True))
+    count = sum(not choose_notification_channels(document_to_rule(rule), None, channels).channels for rule in converted)
+    advice = "Mark a channel as a fallback, or choose channels for each rule after the import."
+    return [f"No channel would be notified about {count:,} of the converted rules. {advice}"] if count else []
 
 
 @transaction.atomic

@@ -213,7 +213,7 @@ class FileDifference(Generic[D]):
     same: int
     # Stored entries that are not in the file.
     others: tuple[str, ...]
-    # Each warning starts with the name of its entry.
+    # A warning about one entry starts with its name.
     warnings: tuple[str, ...] = ()
 
     @property

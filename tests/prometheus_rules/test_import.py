@@ -54,6 +54,12 @@ def test_command_saves_only_after_review(rules):
     assert Rule.objects.values_list("name", "broker", "above").get() == ("InvoiceBacklog (prod)", "prod", 500)
 
 
+def test_rules_that_would_notify_nobody_get_a_warning(rules):
+    assert "No channel would be notified about 1 " in rules("apply", "--dry-run")[1]
+    Channel.objects.create(name="on-call", kind="webhook", changed_ms=0, fallback=True)
+    assert "No channel" not in rules("apply", "--dry-run")[1]
+
+
 def test_importing_again_keeps_warrens_settings(rules):
     rules("apply", "--yes")
     Channel.objects.create(name="on-call", kind="webhook", changed_ms=0)
