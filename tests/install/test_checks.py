@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import threading
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +12,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import OperationalError
 
 from dashboard import environment as env
-from dashboard.install import key_check, monitor, probe, service_checks
+from dashboard.install import key_check, monitor, probe, redis_status, service_checks
 from dashboard.install.finding import Finding
 from dashboard.install.local_checks import check_settings
 from dashboard.install.registry import CHECKS, Stage, run_checks
@@ -29,6 +30,7 @@ def test_checks_need_only_earlier_checks() -> None:
 @pytest.mark.parametrize(
     ("name", "closest"),
     [
+        ("WARREN_REDIS_HOST", "WARREN_REDIS_URL"),
         ("WARREN_PASSWORD_SIGNIN", "WARREN_PASSWORD_SIGN_IN"),
         ("WARREN_REQUIRE_2FA", "WARREN_REQUIRE_SECOND_FACTOR"),
         ("WARREN_REQUIRE_MFA", "WARREN_REQUIRE_SECOND_FACTOR"),
@@ -109,3 +111,13 @@ def test_unwritable_data_folder_fails_only_the_probe(tmp_path: Path, caplog: pyt
         probe.write_result(tmp_path, "worker", "live")
     assert caplog.text.count("Probes will fail") == 1
     assert probe.read_problem(tmp_path, "worker", "live")
+
+
+def test_old_redis_success_is_not_reported_while_a_check_hangs(monkeypatch):
+    cache, timed_out = redis_status._StatusCache(), threading.Event()
+    cache._status = redis_status.RedisStatus(Finding("Redis", "Responding."), None)
+    monkeypatch.setattr(redis_status, "check_redis", lambda: timed_out.wait(30) and Finding("Redis", "Down.", "Fix."))
+    assert cache.get() is None
+    timed_out.set()
+    cache._pending.result()
+    assert cache.get().connection.sentence == "Down."
