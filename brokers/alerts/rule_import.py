@@ -14,7 +14,6 @@ from brokers.alerts.models import Channel, Rule
 from brokers.alerts.prometheus.result import IMPORTED
 from brokers.alerts.rule_warnings import list_import_warnings
 from brokers.alerts.rules_file import Difference, FileDifference, diff_rules
-from brokers.teams.routing import choose_notification_channels
 
 
 def find_missing_channels(documents: Sequence[RuleDocument]) -> dict[str, str]:
@@ -43,9 +42,11 @@ def preview_rule_import(documents: Sequence[RuleDocument]) -> Difference:
 
 def _warn_about_channels(documents: Sequence[RuleDocument]) -> list[str]:
     """Warn if converted rules would notify nobody. Prometheus rules name no channel, because Alertmanager has those."""
-    converted = [rule for rule in documents if IMPORTED in rule.note and rule.enabled and not rule.notify_owners]
-    channels = list(Channel.objects.filter(enabled=True))
-    count = sum(not choose_notification_channels(document_to_rule(rule), None, channels).channels for rule in converted)
+    if Channel.objects.filter(enabled=True, fallback=True).exists():
+        return []
+    count = sum(
+        IMPORTED in rule.note and rule.enabled and not (rule.notify or rule.notify_owners) for rule in documents
+    )
     advice = "Mark a channel as a fallback, or choose channels for each rule after the import."
     return [f"No channel would be notified about {count:,} of the converted rules. {advice}"] if count else []
 
