@@ -99,7 +99,7 @@ def test_stalled_process_is_live_only_during_an_outage(
     monkeypatch.setattr(monitor, "_last_loop", {"beat": -math.inf})
     monitor.record_loop("beat")
     assert list_passing() == ["ready", "live"]
-    clock.sleep(200)
+    clock.advance(200)
     assert list_passing() == []
     monkeypatch.setattr(service_checks, "check_database", _lose_connection)
     assert list_passing() == ["live"]
