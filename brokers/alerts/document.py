@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import difflib
 from collections.abc import Callable, Iterable, Mapping
-from typing import Annotated, Any
+from typing import Annotated, Any, Self
 
 from pydantic import (
     AfterValidator,
@@ -189,7 +189,7 @@ class RuleDocument(BaseModel):
 
     @model_validator(mode="wrap")
     @classmethod
-    def _note_missing_unit(cls, data: Any, validate: ModelWrapValidatorHandler[RuleDocument]) -> RuleDocument:
+    def _note_missing_unit(cls, data: Any, validate: ModelWrapValidatorHandler[Self]) -> Self:
         rule = validate(data)
         if isinstance(data, dict) and str(data.get("for")).isdecimal():
             rule._bare_for = rule.for_ // 1000  # noqa: SLF001 - an instance of this class
