@@ -116,7 +116,9 @@ def test_alarm_releases_a_waiting_replay_and_the_queue_can_still_be_drained(own_
         wait_for_job(job, lambda found: found.counts.get("sent", 0) >= 6)
         wait_until(lambda: (fetch_queue_record(row, vhost, "other").messages_unacknowledged or 0) > 200, 40, "prefetch")
         memory.set_limit(1 << 20)
-        wait_for_job(plain, lambda found: "is low on memory" in found.progress.get("waits_for", ""))
+        wait_for_job(plain, lambda found: "low on memory" in found.progress.get("waits_for", ""), 30)
+        # If the alarm blocks a batch, the replay waits 60 seconds for its confirms before it requeues.
+        wait_for_job(plain, lambda found: "is low on memory" in found.progress.get("waits_for", ""), 90)
         wait_until(lambda: fetch_queue_record(row, vhost, "other").messages_unacknowledged == 0, 30, "the requeue")
         jobs.cancel_job(plain.pk)
     assert (done[0].state, "has a memory alarm" in done[0].sentence) == ("failed", True), done[0].sentence

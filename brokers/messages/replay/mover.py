@@ -218,12 +218,15 @@ class MessageMover:
                 break
         return messages
 
+    def _report_blocked_target(self) -> None:
+        reason = self.flight.connection.blocked
+        self.running.save_progress(progress={"waits_for": f"The target is blocking publishers: {reason}."})
+
     def _compute_batch_size(self) -> int:
         if self._is_done_sending:
             return 0
-        blocked = self.flight.connection.blocked
-        if blocked:
-            self.running.save_progress(progress={"waits_for": f"The target is blocking publishers: {blocked}."})
+        if self.flight.connection.blocked:
+            self._report_blocked_target()
             return 0
         in_flight, waited_for = sum(len(page.letters) for page in self._pages), self._throttle.waits_for
         allowed = self._throttle.count_messages_allowed_now(self.counts.total(), in_flight)
@@ -336,6 +339,7 @@ class MessageMover:
             wait_for_io(self._connections, 0.02)
             self.flight.process_confirms()
             if self.flight.connection.blocked:
+                self._report_blocked_target()
                 doubt_log.record_batches_blocked_by_alarm(self.running, [page.number for page in self._pages])
             self.running.raise_if_stop_requested()
             self.source.renew_lock()
