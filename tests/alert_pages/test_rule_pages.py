@@ -1,7 +1,6 @@
 """Tests for the rule form: defaults, validation, backtests and saving."""
 
 import re
-import time
 
 import pytest
 
@@ -22,10 +21,11 @@ def admin():
 
 
 @pytest.fixture
-def shop():
+def shop(clock):
     """One hour of history for two queues, one of which has ten minutes of high consumer lag."""
     broker = make_broker("shop")
-    now = time.time_ns() // 1_000_000 // 60_000 * 60_000
+    clock.freeze()
+    now = clock.now_ms // 60_000 * 60_000
     for minute in range(60, -1, -1):
         queues = [
             snapshot_queue("v", "pay.in", time_lag=700 if 20 < minute < 31 else 5, ready=9),
