@@ -120,6 +120,13 @@ def test_only_a_slow_replay_of_fresh_classic_messages_waits_for_the_disk(monkeyp
     assert disk_write.DiskWriteWait(record, 1000, 1000, Queue).is_waiting(sent, rate) is waits
 
 
+@all_cases(("messages", "consumers", "waits"), [(0, 0, True), (975, 1, False)])
+def test_idle_time_from_before_the_replay_does_not_end_the_wait(monkeypatch, messages, consumers, waits):
+    monkeypatch.setattr(disk_write, "IDLE_WITHIN_S", 10.0)
+    idle = Queue(idle_since="2026-12-29T20:17:17.606+00:00", messages=messages, consumers=consumers)
+    assert disk_write.DiskWriteWait(Queue(), 1000, 1000, lambda: idle).is_waiting(25, 10) is waits
+
+
 def test_prefetched_messages_and_a_busy_retry_queue_delay_the_result(clock):
     watch = Watch({"work": WatchedTarget(sent=35)}, retry_queues={"retry": 100}, retry_delay_ms=600_000)
 

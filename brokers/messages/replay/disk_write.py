@@ -45,5 +45,7 @@ class DiskWriteWait:
             record = self._fetch_record()
             # A growing queue never goes idle.
             is_futile = now >= self._ends_at or (record.messages or 0) > self._ready
-            self._is_done = is_futile or record.idle_since not in {None, self._idle_since}
+            # Statistics lag. Until they show the replay, they can describe an idle time before the messages arrived.
+            is_current = bool(record.consumers or record.messages_unacknowledged)
+            self._is_done = is_futile or (is_current and record.idle_since not in {None, self._idle_since})
         return not self._is_done
