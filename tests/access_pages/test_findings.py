@@ -69,6 +69,18 @@ def test_names_with_quotes_and_backslashes_are_shown_verbatim(
     assert r"&#x27;\N{none}&#x27;" in said
 
 
+def test_pattern_escapes_are_shown_as_written(operator: Client, shop: Broker, cluster: SimulatedCluster) -> None:
+    patterns = [r"\borders", r"orders\x2e?", r"orders\056?", r"orders\.?"]
+    _, stored = cluster.refuses["/api/definitions"]
+    for number, pattern in enumerate(patterns):
+        stored["users"].append({"name": f"app{number}", "tags": ""})
+        stored["permissions"].append(
+            {"user": f"app{number}", "vhost": "shop", "configure": "", "write": "", "read": pattern}
+        )
+    shown = re.findall(r"app\d in shop: read (\S+) also matches", words(page(operator, shop, "/findings")))
+    assert sorted(shown) == sorted(patterns)
+
+
 def test_vhost_operator_sees_findings_for_own_vhosts_only(of_mail: Client, shop: Broker) -> None:
     said = words(page(of_mail, shop, "/findings"))
     assert "shipping in mail" in said

@@ -13,6 +13,7 @@ from django.utils.safestring import SafeString
 from dashboard import formats
 
 _SHORT_PATTERN: Final = 30
+_STRING_ESCAPES: Final = frozenset("\\'nrtxuUN")
 # An apostrophe inside a word, as in `can't`, is not a quote.
 _QUOTED: Final = re.compile(r"""(?<![^\s(])('(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*")(?=[\s.,:;)]|$)""")
 
@@ -24,11 +25,15 @@ def render_quoted_text_as_code(sentence: str) -> SafeString:
 
 
 def _unquote_literal(part: str) -> str:
+    """Remove the quotes, and unescape only what `repr` escaped. A regex keeps its own escapes."""
+    if not _STRING_ESCAPES.issuperset(re.findall(r"\\(.)", part)):
+        return part[1:-1]
     try:
-        return str(ast.literal_eval(part))
+        text = str(ast.literal_eval(part))
     except (SyntaxError, ValueError):
         # The quotes are part of the name. Anyone who can declare a queue can choose its name.
         return part
+    return text if repr(text) == part else part[1:-1]
 
 
 def render_code(text: str) -> SafeString:
