@@ -193,7 +193,9 @@ TEMPLATES = [
                 "dashboard.demo.label.get_demo_template_context",
                 "dashboard.shell.navigation.navigation_context",
             ],
-            "builtins": [f"dashboard.templatetags.{name}" for name in ("addresses", "components", "shortcuts")],
+            "builtins": [
+                f"dashboard.templatetags.{name}" for name in ("addresses", "components", "shortcuts", "time_picker")
+            ],
             "loaders": _loaders if DEBUG else [("django.template.loaders.cached.Loader", _loaders)],
         },
     }

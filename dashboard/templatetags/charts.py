@@ -1,4 +1,4 @@
-"""Template tags that render a chart in a card, and the control for choosing its time range.
+"""Template tags that render a chart in a card.
 
 The chart is drawn in the browser by static/js/charts.js, from JSON embedded in the card. The card also has a legend
 and, for screen readers, a table of the latest values.
@@ -19,18 +19,16 @@ register = template.Library()
 
 
 @register.inclusion_tag("charts/card.html")
-def chart(charts: Charts, key: str, *, controls: bool = False, switch: tuple[RangeLink, ...] = ()) -> dict[str, Any]:
+def chart(charts: Charts, key: str, *, switch: tuple[RangeLink, ...] = ()) -> dict[str, Any]:
     """Render a chart in a card.
 
-    Pass `controls=True` to add the time range selector. Pass links as `switch` to replace the card's title with links
-    for switching to other charts.
+    Pass links as `switch` to replace the card's title with links for switching to other charts.
     """
     card = charts[key]
     return {
         "charts": charts,
         "card": card,
         "figure": card.figure,
-        "controls": controls,
         "switch": switch,
         "data_id": f"chart-{card.figure.key}",
         "latest": _list_latest_values(card),
@@ -38,9 +36,9 @@ def chart(charts: Charts, key: str, *, controls: bool = False, switch: tuple[Ran
     }
 
 
-@register.inclusion_tag("charts/ranges.html")
-def chart_ranges(charts: Charts) -> dict[str, Any]:
-    """Render the time range control for a page's charts."""
+@register.inclusion_tag("charts/page_data.html")
+def chart_page_data(charts: Charts) -> dict[str, Any]:
+    """Render the data that a page's charts share. The time picker includes it."""
     return {"charts": charts, "style_ids": get_style_ids()}
 
 

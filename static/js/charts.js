@@ -1,7 +1,7 @@
 // Draws the charts defined in dashboard/charts with plotly.js, in the current theme's colors.
 //
-// All charts on a page share one time range, which is either live or fixed. Dragging selects a fixed range and loads it
-// at a higher resolution. A double click or the Follow button returns to live. The URL always reflects the range.
+// All charts on a page share one time range (time_range.js). Dragging selects a fixed range and loads it at a higher
+// resolution. A double click returns to live.
 
 import { drawChart } from "./chart_draw.js";
 import { clearThemeCache } from "./chart_figure.js";
@@ -9,19 +9,19 @@ import { loadPlotly } from "./chart_library.js";
 import { drawMarks, marksOfPage, watchMarks } from "./chart_marks.js";
 import { formatter } from "./chart_words.js";
 import { duration } from "./duration.js";
+import { advanceLiveRange, followLive, getRangeParams, getTimeRange, setFixedRange } from "./time_range.js";
 
 const RETRY_MS = 5_000;
 const charts = new Map();
-const view = { window: null, held: null, asked: 0, libraryFailed: false };
+const view = { asked: 0, libraryFailed: false };
 
 function init() {
   for (const element of document.querySelectorAll("[data-chart]")) addChart(element);
   if (!charts.size) return;
-  view.held = view.window;
   addListeners();
   if (document.readyState === "complete") drawWhenLoaded();
   else addEventListener("load", drawWhenLoaded);
-  if ([...charts.values()].some((chart) => chart.points === null)) fetchPoints(view.window);
+  if ([...charts.values()].some((chart) => chart.points === null)) fetchPoints(getTimeRange());
 }
 
 async function drawWhenLoaded() {
@@ -47,11 +47,13 @@ function addChart(element) {
     cadence: config.cadence,
     points: config.points,
     live: null,
+    // The `step` and its caption (`says`) of the displayed points and of the live points.
+    resolution: config.window,
+    liveResolution: config.window,
     due: false,
     drawn: false,
     dragging: false,
   };
-  view.window ??= config.window;
   charts.set(config.figure.key, chart);
   element.addEventListener("warren:chart", (event) => applyLivePoints(chart, event.detail));
   element.addEventListener("pointerdown", () => {
@@ -63,7 +65,7 @@ function addChart(element) {
 
 /** The page's charts and their time range, for use by other modules. */
 export const chartsByKey = charts;
-export const getTimeRange = () => view.window;
+export const getChartWindow = (chart) => ({ ...getTimeRange(), step: chart.resolution.step });
 
 function addListeners() {
   const redrawAll = () => charts.forEach(scheduleDraw);
@@ -79,33 +81,15 @@ function addListeners() {
   matchMedia("(prefers-color-scheme: dark)").addEventListener("change", applyTheme);
   addEventListener("pointerup", endDrag);
   addEventListener("pointercancel", endDrag);
-  addEventListener("popstate", restoreFromUrl);
+  document.addEventListener("warren:window", applyTimeRange);
   // Without a WebSocket no live points arrive, and live.js refreshes the page instead. Fetch the points too.
   document.addEventListener("warren:redrawn", () => {
     for (const chart of charts.values()) chart.live = null;
-    if (view.window.range) fetchPoints(view.window);
+    if (getTimeRange().range) fetchPoints(getTimeRange());
   });
   document.addEventListener("visibilitychange", () => {
     if (!document.hidden) redrawAll();
   });
-  for (const button of document.querySelectorAll("[data-chart-follow]")) {
-    button.addEventListener("click", () => (view.window.range ? setFixedRange(roundRange(view.window)) : followLive()));
-  }
-  for (const button of document.querySelectorAll("[data-chart-move]")) {
-    button.addEventListener("click", () => moveRange(...MOVES[button.dataset.chartMove]));
-  }
-}
-
-// How far the pan and zoom buttons move the start and the end of the time range, as fractions of its length.
-const MOVES = { earlier: [-0.5, -0.5], later: [0.5, 0.5], in: [0.25, -0.25], out: [-0.5, 0.5] };
-
-function moveRange(startShift, endShift) {
-  const { start, end } = view.window;
-  const length = end - start;
-  const now = view.held.range ? view.held.end : Date.now();
-  const until = Math.min(end + length * endShift, now);
-  const from = Math.min(start + length * startShift, until - length * (1 + endShift - startShift));
-  setFixedRange({ start: Math.round(from), end: Math.max(Math.round(until), Math.round(from) + 10_000) });
 }
 
 function endDrag() {
@@ -122,10 +106,10 @@ function applyLivePoints(chart, { whole, atMs }) {
   if (newest === undefined) return;
   chart.live = whole;
   // A fixed time range gets no live points, so it is loaded again when a line changes to another queue.
-  if (updateTraceNames(chart) && !view.window.range) fetchPoints(view.window);
+  if (updateTraceNames(chart) && !getTimeRange().range) fetchPoints(getTimeRange());
   // Extend the range to the latest poll, not just to the start of its step, so that fixing the range keeps that poll.
   advanceLiveRange(Math.max(newest, atMs));
-  if (!view.window.range) return;
+  if (!getTimeRange().range) return;
   chart.points = whole;
   scheduleDraw(chart);
 }
@@ -143,96 +127,21 @@ function updateTraceNames({ figure }) {
   return changed;
 }
 
-function advanceLiveRange(newest) {
-  const liveRange = view.held;
-  const end = Math.max(liveRange.end, newest);
-  // A new broker's charts start at the beginning of its history, until the history fills the range.
-  const start =
-    liveRange.range === "all"
-      ? liveRange.start
-      : Math.max(liveRange.start, end - (liveRange.span || liveRange.end - liveRange.start));
-  const isFollowing = view.window === liveRange;
-  view.held = { ...liveRange, start, end };
-  if (isFollowing) view.window = view.held;
-}
-
-const roundRange = (range) => ({ start: Math.round(range.start), end: Math.round(range.end) });
-
-function setFixedRange({ start, end }, { push = true } = {}) {
-  const timeRange = { start, end, step: view.window.step, range: "" };
-  if (push && isRankedByRange()) {
-    location.assign(buildUrl({ from: String(start), to: String(end) }));
-    return;
-  }
-  view.window = timeRange;
-  if (push) pushUrl({ from: String(start), to: String(end) });
-  updateControls();
-  charts.forEach(scheduleDraw);
-  fetchPoints(timeRange);
-}
-
-function followLive({ push = true } = {}) {
-  if (!view.held.range) {
-    // The page was opened with a fixed range, so it has no subscription for live points.
-    location.assign(document.querySelector("[data-chart-time]").dataset.followUrl);
-    return;
-  }
-  view.window = view.held;
+function applyTimeRange() {
+  const timeRange = getTimeRange();
   view.asked += 1;
-  if (push) pushUrl({ range: view.held.range });
-  updateControls();
   for (const chart of charts.values()) {
-    if (chart.live) chart.points = chart.live;
+    if (timeRange.range && chart.live) Object.assign(chart, { points: chart.live, resolution: chart.liveResolution });
     scheduleDraw(chart);
   }
-  if ([...charts.values()].some((chart) => !chart.live)) fetchPoints(view.window);
-}
-
-// A ranking depends on the time range, so a page with ranked series must be reloaded when the range changes.
-const isRankedByRange = () => document.querySelector("[data-chart-time]")?.dataset.ranked === "yes";
-
-function buildUrl(params, href = location.href) {
-  const url = new URL(href);
-  for (const name of ["range", "from", "to"]) url.searchParams.delete(name);
-  for (const [name, value] of Object.entries(params)) url.searchParams.set(name, value);
-  return url;
-}
-
-function pushUrl(params) {
-  const url = buildUrl(params);
-  if (url.href !== location.href) history.pushState({ warrenChart: true }, "", url);
-}
-
-function restoreFromUrl() {
-  const params = new URL(location.href).searchParams;
-  if (params.has("from"))
-    setFixedRange({ start: Number(params.get("from")), end: Number(params.get("to")) }, { push: false });
-  else if (view.held.range) followLive({ push: false });
-  else location.reload();
-}
-
-function updateControls() {
-  const { range, step, start, end, says } = view.window;
-  for (const link of document.querySelectorAll("[data-chart-range]")) {
-    if (link.dataset.chartRange === range) link.setAttribute("aria-current", "true");
-    else link.removeAttribute("aria-current");
-  }
-  for (const button of document.querySelectorAll("[data-chart-follow]"))
-    button.setAttribute("aria-pressed", String(Boolean(range)));
-  for (const link of document.querySelectorAll("[data-chart-explore]"))
-    link.href = buildUrl(range ? { range } : { from: String(start), to: String(end) }, link.href).href;
-  for (const element of document.querySelectorAll("[data-chart-step]")) {
-    const length = range ? "" : `${duration((end - start) / 1000)}, `;
-    element.textContent = length + (says || `one point every ${duration(step / 1000)}`);
-  }
-  document.dispatchEvent(new CustomEvent("warren:window"));
+  if (!timeRange.range || [...charts.values()].some((chart) => !chart.live)) fetchPoints(timeRange);
 }
 
 // Load every chart's points for a time range. Charts with the same URL share one request.
 async function fetchPoints(timeRange) {
   const requestId = (view.asked += 1);
   const urls = new Set([...charts.values()].map((chart) => chart.element.dataset.pointsUrl));
-  const query = timeRange.range ? { range: timeRange.range } : { from: timeRange.start, to: timeRange.end };
+  const query = getRangeParams(timeRange);
   await Promise.all(
     [...urls].map(async (text) => {
       const url = new URL(text, location.href);
@@ -251,18 +160,16 @@ async function fetchPoints(timeRange) {
 
 function applyFetchedPoints(data, timeRange) {
   if (globalThis.Plotly) setError("");
-  const updated = { ...view.window, step: data.window.step, says: data.window.says };
-  if (view.window === view.held) view.held = updated;
-  view.window = updated;
   for (const [key, points] of Object.entries(data.charts)) {
     const chart = charts.get(key);
     if (!chart) continue;
+    chart.resolution = data.window;
+    if (timeRange.range) chart.liveResolution = data.window;
     // Prefer live points that arrived during the request, because they are newer.
     chart.points = (timeRange.range && chart.live) || points;
     if (timeRange.range && points.times.length) advanceLiveRange(points.times.at(-1));
     scheduleDraw(chart);
   }
-  updateControls();
 }
 
 function setError(message) {
@@ -293,15 +200,18 @@ function render(chart) {
   updateTraceNames(chart);
   chart.marks = marksOfPage();
   delete chart.element.dataset.state;
-  drawChart(chart, view.window);
-  drawMarks(chart, view.window);
+  drawChart(chart, getChartWindow(chart));
+  drawMarks(chart, getChartWindow(chart));
   updateTable(chart);
+  const caption = chart.element.closest(".card")?.querySelector("[data-chart-step]");
+  const { says, step } = chart.resolution;
+  if (caption) caption.textContent = says || `one point every ${duration(step / 1000)}`;
   chart.element.dispatchEvent(new CustomEvent("warren:drawn"));
   if (chart.drawn) return;
   chart.drawn = true;
   chart.element.on("plotly_relayout", (change) => handleZoom(chart, change));
   chart.element.on("plotly_doubleclick", () => {
-    if (!view.window.range) followLive();
+    if (!getTimeRange().range) followLive();
   });
 }
 
@@ -313,8 +223,7 @@ function handleZoom(chart, change) {
   const toTimestamp = chart.fromAxis;
   const start = Math.round(toTimestamp(from));
   const end = Math.round(toTimestamp(to));
-  if (Number.isFinite(start) && Number.isFinite(end) && end > start)
-    setFixedRange({ start, end: Math.max(end, start + 10_000) });
+  if (Number.isFinite(start) && Number.isFinite(end) && end > start) setFixedRange({ start, end });
 }
 
 function updateTable(chart) {
@@ -349,7 +258,7 @@ function summarizeSeries({ points }, key) {
   const values = points.values[key] ?? [];
   const lows = points.values[`${key}:low`];
   const highs = points.values[`${key}:high`];
-  const { start, end } = view.window;
+  const { start, end } = getTimeRange();
   let low;
   let high;
   values.forEach((value, index) => {

@@ -2,9 +2,10 @@
 
 import { figureOf } from "./chart_figure.js";
 import { loadPlotly } from "./chart_library.js";
-import { chartsByKey, getTimeRange } from "./charts.js";
+import { chartsByKey, getChartWindow } from "./charts.js";
 import { escapeHtml } from "./chart_words.js";
 import { copyText } from "./copy.js";
+import { getTimeRange } from "./time_range.js";
 import { showToast } from "./toasts.js";
 
 const RESET_LABEL_MS = 2500;
@@ -38,7 +39,7 @@ async function copyLink(event) {
 // The image needs its own title, legend and background, which the page normally provides.
 async function downloadImage(button) {
   const chart = getChart();
-  const { data, layout } = figureOf(chart, getTimeRange(), { bands: true });
+  const { data, layout } = figureOf(chart, getChartWindow(chart), { bands: true });
   const legendTraces = data.filter((trace) => trace.hoverinfo !== "skip");
   const background = getComputedStyle(document.querySelector(".card")).backgroundColor;
   // The page shows the units above the chart. The image uses axis titles instead.
@@ -114,13 +115,6 @@ function formatInputTime(time) {
   return formatter.format(Number(time)).replace(" ", "T");
 }
 
-// Show the current range in the fields, unless the user is editing them.
-function fillRangeFields() {
-  const form = document.querySelector(".explore-time");
-  if (!getChart() || !form || form.contains(document.activeElement)) return;
-  for (const [name, time] of Object.entries(getRangeParams())) form.elements[name].value = formatInputTime(time);
-}
-
 // A note defaults to the selected range, or to now if the chart is live. A deploy has no end time.
 function prefillNoteTime() {
   const form = document.querySelector(".explore-note");
@@ -173,7 +167,6 @@ document.querySelector("[data-chart-png]")?.addEventListener("click", (event) =>
 document.querySelector("[data-chart-csv]")?.addEventListener("click", (event) => {
   event.currentTarget.href = buildRangeUrl(event.currentTarget);
 });
-document.querySelector("[data-chart=explore]")?.addEventListener("warren:drawn", fillRangeFields);
 document.querySelector(".explore-note")?.elements.kind.addEventListener("change", prefillNoteTime);
 for (const event of ["warren:window", "htmx:afterSettle"]) {
   document.addEventListener(event, () => {
@@ -181,5 +174,4 @@ for (const event of ["warren:window", "htmx:afterSettle"]) {
     prefillNoteTime();
   });
 }
-fillRangeFields();
 prefillNoteTime();

@@ -15,7 +15,6 @@ from dashboard.charts.chart_url import ChartSeries
 from dashboard.charts.figures import ChartDefinition, get_broker_chart_definitions, list_metrics_in_charts
 from dashboard.queries.charts.cards import (
     Charts,
-    append_query_params,
     build_chart_cards,
     read_chart_points_for_live_update,
     read_chart_points_for_window,
@@ -45,14 +44,10 @@ def build_broker_charts(
     """Return the charts for the broker page, with their timeline markers."""
     vhosts = len(facts.vhost_slots)
     part = "" if facts.sees_all_vhosts else f" ({vhosts} vhost{'' if vhosts == 1 else 's'})"
-    page_url = reverse("pages:cluster", args=[facts.id])
-    if params.get("exchanges"):  # Keep the sort order of the exchanges when the time range changes.
-        page_url = append_query_params(page_url, {"exchanges": params["exchanges"]})
     return build_chart_cards(
         build_broker_chart_target(facts),
         _list_chart_specs(facts),
         params,
-        page_url=page_url,
         points_url=reverse("pages:cluster_points", args=[facts.id]),
         of=f"{facts.name}{part}",
         now_ms=now_ms,

@@ -13,7 +13,7 @@ from dashboard.cells import ChartPoints
 from dashboard.charts.chart_url import ChartSeries, ChartUrl
 from dashboard.charts.figures import ChartDefinition
 from dashboard.charts.points import build_points_by_chart, describe_resolution
-from dashboard.charts.window import DEFAULT_RANGE, RANGES, Window, parse_window
+from dashboard.charts.window import Window, parse_window
 from dashboard.queries.charts.latest_values import add_latest_values
 from dashboard.queries.charts.series import ChartTarget, is_series_cheap_to_read, read_series_with_rounded_timestamps
 from dashboard.queries.charts.usual import UsualRangeLegend, add_usual_range_bands, build_usual_range_legend
@@ -23,10 +23,7 @@ from dashboard.queries.timeline import Event
 
 @dataclass(frozen=True, slots=True)
 class RangeLink:
-    """A link that selects a time range for a page's charts.
-
-    Using a link means that the selector works without JavaScript, and that the range is included in the page's URL.
-    """
+    """A link that switches a card to another chart."""
 
     name: str
     word: str
@@ -87,12 +84,10 @@ class ChartCard:
 
 @dataclass(frozen=True, slots=True)
 class Charts:
-    """A page's chart cards, indexed by chart key, and the time range selector that they share."""
+    """A page's chart cards, indexed by chart key, and the time range that they share."""
 
     cards: Mapping[str, ChartCard]
     window: Window
-    ranges: tuple[RangeLink, ...]
-    follow_url: str
     points_url: str
     # Whether the series come from a top list, and therefore depend on the time range.
     ranked: bool = False
@@ -112,7 +107,6 @@ def build_chart_cards(
     figures: tuple[ChartDefinition, ...],
     params: Mapping[str, str],
     *,
-    page_url: str,
     points_url: str,
     of: str,
     now_ms: int,
@@ -125,7 +119,7 @@ def build_chart_cards(
 
     If the data points would be slow to read, they are left out, and the browser fetches them after the page has loaded.
 
-    - `page_url`, `points_url`: the URLs of the page and of its data points, without time range parameters.
+    - `points_url`: the URL of the data points, without time range parameters.
     - `of`: the name of the charted object.
     - `source`: the series used to link each chart to the Charts page.
     - `marked`: the timeline events to mark on the charts.
@@ -153,11 +147,6 @@ def build_chart_cards(
     return Charts(
         cards=cards,
         window=window,
-        ranges=tuple(
-            RangeLink(name, word, append_query_params(page_url, {"range": name}), name == window.range)
-            for name, (word, _) in RANGES.items()
-        ),
-        follow_url=append_query_params(page_url, {"range": window.range or DEFAULT_RANGE}),
         points_url=points_url,
         marks=marked,
     )

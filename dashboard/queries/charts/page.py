@@ -20,8 +20,8 @@ from dashboard.charts.figures import ChartDefinition
 from dashboard.charts.grid import align_to_grid, build_time_grid, get_length_without_trailing_nans
 from dashboard.charts.points import describe_resolution, get_min_max_band, to_json_values
 from dashboard.charts.series_csv import Column
-from dashboard.charts.window import DEFAULT_RANGE, MAX_POINTS, RANGES, Window, parse_window, shift_window
-from dashboard.queries.charts.cards import ChartCard, Charts, RangeLink, serialize_points
+from dashboard.charts.window import MAX_POINTS, Window, parse_window, shift_window
+from dashboard.queries.charts.cards import ChartCard, Charts, serialize_points
 from dashboard.queries.charts.chart_series import ReadableSeries, build_chart_lines, resolve_requested_series
 from dashboard.queries.charts.series import is_series_cheap_to_read, read_many_series
 from dashboard.queries.charts.top_lists import find_top_n_series
@@ -202,11 +202,6 @@ def build_charts_for_page(chart: ChartPage, zone: str) -> Charts:
     return Charts(
         cards={KEY: card},
         window=window,
-        ranges=tuple(
-            RangeLink(name, word, build_chart_page_url(chart.address, {"range": name}), name == window.range)
-            for name, (word, _) in RANGES.items()
-        ),
-        follow_url=build_chart_page_url(chart.address, {"range": window.range or DEFAULT_RANGE}),
         points_url=points_url,
         ranked=bool(chart.address.tops),
         marks=chart.marks,

@@ -15,15 +15,14 @@ from dashboard.cells import ChartPoints
 from dashboard.charts.figures import DASHED, DOTTED, Axis, ChartDefinition, Trace
 from dashboard.charts.grid import align_to_grid, build_time_grid, get_length_without_trailing_nans
 from dashboard.charts.points import describe_resolution, to_json_values
-from dashboard.charts.window import DEFAULT_RANGE, RANGES, Window, parse_window
-from dashboard.queries.charts.cards import ChartCard, Charts, RangeLink, append_query_params, serialize_points
+from dashboard.charts.window import Window, parse_window
+from dashboard.queries.charts.cards import ChartCard, Charts, append_query_params, serialize_points
 from dashboard.queries.charts.series import ChartTarget, read_many_series
 from dashboard.queries.charts.window_start import get_earliest_chart_time_ms
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.overview.page import Overview
 from dashboard.queries.overview.top_queues import DEPTH, LAG, TopQueues
 
-_RANGES = ("15m", "1h", "6h", "24h", "7d")
 _RATES = ("publish_rate", "confirm_rate")
 
 
@@ -93,13 +92,6 @@ def build_overview_charts(
             for figure in FIGURES
         },
         window=window,
-        ranges=tuple(
-            RangeLink(
-                name, RANGES[name][0], append_query_params(page_url, {**scope, "range": name}), name == window.range
-            )
-            for name in _RANGES
-        ),
-        follow_url=append_query_params(page_url, {**scope, "range": window.range or DEFAULT_RANGE}),
         points_url=points_url,
         marks=page.marks,
     )

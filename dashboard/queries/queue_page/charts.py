@@ -60,7 +60,6 @@ def build_queue_charts(
         build_queue_chart_target(queue, figures),
         figures,
         params,
-        page_url=append_query_params(build_queue_url(queue.facts.id, queue.vhost, queue.name), view),
         points_url=f"{reverse('pages:queue_points', args=[queue.facts.id])}?{query}",
         of=queue.name,
         now_ms=now_ms,
