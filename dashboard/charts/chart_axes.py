@@ -8,9 +8,8 @@ from dataclasses import dataclass
 from django.utils.text import get_text_list
 
 from dashboard.charts.chart_metrics import MetricStyle
-from dashboard.charts.figures import Axis, ChartDefinition, Trace
+from dashboard.charts.figures import Axis, ChartDefinition, Trace, get_series_color
 
-COLOURS = 10
 KEY = "explore"
 _FLOORS = {
     Axis.STOCK: 4,
@@ -45,7 +44,7 @@ def build_chart_definition(lines: Sequence[ChartLine], *, then: str = "") -> Cha
         Trace(
             line.key,
             line.name,
-            f"--x-{number % COLOURS}",
+            get_series_color(number),
             steps=line.measure.steps,
             right=right is not None and line.measure.unit == right.unit,
             band=True,

@@ -1,7 +1,6 @@
 """Defines the title, axes and lines of each chart, for both the server and static/js/charts.js.
 
-Counts and rates are kept in separate charts. The definitions contain no text that comes from a broker, such as queue
-names.
+Counts and rates are kept in separate charts.
 """
 
 from __future__ import annotations
@@ -14,6 +13,7 @@ import msgspec
 from brokers.series.metrics import Kind, list_readable_metric_names
 
 UNKNOWN = "unknown"
+PALETTE_SIZE = 10
 
 
 class Axis(StrEnum):
@@ -54,6 +54,11 @@ class Trace(msgspec.Struct, frozen=True, omit_defaults=True):
     then: str = ""
     # The text shown for a missing value.
     missing: str = UNKNOWN
+    # The reason that the legend gives for a missing value.
+    why: str = ""
+    # The legend's links to the object's page, and to the chart without this line.
+    url: str = ""
+    remove_url: str = ""
 
     @property
     def css_class_suffix(self) -> str:
@@ -133,6 +138,11 @@ CHURN = ChartDefinition(
     ),
     floor=1,
 )
+
+
+def get_series_color(number: int) -> str:
+    """Return the CSS variable with the color of a chart's nth series, counting from 0."""
+    return f"--x-{number % PALETTE_SIZE}"
 
 
 def filter_chart_metrics_by_kind(figure: ChartDefinition, kind: Kind) -> ChartDefinition | None:

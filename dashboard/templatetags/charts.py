@@ -9,31 +9,41 @@ from __future__ import annotations
 from typing import Any
 
 from django import template
+from django.template.loader import render_to_string
+from django.utils.safestring import SafeString
 
 from dashboard import formats
 from dashboard.charts.figures import Axis
 from dashboard.charts.plotly_styles import get_style_ids
-from dashboard.queries.charts.cards import ChartCard, Charts, RangeLink
+from dashboard.queries.charts.cards import ChartCard, Charts
+from dashboard.templatetags.components import register_component
 
 register = template.Library()
 
 
-@register.inclusion_tag("charts/card.html")
-def chart(charts: Charts, key: str, *, switch: tuple[RangeLink, ...] = ()) -> dict[str, Any]:
-    """Render a chart in a card.
+@register.simple_tag(takes_context=True)
+def chart(context: template.Context, charts: Charts, key: str, **options: Any) -> SafeString:
+    """Render a chart in a card. The options are those of `chart_card`."""
+    return chart_card(context, SafeString(""), charts, key, **options)
 
-    Pass links as `switch` to replace the card's title with links for switching to other charts.
-    """
+
+def chart_card(context: template.Context, content: SafeString, charts: Charts, key: str, **options: Any) -> SafeString:
+    """Render a chart in a card, with the slots `note`, `header`, `actions` and `footer`."""
     card = charts[key]
-    return {
+    values = {
+        **dict.fromkeys(("size", "css", "note", "header", "actions", "footer"), ""),
+        **options,
         "charts": charts,
         "card": card,
         "figure": card.figure,
-        "switch": switch,
         "data_id": f"chart-{card.figure.key}",
         "latest": _list_latest_values(card),
         "step": card.says or f"one point every {formats.format_duration(card.window.step_ms / 1000)}",
     }
+    return render_to_string("charts/card.html", context.flatten() | values)
+
+
+register_component(chart_card, register)
 
 
 @register.inclusion_tag("charts/page_data.html")

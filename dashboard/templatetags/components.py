@@ -105,12 +105,14 @@ class _ComponentNode(SimpleBlockNode):
         return args, kwargs | slots
 
 
-def _register_component(function: Callable[_P, SafeString]) -> Callable[_P, SafeString]:
+def register_component(
+    function: Callable[_P, SafeString], library: template.Library = register
+) -> Callable[_P, SafeString]:
     """Register a block tag that can take arguments from nested `{% slot %}` tags."""
-    register.simple_block_tag(function, takes_context="context" in inspect.signature(function).parameters)
-    parse = register.tags[function.__name__]
+    library.simple_block_tag(function, takes_context="context" in inspect.signature(function).parameters)
+    parse = library.tags[function.__name__]
 
-    @register.tag(function.__name__)
+    @library.tag(function.__name__)
     def parse_with_slots(parser: Parser, token: Token) -> _ComponentNode:
         node = cast("SimpleBlockNode", parse(parser, token))
         return _ComponentNode(node.nodelist, node.func, node.takes_context, node.args, node.kwargs, node.target_var)
@@ -141,7 +143,7 @@ def _extract_plain_text(markup: str) -> str:
     return html.unescape(strip_tags(markup)).strip() if isinstance(markup, SafeString) else markup
 
 
-@_register_component
+@register_component
 def page_header(
     context: template.Context,
     content: SafeString,
@@ -189,7 +191,7 @@ def card_header(content: SafeString, title: str, *, note: str = "", state: str =
     )
 
 
-@_register_component
+@register_component
 def card(
     content: SafeString,
     title: str = "",
@@ -232,7 +234,7 @@ def column(label: str, css: str = "", *, unit: str = "", tip: str = "") -> SafeS
     return _render_element("th", " ".join(name for name in css.split() if name != "vh"), text, scope="col")
 
 
-@_register_component
+@register_component
 def table(
     content: SafeString,
     label: str,
@@ -262,7 +264,7 @@ def tabs(content: SafeString, label: str) -> SafeString:
     return _render_element("nav", "tabs", content, aria_label=label)
 
 
-@_register_component
+@register_component
 def tab(content: SafeString, label: str, name: str, current: str, *, count: object = "") -> SafeString:
     """Render a tab, using the tag's content as its URL. The tab is selected if `name` equals `current`."""
     number = format_html(' <span class="n">{}</span>', count) if count != "" else ""
@@ -319,7 +321,7 @@ def page_links(previous_url: str, next_url: str, *, dated: bool = False, fixed: 
     return SafeString("".join(links))
 
 
-@_register_component
+@register_component
 def dialog(
     content: SafeString,
     title: str = "",

@@ -1,9 +1,16 @@
-"""Supplies the values for the labels at the end of a live chart's lines."""
+"""Supplies the latest poll's values for the legend of a live chart, whose lines may end with an average."""
 
 from __future__ import annotations
 
-from brokers.metrics.current_values import get_metric_column
-from brokers.series.latest_snapshot import get_latest_snapshot
+import math
+from collections.abc import Mapping
+from dataclasses import replace
+
+import numpy as np
+
+from brokers.metrics.current_values import PACE, compute_backlog_growth_rate, get_metric_column
+from brokers.metrics.registry import Form, MetricAggregation, get_metric_definition
+from brokers.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 from dashboard.cells import ChartPoints
 from dashboard.charts.figures import ChartDefinition
 from dashboard.charts.points import to_json_values
@@ -11,32 +18,54 @@ from dashboard.charts.window import Window
 from dashboard.queries.batch import run_query_once_per_batch
 from dashboard.queries.charts.series import ChartTarget
 
-# Up to this step, a point is a single poll.
-_POLL_MS = 5_000
-
 
 def add_latest_values(
-    points: dict[str, ChartPoints], subject: ChartTarget, figures: tuple[ChartDefinition, ...], window: Window
+    points: Mapping[str, ChartPoints], subject: ChartTarget, figures: tuple[ChartDefinition, ...], window: Window
 ) -> dict[str, ChartPoints]:
-    """Add the series `METRIC:latest`, which ends with the latest poll's value. A line itself ends with an average."""
-    if not window.is_rolling or window.step_ms <= _POLL_MS:
+    """Add the latest values to charts whose lines are the metrics of one subject."""
+    return {
+        figure.key: add_latest_line_values(
+            points[figure.key], {name: replace(subject, metrics=(name,)) for name in figure.metrics}, window
+        )
+        for figure in figures
+    }
+
+
+def add_latest_line_values(
+    points: ChartPoints, lines: Mapping[str, ChartTarget | tuple[ChartTarget, ...]], window: Window
+) -> ChartPoints:
+    """Add the column `LINE:latest`, which ends with the latest poll's value. A line's targets are summed."""
+    if not window.is_rolling or not points.times:
         return points
-    snapshot = run_query_once_per_batch(("snapshot", subject.broker_id), lambda: get_latest_snapshot(subject.broker_id))
-    if (
-        snapshot is None
-        or len(subject.slots) != 1
-        or (row := snapshot.table(subject.kind).find_row(subject.slots[0])) is None
-    ):
-        return points
-    result = dict(points)
-    for figure in figures:
-        chart = points[figure.key]
-        if figure.ends and chart.times:
-            padding = [None] * (len(chart.times) - 1)
-            latest = {
-                f"{name}:latest": [*padding, *to_json_values(get_metric_column(snapshot, subject.kind, name)[[row]])]
-                for name in subject.metrics
-                if name in chart.values
-            }
-            result[figure.key] = ChartPoints(chart.times, chart.values | latest)
-    return result
+    padding = [None] * (len(points.times) - 1)
+    latest = {}
+    for key, line in lines.items():
+        targets = line if isinstance(line, tuple) else (line,)
+        if targets and key in points.values:
+            total = sum(_read_latest_value(_get_snapshot(target.broker_id), target) for target in targets)
+            latest[f"{key}:latest"] = [*padding, *to_json_values(np.array([total]))]
+    return ChartPoints(points.times, points.values | latest)
+
+
+def _get_snapshot(broker_id: int) -> LatestSnapshot | None:
+    return run_query_once_per_batch(("snapshot", broker_id), lambda: get_latest_snapshot(broker_id))
+
+
+def _read_latest_value(snapshot: LatestSnapshot | None, target: ChartTarget) -> float:
+    metric = get_metric_definition(target.kind, target.metrics[0])
+    if snapshot is None or metric is None:
+        return math.nan
+    table = snapshot.table(target.kind)
+    rows = [row for slot in target.slots if (row := table.find_row(slot)) is not None]
+    if not rows:
+        return math.nan
+    if len(rows) > 1 and metric.form is Form.DERIVED and metric.compute:
+        # The ratio of several objects is the ratio of their totals.
+        inputs = {name: table.get_metric_values(name) for name in metric.needs}
+        if metric.span_s:
+            inputs[PACE] = compute_backlog_growth_rate(snapshot, target.kind, metric.span_s)
+        return float(metric.compute({name: column[rows].sum(keepdims=True) for name, column in inputs.items()})[0])
+    values = get_metric_column(snapshot, target.kind, metric.name)[rows]
+    if metric.over is MetricAggregation.MAX:
+        return float(np.fmax.reduce(values))
+    return float(np.fmin.reduce(values) if metric.over is MetricAggregation.MIN else values.sum())
