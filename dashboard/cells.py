@@ -7,8 +7,15 @@ to the browser over a WebSocket.
 from __future__ import annotations
 
 import hashlib
+import math
+from collections.abc import Mapping, Sequence
 
 import msgspec
+import numpy as np
+from numpy.typing import NDArray
+
+# Up to this length, a Python loop is faster than NumPy.
+_FEW_VALUES = 16
 
 
 class SparklinePaths(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -52,15 +59,41 @@ class Cell(msgspec.Struct, frozen=True, omit_defaults=True):
 Cells = dict[str, Cell]
 
 
-class ChartPoints(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The data points of a chart.
+class ChartPoints:  # noqa: PLW1641 - arrays are not hashable
+    """The data points of a chart: times in Unix milliseconds, and a column for each line, in which NaN means unknown.
 
-    `times` is in Unix milliseconds. `values` has a list for each line, in which None means unknown. The browser first
-    receives the points for the whole time range, and after that only new points.
+    The points stay in arrays, so that a live update converts only the new ones to JSON. The arrays are not copied, and
+    must not be modified afterward.
     """
 
-    times: list[int]
-    values: dict[str, list[float | None]]
+    __slots__ = ("columns", "times_ms")
+
+    def __init__(
+        self,
+        times: NDArray[np.int64] | Sequence[int],
+        values: Mapping[str, NDArray[np.float64] | Sequence[float | None]],
+    ) -> None:
+        self.times_ms: NDArray[np.int64] = np.asarray(times, np.int64)
+        self.columns: dict[str, NDArray[np.float64]] = {
+            name: np.asarray(column, np.float64) for name, column in values.items()
+        }
+
+    @property
+    def times(self) -> list[int]:
+        """All times, converted for JSON."""
+        times: list[int] = self.times_ms.tolist()
+        return times
+
+    @property
+    def values(self) -> dict[str, list[float | None]]:
+        """All values, converted for JSON. This is too slow for live updates, which use `columns`."""
+        return {name: to_json_values(column) for name, column in self.columns.items()}
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, ChartPoints) and (self.times, self.values) == (other.times, other.values)
+
+    def __repr__(self) -> str:
+        return f"ChartPoints({self.times}, {self.values})"
 
 
 class View(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -81,3 +114,28 @@ class View(msgspec.Struct, frozen=True, omit_defaults=True):
 def hash_static_content(*parts: object) -> str:
     """Return a short hash of a page's static content, for detecting changes."""
     return hashlib.blake2b(repr(parts).encode(), digest_size=8).hexdigest()
+
+
+def to_json_values(values: NDArray[np.float64]) -> list[float | None]:
+    """Convert an array to a list of rounded numbers for JSON.
+
+    NaN and infinity become None, and whole numbers become integers. Other values are rounded to three decimal places,
+    or to three significant digits if they are below 0.1.
+    """
+    if len(values) <= _FEW_VALUES:
+        return [_round_value(value) for value in values.tolist()]
+    # Queue depths are whole numbers and need no rounding.
+    is_whole = (values == np.rint(values)) & (np.abs(values) < 2**53)
+    numbers: list[float | None] = np.where(is_whole, values, 0).astype(np.int64).tolist()
+    for index, value in zip(np.flatnonzero(~is_whole).tolist(), values[~is_whole].tolist(), strict=True):
+        numbers[index] = _round_value(value)
+    return numbers
+
+
+def _round_value(value: float) -> float | None:
+    if not math.isfinite(value):
+        return None
+    if value == int(value):
+        return int(value)
+    # One message per hour is 0.0003/s, which must not round to zero.
+    return round(value, 3) if abs(value) >= 0.1 else float(f"{value:.3g}")

@@ -8,10 +8,12 @@ from collections.abc import Hashable
 from typing import Any
 
 import msgspec
+import numpy as np
 from django.utils import timezone
+from numpy.typing import NDArray
 
 from dashboard.cell_markup import render_cell
-from dashboard.cells import Cell, ChartPoints, View
+from dashboard.cells import Cell, ChartPoints, View, to_json_values
 
 Frame = dict[str, Any]
 
@@ -132,7 +134,8 @@ def build_error_frame(sub: str | None, sentence: str) -> Frame:
 
 
 def _build_full_chart_frame(points: ChartPoints) -> ChartFrame:
-    return ChartFrame(points.times, points.values, points.times[0] if points.times else 0, full=True)
+    times = points.times
+    return ChartFrame(times, points.values, times[0] if times else 0, full=True)
 
 
 def _diff_charts(before: dict[str, ChartPoints], after: dict[str, ChartPoints]) -> dict[str, ChartFrame]:
@@ -141,39 +144,39 @@ def _diff_charts(before: dict[str, ChartPoints], after: dict[str, ChartPoints]) 
         previous = before.get(key)
         if previous is None:
             changes[key] = _build_full_chart_frame(points)
-        elif previous != points:
-            changes[key] = _diff_chart_points(previous, points)
+        elif change := _diff_chart_points(previous, points):
+            changes[key] = change
     for key in before:
         if key not in after:
             changes[key] = _build_full_chart_frame(ChartPoints([], {}))
     return changes
 
 
-def _diff_chart_points(before: ChartPoints, after: ChartPoints) -> ChartFrame:
-    """Return the update that turns the chart `before` into the chart `after`.
+def _diff_chart_points(before: ChartPoints, after: ChartPoints) -> ChartFrame | None:
+    """Return the update that turns the chart `before` into the chart `after`, or None if they are the same.
 
     If possible, the update omits the leading points that are unchanged.
     """
-    if not after.times or not before.times or before.values.keys() != after.values.keys():
+    old, new = before.times_ms, after.times_ms
+    if before.columns.keys() != after.columns.keys():
         return _build_full_chart_frame(after)
-    skip = bisect_left(before.times, after.times[0])
-    same = _get_common_prefix_length(before.times, after.times, skip, min(len(before.times) - skip, len(after.times)))
-    for name, values in after.values.items():
-        same = _get_common_prefix_length(before.values[name], values, skip, same)
-    left = before.times[skip + same :]
-    if same == 0 or (left and (same == len(after.times) or left[0] < after.times[same])):
+    skip = bisect_left(old, new[0]) if len(new) else 0
+    same = _get_common_prefix_length(old, new, skip, min(len(old) - skip, len(new)))
+    for name, column in after.columns.items():
+        same = _get_common_prefix_length(before.columns[name], column, skip, same)
+    if same == len(old) == len(new):
+        return None
+    if same == 0 or (skip + same < len(old) and (same == len(new) or old[skip + same] < new[same])):
         # A partial update would leave obsolete points in the browser.
         return _build_full_chart_frame(after)
-    return ChartFrame(
-        after.times[same:], {name: points[same:] for name, points in after.values.items()}, after.times[0]
-    )
+    values = {name: to_json_values(column[same:]) for name, column in after.columns.items()}
+    return ChartFrame(new[same:].tolist(), values, int(new[0]))
 
 
-def _get_common_prefix_length(before: list[Any], after: list[Any], skip: int, max_length: int) -> int:
+def _get_common_prefix_length(before: NDArray[Any], after: NDArray[Any], skip: int, max_length: int) -> int:
     """Return the length of the common prefix of `before[skip:]` and `after`. The result is capped at `max_length`."""
-    if before[skip : skip + max_length] == after[:max_length]:
+    old, new = before[skip : skip + max_length], after[:max_length]
+    if old.tobytes() == new.tobytes():
         return max_length
-    for index in range(max_length):
-        if before[skip + index] != after[index]:
-            return index
-    return max_length
+    changed = np.flatnonzero((old != new) & ~(np.isnan(old) & np.isnan(new)))
+    return int(changed[0]) if len(changed) else max_length
