@@ -20,8 +20,14 @@ from brokers.series import read as series
 from brokers.series.current import compute_total_messages
 from brokers.series.metrics import Kind
 from brokers.series.read import DEFAULT_POINTS, Series, SeriesByObject
-from brokers.series.top import By, RankedObject
-from brokers.series.top import find_top_objects as stored_top
+from brokers.series.top import (
+    By,
+    RankedObject,
+    RankingValues,
+    read_stored_ranking_values,
+    select_highest,
+    select_values,
+)
 
 __all__ = [
     "RankedObject",
@@ -31,11 +37,11 @@ __all__ = [
     "rank_objects_by_metric",
     "read_metrics",
     "read_metrics_by_object",
+    "read_ranking_values",
 ]
 
 # Number of objects read at a time, and number of points per object used for ranking.
 _CHUNK, _COMPARED = 1_000, 60
-_EVERYTHING = 2**31
 
 
 class UnknownMetricError(ValueError):
@@ -152,15 +158,19 @@ def rank_objects_by_metric(
     is computed as the mean numerator divided by the mean denominator. Objects without data are omitted. Raises
     `UnknownMetricError`.
     """
+    return select_highest(read_ranking_values(broker_id, kind, name, start_ms, end_ms, by=by, slots=slots), n)
+
+
+def read_ranking_values(
+    broker_id: int, kind: Kind, name: str, start_ms: int, end_ms: int, *, by: By, slots: Sequence[int] | None = None
+) -> RankingValues:
+    """Return the values that `rank_objects_by_metric` compares."""
     (measure,) = _resolve_metrics(kind, [name])
     if measure.form is not Form.DERIVED:
-        return stored_top(broker_id, kind, name, n, start_ms, end_ms, by=by, slots=slots)
+        return read_stored_ranking_values(broker_id, kind, name, start_ms, end_ms, by, slots)
     if by == "mean" and not measure.span_s:
-        values = _derive_metric_from_averages(broker_id, kind, measure, start_ms, end_ms, slots)
-    else:
-        values = _derive_metric_from_time_series(broker_id, kind, measure, start_ms, end_ms, by, slots)
-    ranked = [RankedObject(slot, value) for slot, value in values if not math.isnan(value)]
-    return sorted(ranked, key=lambda entry: (-entry.value, entry.slot))[: max(0, n)]
+        return _derive_metric_from_averages(broker_id, kind, measure, start_ms, end_ms, slots)
+    return _derive_metric_from_time_series(broker_id, kind, measure, start_ms, end_ms, by, slots)
 
 
 def _find_streams_to_exclude(
@@ -289,18 +299,14 @@ def _iter_min_or_max_across_objects(
 
 def _derive_metric_from_averages(
     broker_id: int, kind: Kind, derived: MetricDefinition, start_ms: int, end_ms: int, slots: Sequence[int] | None
-) -> list[tuple[int, float]]:
+) -> RankingValues:
     means = {
-        name: {
-            entry.slot: entry.value
-            for entry in stored_top(broker_id, kind, name, _EVERYTHING, start_ms, end_ms, by="mean", slots=slots)
-        }
+        name: read_stored_ranking_values(broker_id, kind, name, start_ms, end_ms, "mean", slots)
         for name in derived.needs
     }
-    common = sorted(next(iter(means.values())))
-    columns = {name: np.array([values.get(slot, math.nan) for slot in common]) for name, values in means.items()}
-    computed = _get_compute_function(derived)(columns)
-    return [(slot, float(value)) for slot, value in zip(common, computed.tolist(), strict=True)]
+    found, first = means[derived.needs[0]]
+    found = found[~np.isnan(first)]
+    return found, _get_compute_function(derived)({name: select_values(mean, found) for name, mean in means.items()})
 
 
 def _derive_metric_from_time_series(
@@ -311,18 +317,19 @@ def _derive_metric_from_time_series(
     end_ms: int,
     by: By,
     slots: Sequence[int] | None,
-) -> list[tuple[int, float]]:
+) -> RankingValues:
     if slots is None:
-        ranked = stored_top(broker_id, kind, derived.needs[0], _EVERYTHING, start_ms, end_ms, by="last")
-        slots = sorted(entry.slot for entry in ranked)
-    values: list[tuple[int, float]] = []
+        found, last = read_stored_ranking_values(broker_id, kind, derived.needs[0], start_ms, end_ms, "last", None)
+        slots = found[~np.isnan(last)].tolist()
+    slots = sorted(slots)
+    values: list[Values] = [np.empty(0)]
     for begin in range(0, len(slots), _CHUNK):
         part = read_metrics_by_object(
             broker_id, kind, slots[begin : begin + _CHUNK], [derived.name], start_ms, end_ms, points=_COMPARED
         )
         source = {"min": part.low, "max": part.high}.get(by, part.values)[derived.name]
-        values += zip(part.slots.tolist(), _aggregate_over_time(source, by).tolist(), strict=True)
-    return values
+        values.append(_aggregate_over_time(source, by))
+    return np.array(slots, np.uint32), np.concatenate(values)
 
 
 def _aggregate_over_time(values: Values, by: By) -> Values:

@@ -9,6 +9,8 @@ from typing import Literal
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.series.codec import Table
+from brokers.series.current import get_metric_values_for_objects
 from brokers.series.history import History, compute_lookback_ms, open_history, retry_read_if_history_compacted
 from brokers.series.history_segment import ALL_FIELDS
 from brokers.series.metrics import RATES, Kind
@@ -16,6 +18,8 @@ from brokers.series.rates import Floats
 from brokers.series.samples import MetricSamples, aggregate_samples, compute_display_values
 
 By = Literal["mean", "max", "min", "last"]
+# Sorted object IDs, and the value that ranks each object.
+RankingValues = tuple[NDArray[np.uint32], Floats]
 # The sample fields that each ranking needs. A mean needs the bounds because it is clipped to them.
 _FIELDS: dict[By, frozenset[str]] = {
     "mean": ALL_FIELDS,
@@ -53,9 +57,26 @@ def find_top_objects(
     `by` chooses which value is compared: the mean, minimum, maximum or last value in the time range. If `slots` is
     given, only the objects with those IDs are ranked. Ties are ordered by ID, and objects without data are omitted.
     """
-    ranked, values = retry_read_if_history_compacted(
+    return select_highest(read_stored_ranking_values(broker_id, kind, metric, start_ms, end_ms, by, slots), n)
+
+
+def read_stored_ranking_values(
+    broker_id: int, kind: Kind, metric: str, start_ms: int, end_ms: int, by: By, slots: Sequence[int] | None
+) -> RankingValues:
+    found, values = retry_read_if_history_compacted(
         lambda: _load_ranking_values(broker_id, kind, metric, start_ms, end_ms, by, slots)
     )
+    order = np.argsort(found, kind="stable")
+    return found[order], values[order]
+
+
+def select_values(ranking: RankingValues, slots: NDArray[np.uint32]) -> Floats:
+    """Return the values of the objects in `slots`, with NaN for objects that the ranking lacks."""
+    return get_metric_values_for_objects(Table(ranking[0], {"value": ranking[1]}), slots, "value")
+
+
+def select_highest(ranking: RankingValues, n: int) -> list[RankedObject]:
+    ranked, values = ranking
     is_known = ~np.isnan(values)
     ranked, values = ranked[is_known], values[is_known]
     order = np.lexsort((ranked, -values))[: max(0, n)]

@@ -2,10 +2,12 @@
 
 - `s=ready:queue:1:%2F:orders` adds one series. The parts are the metric, object type, broker ID, vhost and name. Names
   are percent-encoded.
-- `top=10:ready:mean:queue:1:%2F` adds a ranking, here the 10 queues with the most ready messages on average.
+- `top=10:ready:mean:queue:1:%2F` adds a list, here the 10 queues with the most ready messages on average. The broker
+  can be `*`, the vhost is optional, and `:name=PATTERN` and `:team=ID` can follow.
 - `compare=day` or `compare=week` overlays the same period from yesterday or last week.
 - `range=…` or `from=…&to=…` sets the time range.
 - `step=…` requests a longer interval between points, in seconds.
+- `panel=…` identifies the dashboard panel that is being edited.
 
 The URL is untrusted input. Invalid parameters produce error messages, not exceptions.
 """
@@ -28,10 +30,13 @@ from dashboard.ids import parse_id
 Part = TypeVar("Part")
 MOST_SERIES = 10
 MOST_TOPS = 3
-LONGEST = 2_000
+LONGEST = 4_000
 COMPARES = {"day": ("yesterday", 1), "week": ("last week", 7)}
 BYS: dict[By, str] = {"mean": "average", "max": "maximum", "min": "minimum", "last": "last value"}
-RANKED = (Kind.QUEUE, Kind.EXCHANGE, Kind.VHOST, Kind.NODE)
+RANKED = (Kind.QUEUE, Kind.EXCHANGE, Kind.VHOST, Kind.NODE, Kind.BROKER)
+LONGEST_PATTERN = 255
+ALL_BROKERS = "*"
+_LONGEST_PANEL = 40
 _WITH_VHOST = frozenset({Kind.QUEUE, Kind.EXCHANGE})
 
 
@@ -64,23 +69,28 @@ class ChartSeries:
 
 @dataclass(frozen=True, slots=True)
 class TopRanking:
-    """A ranking of objects by a metric, such as the ten longest queues.
+    """A list of the objects that match a vhost, a name pattern and a team, limited to the `number` highest.
 
-    If `vhost` is None, the ranking covers all vhosts that the user can access.
+    If `broker_id` or `vhost` is None, the list covers all that the viewer can access. `team` is a team's ID.
     """
 
     number: int
     measure: str
     by: By
     kind: Kind
-    broker_id: int
+    broker_id: int | None
     vhost: str | None = None
+    pattern: str = ""
+    team: int | None = None
 
     @property
     def url_param_value(self) -> str:
         """The value of the `top` URL parameter."""
-        parts = [str(self.number), self.measure, self.by, self.kind.value, str(self.broker_id)]
-        return ":".join(parts if self.vhost is None else [*parts, _percent_encode(self.vhost)])
+        parts = [str(self.number), self.measure, self.by, self.kind.value, str(self.broker_id or ALL_BROKERS)]
+        parts += [] if self.vhost is None else [_percent_encode(self.vhost)]
+        parts += [f"name={quote(self.pattern, safe='*')}"] if self.pattern else []
+        parts += [] if self.team is None else [f"team={self.team}"]
+        return ":".join(parts)
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +104,13 @@ class ChartUrl:
     window: Mapping[str, str] | None = None
     step_s: int = 0
     problems: tuple[str, ...] = ()
+    panel: str = ""
+
+    @property
+    def broker_ids(self) -> frozenset[int] | None:
+        """The IDs of the charted brokers, or None if a list covers all brokers."""
+        ids = [top.broker_id for top in self.tops] + [source.broker_id for source in self.sources]
+        return None if None in ids else frozenset(filter(None, ids))
 
     @property
     def window_params(self) -> dict[str, str]:
@@ -107,6 +124,7 @@ class ChartUrl:
         pairs += [("top", top.url_param_value) for top in self.tops]
         pairs += [("compare", self.compare)] if self.compare else []
         pairs += [("step", str(self.step_s))] if self.step_s else []
+        pairs += [("panel", self.panel)] if self.panel else []
         return pairs
 
     def query(self, window: Mapping[str, str] | None = None) -> str:
@@ -168,7 +186,10 @@ def parse_chart_url(params: Mapping[str, Sequence[str]], zone: dt.tzinfo = dt.UT
     window |= {
         name: normalize_timestamp(window[name], zone, latest=name == "to") for name in ("from", "to") if name in window
     }
-    return ChartUrl(tuple(sources[:MOST_SERIES]), tuple(tops[:MOST_TOPS]), compare, window, step, tuple(problems))
+    panel = _get_last_param_value(params, "panel")[:_LONGEST_PANEL]
+    return ChartUrl(
+        tuple(sources[:MOST_SERIES]), tuple(tops[:MOST_TOPS]), compare, window, step, tuple(problems), panel
+    )
 
 
 def parse_top_ranking_form(fields: Mapping[str, str]) -> tuple[TopRanking | None, str]:
@@ -236,6 +257,8 @@ def _parse_series(parts: list[str]) -> ChartSeries:
 
 
 def _parse_top_ranking(parts: list[str]) -> TopRanking:
+    filters = dict(part.split("=", 1) for part in parts[5:] if part.startswith(("name=", "team=")))
+    parts = parts[:5] + [part for part in parts[5:] if not part.startswith(("name=", "team="))]
     if len(parts) not in {5, 6}:
         raise ValueError("Invalid top list in the URL. The format is number:metric:by:kind:broker:vhost.")
     number, measure, by, kind_text, broker = parts[:5]
@@ -247,7 +270,21 @@ def _parse_top_ranking(parts: list[str]) -> TopRanking:
     if not (number.isascii() and number.isdigit() and len(number) <= 4 and 1 <= int(number) <= MOST_SERIES):
         raise ValueError(f"A top list must have 1 to {MOST_SERIES} series.")
     vhost = unquote(parts[5]) if len(parts) == 6 and kind in _WITH_VHOST else None
-    return TopRanking(int(number), measure, ranked_by, kind, _parse_broker_id(broker), vhost)
+    broker_id = None if broker == ALL_BROKERS else _parse_broker_id(broker)
+    pattern = unquote(filters.get("name", ""))
+    if len(pattern) > LONGEST_PATTERN:
+        raise ValueError(f"A name pattern can have at most {LONGEST_PATTERN} characters.")
+    team = _parse_team_id(filters["team"], kind) if "team" in filters else None
+    return TopRanking(int(number), measure, ranked_by, kind, broker_id, vhost, pattern, team)
+
+
+def _parse_team_id(text: str, kind: Kind) -> int:
+    if kind in {Kind.NODE, Kind.BROKER}:
+        raise ValueError(f"Teams don’t own {kind.value}s.")
+    team_id = parse_id(text)
+    if not team_id:
+        raise ValueError(f"There is no team “{_truncate(text)}”.")
+    return team_id
 
 
 def _parse_kind(text: str, possible: Sequence[Kind]) -> Kind:

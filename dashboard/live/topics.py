@@ -198,8 +198,8 @@ def _build_charts_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: 
     return build_live_update_for_chart(build_chart_page(rights, _parse_chart_params(params, zone), zone, now_ms))
 
 
-def _get_broker_ids_in_chart(params: Params) -> frozenset[int]:
-    return frozenset(source.broker_id for source in _parse_chart_params(params, dt.UTC).sources)
+def _get_broker_ids_in_chart(params: Params) -> frozenset[int] | None:
+    return _parse_chart_params(params, dt.UTC).broker_ids
 
 
 def _parse_chart_params(params: Params, zone: dt.tzinfo) -> ChartUrl:

@@ -18,6 +18,7 @@ from brokers import clock
 from dashboard import formats
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.rights import get_request_rights
+from dashboard.charts.chart_axes import KEY
 from dashboard.charts.chart_url import BYS, COMPARES, ChartUrl, parse_chart_url, parse_top_ranking_form
 from dashboard.charts.series_csv import generate_series_csv
 from dashboard.forms.chart_note import NoteForm
@@ -40,10 +41,10 @@ from dashboard.queries.charts.page import (
 from dashboard.queries.charts.series_list import (
     build_default_top_n_lists,
     build_series_rows,
+    format_top_n_title,
     list_suggested_charts,
     list_top_n_scope_choices,
 )
-from dashboard.queries.charts.top_lists import format_top_n_title
 from dashboard.queries.metrics.facts import list_broker_states
 
 
@@ -84,7 +85,7 @@ def charts_view(request: HttpRequest) -> HttpResponse:
         "shown": chart,
         "charts": build_charts_for_page(chart, timezone.get_current_timezone_name()),
         "rows": build_series_rows(chart),
-        "params": {"address": chart.url_params_with_top_n_expanded.query(chart.window.query)},
+        "params": {"address": address.query(chart.window.query)},
         "rights": rights,
         "may_create_rules": may_create_rules(rights),
         "brokers": list(facts.values()),
@@ -141,7 +142,13 @@ def export_chart_csv(request: HttpRequest) -> HttpResponse:
 
 def _load_chart_page(request: HttpRequest) -> ChartPage:
     return build_chart_page(
-        get_request_rights(request), _parse_chart_query(request), timezone.get_current_timezone(), clock.now_ms()
+        get_request_rights(request),
+        _parse_chart_query(request),
+        timezone.get_current_timezone(),
+        clock.now_ms(),
+        key=request.GET.get("key", KEY),
+        with_marks=False,
+        members=parse_chart_url({"s": request.GET.getlist("member")}).sources,
     )
 
 
@@ -167,7 +174,7 @@ def _list_top_n_titles_and_remove_urls(chart: ChartPage) -> list[tuple[str, str]
             build_chart_page_url(chart.address.without_top_ranking(top)),
         )
         for top in chart.address.tops
-        if (broker := brokers.get(top.broker_id)) is not None
+        if (broker := brokers.get(top.broker_id or 0)) is not None
     ]
 
 

@@ -44,7 +44,14 @@ def tops(draw: st.DrawFn) -> TopRanking:
     vhost = draw(st.none() | names) if kind in {Kind.QUEUE, Kind.EXCHANGE} else None
     measure = draw(st.sampled_from(sorted(get_chartable_metrics(kind))))
     return TopRanking(
-        draw(st.integers(1, MOST_SERIES)), measure, draw(st.sampled_from(sorted(BYS))), kind, draw(ids), vhost
+        draw(st.integers(1, MOST_SERIES)),
+        measure,
+        draw(st.sampled_from(sorted(BYS))),
+        kind,
+        draw(st.none() | ids),
+        vhost,
+        draw(names),
+        draw(st.none() | ids) if kind is Kind.QUEUE else None,
     )
 
 
@@ -89,7 +96,9 @@ def test_parser_handles_arbitrary_parameters(params: dict[str, list[str]]) -> No
         ({"top": ["11:ready:mean:queue:1"]}, "1 to 10 series"),
         ({"top": ["000500000:ready:mean:queue:1"]}, "1 to 10 series"),
         ({"top": ["5:ready:median:queue:1"]}, "ranked by"),
-        ({"top": ["5:ready:mean:broker:1"]}, "Unknown kind “broker”"),
+        ({"top": ["5:ready:mean:broker:1:team=1"]}, "Teams don’t own brokers"),
+        ({"top": ["5:ready:mean:queue:*:team=x"]}, "There is no team “x”"),
+        ({"top": [f"5:ready:mean:queue:*:name={'x' * 256}"]}, "at most 255 characters"),
         ({"compare": ["year"]}, "compare with yesterday or last week"),
         ({"step": ["-1"]}, "whole number of seconds"),
     ],

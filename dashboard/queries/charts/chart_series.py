@@ -10,7 +10,7 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
 from dashboard.charts.chart_axes import ChartLine
 from dashboard.charts.chart_metrics import get_chartable_metrics
-from dashboard.charts.chart_url import ChartSeries, TopRanking
+from dashboard.charts.chart_url import ChartSeries
 from dashboard.formats import format_display_name
 from dashboard.queries.charts.series import ChartTarget
 from dashboard.queries.metrics.facts import VisibleBrokerState
@@ -28,8 +28,8 @@ class ReadableSeries:
     broker: str
     # The object's display name, such as `orders`, `queue orders` or `shop, sum over 3 vhosts`.
     of: str
-    # The top list that produced the series, or None if the series was added individually.
-    top: TopRanking | None = None
+    # Whether the series is a member of a list, and was not added individually.
+    is_listed: bool = False
 
     @property
     def location(self) -> str:
@@ -39,20 +39,24 @@ class ReadableSeries:
 
 
 def resolve_requested_series(
-    rights: Rights, facts: Mapping[int, VisibleBrokerState], sources: Sequence[tuple[ChartSeries, TopRanking | None]]
+    rights: Rights,
+    facts: Mapping[int, VisibleBrokerState],
+    sources: Sequence[ChartSeries],
+    listed: Mapping[ChartSeries, int | None],
 ) -> tuple[list[ReadableSeries], list[str]]:
     """Look up the requested chart series, and return the accessible ones and a list of error messages.
 
     An object that the user may not see gets the same error message as one that doesn't exist, so that its existence
-    isn't revealed.
+    isn't revealed. `listed` holds the members of the chart's lists, with their object IDs if known.
     """
-    slots = _load_object_ids(source for source, _ in sources)
+    slots = _load_object_ids([*sources, *(source for source, slot in listed.items() if slot is None)])
+    slots |= {_get_object_lookup_key(source): slot for source, slot in listed.items() if slot is not None}
     readable: list[ReadableSeries] = []
     problems: list[str] = []
-    for source, top in sources:
+    for source in dict.fromkeys((*sources, *listed)):
         broker = facts.get(source.broker_id)
         if broker is None:
-            problems.append(f"Broker {source.broker_id} does not exist, or you don’t have access to it.")
+            problems.append(describe_missing_broker(source.broker_id))
         elif source.kind is Kind.BROKER:
             _append_broker_series_or_error(broker, source, readable, problems)
         else:
@@ -65,8 +69,13 @@ def resolve_requested_series(
                 )
                 continue
             subject = ChartTarget(broker.id, source.kind, (slot,), (source.measure,))
-            readable.append(ReadableSeries(source, subject, broker.name, get_object_name(source, broker.name), top))
+            readable.append(ReadableSeries(source, subject, broker.name, get_object_name(source, broker.name)))
+    readable = [series if series.source in sources else replace(series, is_listed=True) for series in readable]
     return _add_object_type_to_ambiguous_names(readable), list(dict.fromkeys(problems))
+
+
+def describe_missing_broker(broker_id: int) -> str:
+    return f"Broker {broker_id} does not exist, or you don’t have access to it."
 
 
 def _add_object_type_to_ambiguous_names(readable: Sequence[ReadableSeries]) -> list[ReadableSeries]:
@@ -88,23 +97,32 @@ def get_object_name(source: ChartSeries, broker: str) -> str:
 
 
 def build_chart_lines(readable: Sequence[ReadableSeries]) -> list[ChartLine]:
-    """Return a chart line for each series.
-
-    A line's name includes its vhost only if the chart covers several vhosts, and its broker only if the chart covers
-    several brokers.
-    """
-    brokers = len({series.source.broker_id for series in readable}) > 1
-    vhosts = len({(series.source.broker_id, series.source.vhost) for series in readable if series.source.vhost}) > 1
+    """Return a chart line for each series. A name has only the parts that are needed to tell the lines apart."""
+    has_many_metrics = len({series.source.measure for series in readable}) > 1
+    has_one_object = len({_get_object_lookup_key(series.source) for series in readable}) == 1
     lines = []
     for number, series in enumerate(readable):
-        measure = get_chartable_metrics(series.subject.kind)[series.source.measure]
-        parts = [measure.word, series.of]
-        if vhosts and series.source.kind in {Kind.QUEUE, Kind.EXCHANGE}:
-            parts.append(format_display_name(series.source.vhost))
-        if brokers and series.source.kind is not Kind.BROKER:
+        source = series.source
+        measure = get_chartable_metrics(series.subject.kind)[source.measure]
+        parts = [measure.word] if has_many_metrics else []
+        if series.is_listed or not (has_many_metrics and has_one_object):
+            parts.append(series.of)
+        namesakes = [other.source for other in readable if other.of == series.of]
+        if any(other.vhost != source.vhost for other in namesakes):
+            parts.append(format_display_name(source.vhost))
+        if any(other.broker_id != source.broker_id for other in namesakes):
             parts.append(series.broker)
-        lines.append(ChartLine(f"s{number}", " · ".join(parts), measure))
+        lines.append(ChartLine(_get_line_key(series, number), " · ".join(parts), measure))
     return lines
+
+
+def _get_line_key(series: ReadableSeries, position: int) -> str:
+    """Key a list's member by its object, because its position can change between a page and its live update."""
+    if not series.is_listed:
+        return f"s{position}"
+    source = series.source
+    slot = 0 if source.kind is Kind.BROKER else series.subject.slots[0]
+    return f"{source.kind.value}-{source.broker_id}-{slot}-{source.measure}"
 
 
 def _append_broker_series_or_error(

@@ -1,11 +1,14 @@
-"""Builds the Charts page, which plots any metrics of any objects on one chart."""
+"""Builds the chart that a URL describes, for the Charts page or a dashboard panel."""
 
 from __future__ import annotations
 
 import datetime as dt
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import zip_longest
+from urllib.parse import urlencode
 
+import msgspec
 import numpy as np
 from django.urls import reverse
 from numpy.typing import NDArray
@@ -15,16 +18,22 @@ from dashboard.accounts.rights import Rights
 from dashboard.cells import ChartPoints, View, hash_static_content
 from dashboard.charts.chart_axes import KEY, ChartLine, build_chart_definition, describe_omitted_series
 from dashboard.charts.chart_metrics import NEVER
-from dashboard.charts.chart_url import COMPARES, MOST_SERIES, ChartSeries, ChartUrl, TopRanking
+from dashboard.charts.chart_url import COMPARES, MOST_SERIES, ChartSeries, ChartUrl
 from dashboard.charts.figures import ChartDefinition
 from dashboard.charts.grid import align_to_grid, build_time_grid, get_length_without_trailing_nans
 from dashboard.charts.points import describe_resolution, get_min_max_band, to_json_values
 from dashboard.charts.series_csv import Column
 from dashboard.charts.window import MAX_POINTS, Window, parse_window, shift_window
 from dashboard.queries.charts.cards import ChartCard, Charts, serialize_points
-from dashboard.queries.charts.chart_series import ReadableSeries, build_chart_lines, resolve_requested_series
+from dashboard.queries.charts.chart_series import (
+    ReadableSeries,
+    build_chart_lines,
+    describe_missing_broker,
+    resolve_requested_series,
+)
+from dashboard.queries.charts.labels import add_legend_details, format_chart_title
 from dashboard.queries.charts.series import is_series_cheap_to_read, read_many_series
-from dashboard.queries.charts.top_lists import find_top_n_series
+from dashboard.queries.charts.top_lists import ListMembers, find_list_members
 from dashboard.queries.charts.window_start import get_earliest_chart_time_ms
 from dashboard.queries.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.queries.timeline import Event, TimelineTarget, list_chart_markers
@@ -50,14 +59,33 @@ class ChartPage:
     brokers: tuple[VisibleBrokerState, ...]
     problems: tuple[str, ...]
     marks: tuple[Event, ...] = ()
+    lists: tuple[ListMembers, ...] = ()
 
     @property
     def url_params_with_top_n_expanded(self) -> ChartUrl:
-        """The chart's URL parameters, with each top-N ranking replaced by an explicit list of its objects.
+        """The chart's URL parameters, with each list replaced by its current members, for permalinks and exports."""
+        return replace(self.address, sources=tuple(series.source for series in self.series), tops=(), panel="")
 
-        This keeps the chart showing the same objects while the page is open, even if the ranking changes.
-        """
-        return replace(self.address, sources=tuple(series.source for series in self.series), tops=())
+    @property
+    def count_note(self) -> str:
+        """A note such as `10 of 37 queues` if more objects match than are shown, or else ""."""
+        return ", ".join(dict.fromkeys(members.count_text for members in self.lists if members.is_truncated))
+
+    @property
+    def empty_note(self) -> str:
+        """Why the chart's lists have no members, or "" if the chart has a series."""
+        if self.series or not self.lists:
+            return ""
+        kinds = " or ".join(dict.fromkeys(f"{members.top.kind.value}s" for members in self.lists))
+        if self.window.is_rolling:
+            return f"No {kinds} match. New matches appear automatically."
+        return f"No matching {kinds} have data in this time range."
+
+    @property
+    def timeline_targets(self) -> list[TimelineTarget]:
+        """The objects whose events are marked on the chart."""
+        sources = sorted((series.source for series in self.series), key=repr)
+        return [TimelineTarget(source.broker_id, source.vhost, source.kind, source.name) for source in sources]
 
     @property
     def line_and_series_pairs(self) -> list[tuple[ChartLine, ReadableSeries]]:
@@ -69,46 +97,64 @@ class ChartPage:
     def content_hash(self) -> str:
         """A hash of the page's content, excluding the data points. If the hash changes, the page is rendered again."""
         brokers = [(facts.id, facts.condition, facts.reason_sentence) for facts in self.brokers]
-        return hash_static_content([series.source for series in self.series], self.problems, self.marks, brokers)
+        # Sorted, because members that only swap ranks need no new page.
+        lines = sorted((line.key, line.name) for line in self.lines)
+        return hash_static_content(lines, self.count_note, self.problems, self.marks, brokers)
 
 
-def build_chart_page(rights: Rights, address: ChartUrl, zone: dt.tzinfo, now_ms: int) -> ChartPage:
-    sources: list[tuple[ChartSeries, TopRanking | None]] = [(source, None) for source in address.sources]
-    ids = {source.broker_id for source, _ in sources} | {top.broker_id for top in address.tops}
-    facts = {broker.id: broker for broker in list_broker_states(rights, now_ms, ids)} if ids else {}
+def build_chart_page(
+    rights: Rights,
+    address: ChartUrl,
+    zone: dt.tzinfo,
+    now_ms: int,
+    *,
+    key: str = KEY,
+    title: str = "",
+    with_marks: bool = True,
+    members: Sequence[ChartSeries] = (),
+    brokers: Sequence[VisibleBrokerState] | None = None,
+) -> ChartPage:
+    """Resolve a chart's series and lists for one viewer. Pass a saved chart through `restrict_chart_url` first.
+
+    - `key`: identifies the chart on its page.
+    - `members`: list members that an earlier call chose.
+    - `brokers`: the result of `list_broker_states`, if the caller has it.
+    """
+    ids = replace(address, sources=(*address.sources, *members)).broker_ids
+    brokers = list_broker_states(rights, now_ms, ids) if brokers is None else brokers
+    facts = {broker.id: broker for broker in brokers if ids is None or broker.id in ids}
     cadence_ms = max((int(broker.cadence_s * 1000) for broker in facts.values()), default=_CADENCE_MS)
     oldest = min(
         (at for broker_id in facts if (at := get_earliest_chart_time_ms(broker_id)) is not None),
         default=None,
     )
     window = parse_window(address.window_params, now_ms, oldest, max(cadence_ms, address.step_s * 1000))
-    top_problems = []
-    for top in address.tops:
-        ranked, problem = find_top_n_series(rights, facts, top, window)
-        top_problems.append(problem)
-        listed = {source for source, _ in sources}
-        sources += [(source, top) for source in ranked if source not in listed]
-    if len(sources) > MOST_SERIES:
-        top_problems.append(
-            f"A chart can have at most {MOST_SERIES} series. The last {len(sources) - MOST_SERIES} are not shown."
-        )
-    readable, problems = resolve_requested_series(rights, facts, sources[:MOST_SERIES])
+    lists = _fit_lists([find_list_members(rights, facts, top, window) for top in address.tops], address.sources)
+    listed = dict.fromkeys(members) | {source: slot for one in lists for source, slot in one.slots.items()}
+    readable, problems = resolve_requested_series(rights, facts, address.sources, listed)
     lines = build_chart_lines(readable)
     shift_ms = compute_comparison_offset_ms(address.compare, window.end_ms, zone) if address.compare else 0
     figure = build_chart_definition(lines, then=COMPARES[address.compare][0] if address.compare else "")
-    charted = [
-        TimelineTarget(one.broker_id, one.vhost, one.kind, one.name) for one in (series.source for series in readable)
-    ]
-    past_ms = None if window.is_rolling else window.end_ms
+    by_key = {line.key: series for line, series in zip(lines, readable, strict=True)}
+    figure = msgspec.structs.replace(
+        figure,
+        key=key,
+        title=title or format_chart_title(readable, address.tops),
+        traces=tuple(add_legend_details(trace, by_key[trace.metric], facts) for trace in figure.traces),
+    )
     sentences = (
         *address.problems,
         window.problem,
         _build_step_too_small_warning(address, window),
-        *top_problems,
+        *(
+            describe_missing_broker(broker_id)
+            for top in address.tops
+            if (broker_id := top.broker_id) and broker_id not in facts
+        ),
         *problems,
         describe_omitted_series(lines),
     )
-    return ChartPage(
+    chart = ChartPage(
         address=address,
         series=tuple(readable),
         lines=tuple(lines),
@@ -117,8 +163,21 @@ def build_chart_page(rights: Rights, address: ChartUrl, zone: dt.tzinfo, now_ms:
         shift_ms=shift_ms,
         cadence_ms=cadence_ms,
         brokers=tuple(facts.values()),
-        problems=tuple(sentence for sentence in sentences if sentence),
-        marks=list_chart_markers(rights, charted, past_ms),
+        problems=tuple(dict.fromkeys(filter(None, sentences))),
+        lists=lists,
+    )
+    if not with_marks:
+        return chart
+    past_ms = None if window.is_rolling else window.end_ms
+    return replace(chart, marks=list_chart_markers(rights, chart.timeline_targets, past_ms))
+
+
+def _fit_lists(lists: Sequence[ListMembers], sources: Sequence[ChartSeries]) -> tuple[ListMembers, ...]:
+    """Shorten the lists evenly, so that they fit on one chart with its individual series."""
+    by_rank = (source for row in zip_longest(*(one.slots for one in lists)) for source in row if source)
+    shown = set(list(dict.fromkeys((*sources, *by_rank)))[:MOST_SERIES])
+    return tuple(
+        replace(one, slots={source: slot for source, slot in one.slots.items() if source in shown}) for one in lists
     )
 
 
@@ -177,8 +236,8 @@ def read_chart_points(chart: ChartPage) -> Points:
     return Points(points, window.step_ms, resolution_ms)
 
 
-def build_charts_for_page(chart: ChartPage, zone: str) -> Charts:
-    """Build the chart card for the Charts page.
+def build_chart_card(chart: ChartPage, zone: str, *, defer_points: bool = False) -> ChartCard:
+    """Build the chart's card.
 
     The data points are included if they are quick to read. Otherwise, the browser fetches them separately.
     """
@@ -187,22 +246,33 @@ def build_charts_for_page(chart: ChartPage, zone: str) -> Charts:
         all(is_series_cheap_to_read(series.subject, window) for _, series in chart.line_and_series_pairs)
         and not chart.shift_ms
     )
-    points_url = f"{reverse('pages:charts_points')}?{chart.url_params_with_top_n_expanded.query({})}"
-    points = read_chart_points(chart) if cheap else None
-    card = ChartCard(
+    points = read_chart_points(chart) if cheap and not defer_points else None
+    return ChartCard(
         figure=chart.figure,
-        label=f"Chart of {', '.join(line.name for line, _ in chart.line_and_series_pairs)}",
+        label=f"{chart.figure.title}: {', '.join(line.name for line, _ in chart.line_and_series_pairs)}",
         points=points.points if points else None,
         window=replace(window, step_ms=points.step_ms) if points else window,
-        points_url=points_url,
+        points_url=_build_points_url(chart),
         zone=zone,
         cadence_ms=chart.cadence_ms,
         says=_describe_resolution(chart, points) if points else "",
+        explore_url=build_chart_page_url(replace(chart.address, panel=""), window.query),
     )
+
+
+def _build_points_url(chart: ChartPage) -> str:
+    """Return the URL of the chart's points. It names the lists' members, so that it returns the lines on the page."""
+    series = [("member" if one.is_listed else "s", one.source.url_param_value) for one in chart.series]
+    options = replace(chart.address, sources=(), tops=(), panel="").params
+    return f"{reverse('pages:charts_points')}?{urlencode([*series, *options, ('key', chart.figure.key)])}"
+
+
+def build_charts_for_page(chart: ChartPage, zone: str) -> Charts:
+    card = build_chart_card(chart, zone)
     return Charts(
         cards={KEY: card},
-        window=window,
-        points_url=points_url,
+        window=chart.window,
+        points_url=card.points_url,
         ranked=bool(chart.address.tops),
         marks=chart.marks,
     )
@@ -211,7 +281,9 @@ def build_charts_for_page(chart: ChartPage, zone: str) -> Charts:
 def build_points_response(chart: ChartPage) -> dict[str, object]:
     """Return the chart's points as JSON data."""
     points = read_chart_points(chart)
-    return serialize_points(chart.window, points.step_ms, _describe_resolution(chart, points), {KEY: points.points})
+    return serialize_points(
+        chart.window, points.step_ms, _describe_resolution(chart, points), {chart.figure.key: points.points}
+    )
 
 
 def read_columns_for_export(chart: ChartPage) -> list[Column]:
@@ -244,8 +316,13 @@ def _format_column_name(series: ReadableSeries) -> str:
 def build_live_update_for_chart(chart: ChartPage) -> View:
     """Return the data for a chart's live update. It has no points if the chart shows a fixed time window."""
     at_ms = max((facts.at_ms or 0 for facts in chart.brokers), default=0)
-    charts = {KEY: read_chart_points(chart).points} if chart.window.is_rolling and chart.figure.traces else {}
-    return View(cells={}, charts=charts, at_ms=at_ms, shape=chart.content_hash)
+    return View(cells={}, charts=read_live_points(chart), at_ms=at_ms, shape=chart.content_hash)
+
+
+def read_live_points(chart: ChartPage) -> dict[str, ChartPoints]:
+    """Return the chart's entry for `View.charts`. An empty chart or a fixed time window has none."""
+    is_live = chart.window.is_rolling and chart.figure.traces
+    return {chart.figure.key: read_chart_points(chart).points} if is_live else {}
 
 
 def build_chart_page_url(address: ChartUrl, window: Mapping[str, str] | None = None) -> str:

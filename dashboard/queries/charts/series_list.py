@@ -9,8 +9,10 @@ from urllib.parse import quote
 from django.urls import reverse
 
 from brokers.series.metrics import Kind
-from dashboard.charts.chart_metrics import NEVER
-from dashboard.charts.chart_url import MOST_SERIES, MOST_TOPS, ChartSeries, ChartUrl, TopRanking
+from dashboard import formats
+from dashboard.charts.chart_metrics import NEVER, get_chartable_metrics
+from dashboard.charts.chart_url import BYS, MOST_SERIES, MOST_TOPS, ChartSeries, ChartUrl, TopRanking
+from dashboard.charts.window import Window, get_range
 from dashboard.formats import format_display_name
 from dashboard.queries.charts.chart_series import ReadableSeries
 from dashboard.queries.charts.page import ChartPage, build_chart_page_url
@@ -70,7 +72,7 @@ def build_series_rows(chart: ChartPage) -> list[SeriesRow]:
             )
             or (_NEVER if line.measure.missing == NEVER else _NOTHING),
             url=get_object_url(series),
-            less_url="" if series.top else build_chart_page_url(chart.address.without_series(series.source)),
+            less_url="" if series.is_listed else build_chart_page_url(chart.address.without_series(series.source)),
         )
         for line, series in zip(chart.lines, chart.series, strict=True)
     ]
@@ -131,3 +133,18 @@ def list_top_n_scope_choices(brokers: Sequence[VisibleBrokerState]) -> list[tupl
             ]
         groups.append((broker.name, places))
     return groups
+
+
+def format_top_n_title(top_list: TopRanking, broker: str, window: Window, *, sees_all_vhosts: bool = True) -> str:
+    """Return a title such as `Top 10 queues in shop on eu by Ready (average over 1 h)`."""
+    kind = top_list.kind.value if top_list.number == 1 else f"{top_list.kind.value}s"
+    of = f"in {format_display_name(top_list.vhost)} on {broker}" if top_list.vhost is not None else f"on {broker}"
+    if not sees_all_vhosts and top_list.vhost is None:
+        kind = f"{kind} that you can see"
+    word = get_chartable_metrics(top_list.kind)[top_list.measure].word
+    span = (
+        get_range(window.range)[0]
+        if window.range
+        else formats.format_duration((window.end_ms - window.start_ms) / 1000)
+    )
+    return f"Top {top_list.number} {kind} {of} by {word} ({BYS[top_list.by]} over {span})"

@@ -1,94 +1,104 @@
-"""Finds the objects with the highest values of a metric, for top-N charts."""
+"""Chooses the members of a chart's list: all matching objects, or the highest-ranked if too many match."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 
-from brokers.metrics.read import rank_objects_by_metric
-from brokers.registry.models import BrokerObject
+import numpy as np
+from numpy.typing import NDArray
+
+from brokers.metrics.current_values import get_metric_column
+from brokers.metrics.rolling_ranking import get_ranking_values, split_rolling_range
+from brokers.registry.slots import KnownObject
 from brokers.series.metrics import Kind
-from dashboard import formats
+from brokers.series.top import select_values
 from dashboard.accounts.rights import Rights
-from dashboard.charts.chart_metrics import get_chartable_metrics
-from dashboard.charts.chart_url import BYS, ChartSeries, TopRanking
+from dashboard.charts.chart_url import ChartSeries, TopRanking
 from dashboard.charts.window import Window, get_range
-from dashboard.formats import format_display_name
+from dashboard.queries.charts.list_candidates import Candidates, find_candidates
 from dashboard.queries.metrics.facts import VisibleBrokerState
 
 
-def find_top_n_series(
-    rights: Rights, facts: Mapping[int, VisibleBrokerState], top_list: TopRanking, window: Window
-) -> tuple[list[ChartSeries], str]:
-    """Return the series for a top-N chart, highest first, and an error message.
+@dataclass(frozen=True, slots=True)
+class ListMembers:
+    """A list's series with their object IDs, highest first, and the number of objects that match."""
 
-    The error message is empty unless no objects could be ranked.
+    top: TopRanking
+    slots: Mapping[ChartSeries, int]
+    match_count: int
+
+    @property
+    def is_truncated(self) -> bool:
+        return len(self.slots) < self.match_count
+
+    @property
+    def count_text(self) -> str:
+        """A count such as `3 queues` or `10 of 37 queues`."""
+        matches = f"{self.match_count:,} {self.top.kind.value}{'' if self.match_count == 1 else 's'}"
+        return f"{len(self.slots)} of {matches}" if self.is_truncated else matches
+
+
+def find_list_members(
+    rights: Rights, facts: Mapping[int, VisibleBrokerState], top: TopRanking, window: Window
+) -> ListMembers:
+    """Return a list's members.
+
+    In a rolling window, these are objects that exist now. In a fixed window, they are objects that have data in it.
     """
-    broker = facts.get(top_list.broker_id)
-    if broker is None:
-        return [], f"Broker {top_list.broker_id} does not exist, or you don’t have access to it."
-    slots = _list_visible_object_ids(rights, broker, top_list)
-    # To rank a whole broker, pass no slots, because there could be 100,000 of them.
-    everything = broker.sees_all_vhosts and top_list.vhost is None
-    if not everything and not slots:
-        where = f" in vhost “{format_display_name(top_list.vhost)}”" if top_list.vhost is not None else ""
-        return [], f"{broker.name} has no {top_list.kind.value}s{where} that you have access to."
-    ranked = rank_objects_by_metric(
-        broker.id,
-        top_list.kind,
-        top_list.measure,
-        top_list.number,
-        window.start_ms,
-        window.end_ms,
-        by=top_list.by,
-        slots=None if everything else slots,
-    )
-    if not ranked:
-        name = format_top_n_title(top_list, broker.name, window, sees_all_vhosts=broker.sees_all_vhosts)
-        return [], f"{name}: no data for this time range."
-    rows = BrokerObject.objects.filter(
-        broker_id=broker.id, kind=top_list.kind.value, slot__in=[entry.slot for entry in ranked]
-    )
-    named = {slot: (vhost, name) for slot, vhost, name in rows.values_list("slot", "vhost", "name")}
-    sources = []
-    for entry in ranked:
-        if entry.slot in named:
-            vhost, name = named[entry.slot]
-            if top_list.kind is Kind.VHOST:
-                vhost, name = name, ""
-            sources.append(ChartSeries(top_list.measure, top_list.kind, broker.id, vhost, name))
-    return sources, ""
+    by_broker = [
+        find_candidates(rights, broker, top, None if window.is_rolling else window.start_ms)
+        for broker in facts.values()
+        if top.broker_id in {None, broker.id}
+    ]
+    all_fit = window.is_rolling and sum(len(candidates.slots) for candidates in by_broker) <= top.number
+    leaders: list[tuple[float, ChartSeries, int]] = []
+    match_count = 0
+    for candidates in by_broker:
+        if not len(candidates.slots):
+            continue
+        slots, scores = candidates.slots, _score_candidates(candidates, top, None if all_fit else window)
+        if not window.is_rolling:
+            slots, scores = slots[~np.isnan(scores)], scores[~np.isnan(scores)]
+        match_count += len(slots)
+        scores = np.where(np.isnan(scores), -np.inf, scores)
+        # In a tie, the older object wins, so that idle queues don't take turns.
+        for row in np.argsort(-scores, kind="stable")[: top.number].tolist():
+            member = candidates.get_object(int(slots[row]))
+            leaders.append((float(scores[row]), _build_series(top, candidates.broker.id, member), member.slot))
+    leaders.sort(key=lambda leader: -leader[0])
+    return ListMembers(top, {series: slot for _, series, slot in leaders[: top.number]}, match_count)
 
 
-def format_top_n_title(top_list: TopRanking, broker: str, window: Window, *, sees_all_vhosts: bool = True) -> str:
-    """Return a title such as `Top 10 queues in shop on eu by Ready (average over 1 h)`."""
-    kind = top_list.kind.value if top_list.number == 1 else f"{top_list.kind.value}s"
-    of = f"in {format_display_name(top_list.vhost)} on {broker}" if top_list.vhost is not None else f"on {broker}"
-    if not sees_all_vhosts and top_list.vhost is None:
-        kind = f"{kind} that you can see"
-    word = get_chartable_metrics(top_list.kind)[top_list.measure].word
-    span = (
-        get_range(window.range)[0]
-        if window.range
-        else formats.format_duration((window.end_ms - window.start_ms) / 1000)
-    )
-    return f"Top {top_list.number} {kind} {of} by {word} ({BYS[top_list.by]} over {span})"
+def _score_candidates(candidates: Candidates, top: TopRanking, window: Window | None) -> NDArray[np.float64]:
+    broker = candidates.broker
+    if top.kind is Kind.BROKER and not broker.sees_all_vhosts:
+        # The broker's own total would reveal activity in hidden vhosts.
+        scores = _score_objects(broker, Kind.VHOST, broker.vhost_slots, top, window)
+        return np.array([np.nan if np.isnan(scores).all() else np.nansum(scores)])
+    return _score_objects(broker, top.kind, candidates.slots, top, window)
 
 
-def _list_visible_object_ids(rights: Rights, broker: VisibleBrokerState, top_list: TopRanking) -> list[int]:
-    """Return the IDs of the objects that a top-N chart may rank for this user.
+def _score_objects(
+    broker: VisibleBrokerState, kind: Kind, slots: NDArray[np.uint32], top: TopRanking, window: Window | None
+) -> NDArray[np.float64]:
+    """Return the values to rank by. Without a window, and for objects too new to be ranked, use the current value."""
+    snapshot = broker.snapshot
+    if window is not None and not window.is_rolling:
+        # A cached period must not gain polls later.
+        end_ms = max(window.start_ms, min(window.end_ms, broker.at_ms or window.end_ms))
+        return get_ranking_values(broker.id, kind, top.measure, top.by, [(window.start_ms, end_ms)], slots)
+    if snapshot is None:
+        return np.full(len(slots), np.nan)
+    current = select_values((snapshot.table(kind).slots, get_metric_column(snapshot, kind, top.measure)), slots)
+    if window is None:
+        return current
+    # The range `all` grows constantly. Rounding it up keeps its periods cached.
+    span_ms = get_range(window.range)[1] or 1 << window.span_ms.bit_length()
+    past = get_ranking_values(broker.id, kind, top.measure, top.by, split_rolling_range(span_ms, snapshot.at_ms), slots)
+    return np.where(np.isnan(past), current, past)
 
-    In two cases, the IDs aren't needed and an empty list is returned:
 
-    - The chart ranks a whole broker, and the user can see all of it.
-    - The chart ranks nodes. A user can see either all nodes or none.
-    """
-    if top_list.kind is Kind.NODE or (broker.sees_all_vhosts and top_list.vhost is None):
-        return []
-    rows = BrokerObject.objects.filter(broker_id=broker.id, kind=top_list.kind.value)
-    sees = rights.build_vhost_predicate_for_role(broker.id)
-    if top_list.kind is Kind.VHOST:
-        return [slot for slot, name in rows.values_list("slot", "name") if sees(name)]
-    if top_list.vhost is not None:
-        rows = rows.filter(vhost=top_list.vhost) if sees(top_list.vhost) else rows.none()
-        return list(rows.values_list("slot", flat=True))
-    return [slot for slot, vhost in rows.values_list("slot", "vhost") if sees(vhost)]
+def _build_series(top: TopRanking, broker_id: int, member: KnownObject) -> ChartSeries:
+    vhost, name = {Kind.BROKER: ("", ""), Kind.VHOST: (member.name, "")}.get(top.kind, (member.vhost, member.name))
+    return ChartSeries(top.measure, top.kind, broker_id, vhost, name)
