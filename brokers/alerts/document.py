@@ -34,7 +34,7 @@ STATES = tuple(state.name.lower() for state in ConsumerState)
 STATE_MEASURE = "consumer_state"
 
 
-def _validate_single_line(text: str) -> str:
+def validate_single_line(text: str) -> str:
     if any(char in text for char in "\x00\r\n") or any("\ud800" <= char <= "\udfff" for char in text):
         raise ValueError("Remove line breaks and control characters.")
     return text
@@ -109,7 +109,7 @@ def _validate_delay(delay_ms: int) -> int:
     return delay_ms
 
 
-Line = Annotated[str, AfterValidator(_validate_single_line)]
+Line = Annotated[str, AfterValidator(validate_single_line)]
 Duration = Annotated[
     int,
     BeforeValidator(lambda value: round(parse_duration_seconds(value) * 1000)),
