@@ -141,11 +141,7 @@ def _validate_entries(text: str, nodes: Iterable[yaml.Node], schema: type[D], no
         except yaml.MarkedYAMLError as error:
             problems.append(f"Line {line}: {error.problem}.")
         except ValidationError as error:
-            lines = {str(key.value).strip().lower(): key.start_mark.line + 1 for key, _ in node.value}
-            problems += [
-                f"Line {lines.get(name, line)}: {name}: {sentence}" if name else f"Line {line}: {sentence}"
-                for name, sentence in get_field_errors(error).items()
-            ]
+            problems += _describe_entry_errors(node, error)
         except (ValueError, OverflowError) as error:  # an invalid date, such as 2024-13-45
             problems.append(f"Line {line}: Invalid value: {error}. Put quotes around text.")
         else:
@@ -157,13 +153,46 @@ def _validate_entries(text: str, nodes: Iterable[yaml.Node], schema: type[D], no
     return list(by_name.values())
 
 
+def _describe_entry_errors(node: yaml.MappingNode, error: ValidationError) -> list[str]:
+    """Return a message for each invalid value in an entry, with the value's own line."""
+    messages: dict[tuple[int, str], str] = {}
+    for detail in error.errors(include_url=False):
+        line = _find_line(node, detail["loc"])
+        field = f"{detail['loc'][0]}: {_describe_nested_field(detail['loc'][1:])}" if detail["loc"] else ""
+        messages.setdefault((line, field), f"Line {line}: {field}{_format_validation_error(detail)}")
+    return list(messages.values())
+
+
+def _find_line(node: yaml.Node, path: Sequence[int | str]) -> int:
+    """Return the line of a nested value, or of its closest parent if the value is missing."""
+    mark = node.start_mark
+    for step in path:
+        if isinstance(node, yaml.SequenceNode):
+            children = {str(index): (child, child) for index, child in enumerate(node.value)}
+        elif isinstance(node, yaml.MappingNode):
+            children = {str(key.value).strip().lower(): (key, child) for key, child in node.value}
+        else:
+            break
+        if str(step).lower() not in children:
+            break
+        start, node = children[str(step).lower()]
+        mark = start.start_mark
+    return mark.line + 1
+
+
+def _describe_nested_field(path: Sequence[int | str]) -> str:
+    """Return a prefix such as `Entry 2, series 1, metric: ` for a field inside a list, or else ""."""
+    if len(path) < 2 or not isinstance(path[0], int):
+        return ""
+    return "Entry" + "".join(f" {step + 1}" if isinstance(step, int) else f", {step}" for step in path) + ": "
+
+
 def get_field_errors(error: ValidationError) -> dict[str, str]:
     """Return an error message for each invalid field. Non-field errors use the empty key."""
     sentences: dict[str, str] = {}
     for detail in error.errors(include_url=False):
         name = str(detail["loc"][0]) if detail["loc"] else ""
-        entry = detail["loc"][1:]
-        where = f"Entry {entry[0] + 1}, {entry[1]}: " if len(entry) == 2 and isinstance(entry[0], int) else ""
+        where = _describe_nested_field(detail["loc"][1:])
         sentences.setdefault(name, f"{where}{_format_validation_error(detail)}")
     return sentences
 
