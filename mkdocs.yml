@@ -46,6 +46,7 @@ nav:
       - prometheus-rules.md
       - notifications.md
       - teams.md
+      - dashboards.md
       - probe.md
   - Operate:
       - dead-letters.md

@@ -38,6 +38,7 @@ COMMANDS: Final = {
         "replay": "replay dead-lettered messages",
         "rules": "export, apply or test alert rules",
         "teams": "export or apply teams and the queues they own",
+        "dashboards": "export or apply dashboards",
         "access": "check, audit and edit a broker's permissions",
     },
     "Users": {

@@ -151,6 +151,7 @@ INSTALLED_APPS = [
     "dashboard.audit_log",
     "dashboard.backup",
     "dashboard.confirmations",
+    "dashboard.dashboards",
     "dashboard.keys",
     "dashboard.second_factor",
     "dashboard.timeline",

@@ -56,6 +56,7 @@ from dashboard.api.auth import Person
 from dashboard.api.broker_names import allow_broker_name_in_url
 from dashboard.api.problems import ProblemError, build_error_response, install_error_handlers
 from dashboard.base_path import API_ROOT
+from dashboard.dashboards.api import router as dashboards_router
 
 app_name = "api"
 
@@ -112,6 +113,7 @@ def build_api() -> NinjaAPI:
         alert_channels.router,
         teams.router,
         team_files.router,
+        dashboards_router,
         openapi.build_openapi_router(ninja),
     )
     for router in routers:

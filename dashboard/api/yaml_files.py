@@ -1,4 +1,4 @@
-"""Reads a rules file or a teams file from a request body."""
+"""Reads a file of rules, teams or dashboards from a request body."""
 
 from __future__ import annotations
 

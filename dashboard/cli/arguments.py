@@ -181,6 +181,18 @@ def _add_teams_arguments(parser: ArgumentParser) -> None:
     apply.add_argument("--prune", action="store_true", help="delete teams that are not in the file")
 
 
+def _add_dashboards_arguments(parser: ArgumentParser) -> None:
+    verbs = parser.add_subparsers(dest="verb", required=True)
+    export = verbs.add_parser("export", help="write all shared dashboards to a file")
+    export.add_argument("file", nargs="?", default="-", help="the file to write (default: standard output)")
+    apply = verbs.add_parser("apply", help="add and update shared dashboards from a file")
+    apply.add_argument("file", help="the YAML file to read")
+    apply.add_argument("--dry-run", action="store_true", help="only print what would change")
+    apply.add_argument("--prune", action="store_true", help="delete dashboards that are not in the file")
+    for verb in (export, apply):
+        verb.add_argument("--private", action="store_true", help="use your private dashboards instead (remote only)")
+
+
 def _add_definitions_arguments(parser: ArgumentParser) -> None:
     verbs = parser.add_subparsers(dest="verb", required=True)
     export = verbs.add_parser("export", help="write a definitions file")
@@ -227,5 +239,6 @@ PARSERS: Final[dict[str, Callable[[ArgumentParser], None]]] = {
     "rules": _add_rules_arguments,
     "definitions": _add_definitions_arguments,
     "teams": _add_teams_arguments,
+    "dashboards": _add_dashboards_arguments,
     "access": add_access_arguments,
 }

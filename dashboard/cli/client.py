@@ -63,8 +63,8 @@ class Client:
     def get(self, path: str, **query: object) -> Json:
         return self._decode_json_response(self._send_request("GET", path, query))
 
-    def get_text(self, path: str, content_type: str) -> str:
-        response = self._send_request("GET", path, {})
+    def get_text(self, path: str, content_type: str, **params: Any) -> str:
+        response = self._send_request("GET", path, params)
         if not response.headers.get("Content-Type", "").startswith(content_type):
             raise self._build_unexpected_response_error(response)
         return response.content.decode()

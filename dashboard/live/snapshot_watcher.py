@@ -17,7 +17,7 @@ from typing import Protocol
 from weakref import WeakKeyDictionary
 
 from django.db import Error as DatabaseError
-from django.db.models import Max
+from django.db.models import Count, Max
 
 from brokers import by_broker, clock
 from brokers.alerts.models import Change
@@ -27,6 +27,7 @@ from brokers.jobs.models import LIVE, Job
 from brokers.registry.models import Broker, ObjectRevision
 from brokers.series.models import Snapshot
 from dashboard.accounts.rights import get_rights_epoch
+from dashboard.dashboards.models import Dashboard
 from dashboard.live.threads import run_in_thread
 
 logger = logging.getLogger(__name__)
@@ -36,8 +37,8 @@ INTERVAL_S = 0.25
 _FAILED_INTERVAL_S = 2.0
 # Recheck IDs below the highest one seen, because transactions can commit out of ID order.
 _LOOK_BACK = 64
-# Job and alert changes are reported under these pseudo broker IDs.
-JOBS, ALERTS = 0, -1
+# Job, alert and dashboard changes are reported under these pseudo broker IDs.
+JOBS, ALERTS, DASHBOARDS = 0, -1, -2
 # Potentially large columns that don't affect a broker's state.
 _LARGE = (
     *("sealed", "ca_pem", "client_cert_pem"),
@@ -60,12 +61,13 @@ class DatabaseState:
     epoch: int = 0
     jobs: Hashable = ()  # unfinished jobs and their progress
     alert_change: int = 0
+    dashboards: Hashable = ()
 
 
 def read_database_state(before: DatabaseState, now_ms: int) -> DatabaseState:
     """Read the IDs and versions that reveal whether anything in the database has changed.
 
-    This takes seven cheap queries, regardless of the number of brokers.
+    This takes eight cheap queries, regardless of the number of brokers.
     """
     since = before.highest or Snapshot.objects.aggregate(highest=Max("id"))["highest"] or 0
     newer = Snapshot.objects.filter(id__gt=since - _LOOK_BACK).order_by().values_list("broker_id")
@@ -89,6 +91,7 @@ def read_database_state(before: DatabaseState, now_ms: int) -> DatabaseState:
             Job.objects.filter(state__in=LIVE).order_by("id").values_list("id", "state", "asked", "claimed_until_ms")
         ),
         alert_change=Change.objects.aggregate(newest=Max("id"))["newest"] or 0,
+        dashboards=tuple(Dashboard.objects.aggregate(Max("changed_at"), Count("id")).values()),
     )
 
 
@@ -103,7 +106,7 @@ def _compute_broker_fingerprint(broker: Broker, revision: int, now_ms: int) -> H
 def find_changed_brokers(before: DatabaseState, after: DatabaseState) -> frozenset[int] | None:
     """Return the IDs of the brokers that changed, or None if all brokers may be affected.
 
-    The set also contains the sentinel value `JOBS` if a job changed, and `ALERTS` if an alert changed.
+    The set also contains the sentinel values `JOBS`, `ALERTS` and `DASHBOARDS` if one of those changed.
     """
     if after.event != before.event or before.brokers.keys() != after.brokers.keys():
         return None
@@ -114,6 +117,8 @@ def find_changed_brokers(before: DatabaseState, after: DatabaseState) -> frozens
     )
     if after.alert_change != before.alert_change:
         changed |= {ALERTS}
+    if after.dashboards != before.dashboards:
+        changed |= {DASHBOARDS}
     return changed if after.jobs == before.jobs else changed | {JOBS}
 
 

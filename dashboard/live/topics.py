@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Callable, Hashable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 from urllib.parse import parse_qs
 
@@ -25,6 +25,7 @@ from brokers.alerts.models import Change
 from dashboard.accounts.rights import Rights
 from dashboard.cells import View
 from dashboard.charts.chart_url import ChartUrl, parse_chart_url
+from dashboard.dashboards.page import build_live_dashboard_view
 from dashboard.ids import parse_id
 from dashboard.lists.page import build_list_page
 from dashboard.lists.registry import LISTS
@@ -209,6 +210,18 @@ def _parse_chart_params(params: Params, zone: dt.tzinfo) -> ChartUrl:
         raise SubscriptionRefused("The chart's URL is invalid. Reload the page.") from error
 
 
+def _build_dashboard_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
+    """Return the live data for all panels of the dashboard `params["dashboard"]`, in the page's time range."""
+    texts = {name: _get_text_param(params, name) for name in params}
+    # Other viewers share one result, which must not include what only the owner can see.
+    viewer_rights = rights if _is_dashboard_owner(params) else replace(rights, user_id=None)
+    return build_live_dashboard_view(viewer_rights, texts, zone, now_ms)
+
+
+def _is_dashboard_owner(params: Params) -> bool:
+    return params.get("owner") is True
+
+
 def _build_list_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
     """Return the live data for a list page, such as the queue list.
 
@@ -279,6 +292,7 @@ class Topic:
 TOPICS: dict[str, Topic] = {
     "alerts": Topic(_build_alerts_view),
     "explore": Topic(_build_charts_view, _get_broker_ids_in_chart),
+    "dashboard": Topic(_build_dashboard_view, is_personal=_is_dashboard_owner),
     "fleet": Topic(_build_all_brokers_view),
     "overview": Topic(_build_overview_view),
     "problems": Topic(

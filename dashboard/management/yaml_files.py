@@ -1,4 +1,4 @@
-"""File handling and output shared by the `rules` and `teams` commands."""
+"""File handling and output shared by the `rules`, `teams` and `dashboards` commands."""
 
 from __future__ import annotations
 
@@ -41,6 +41,6 @@ def write_to_file_or_stdout(stdout: OutputWrapper, name: str, text: str) -> None
 
 
 def print_file_changes(stdout: OutputWrapper, diff: FileDifference[D], *, prune: bool) -> None:
-    """Print the rules or teams that a YAML file adds, changes or omits."""
+    """Print the entries that a YAML file adds, changes or omits."""
     for line in describe_changes_from_file(summarize_difference(diff), prune=prune):
         stdout.write(escape_for_terminal(line))

@@ -11,6 +11,7 @@ from django.views.decorators.http import require_safe
 
 from brokers import clock
 from dashboard.accounts.rights import get_request_rights
+from dashboard.dashboards.queries import Viewer
 from dashboard.ids import parse_id
 from dashboard.queries.find.entry import PaletteEntry
 from dashboard.queries.find.objects import search_objects
@@ -21,7 +22,7 @@ from dashboard.shell.scope import Scope, parse_scope_from_url
 _PER_CATEGORY = 50
 # Extra search terms for a page, keyed by the last part of its label.
 _KEYWORDS = {
-    "Overview": "home dashboard",
+    "Overview": "home",
     "Open": "alerts",
     "Policies": "policy",
     "Access": "permissions users vhosts",
@@ -64,6 +65,12 @@ def command_palette_results_view(request: HttpRequest) -> HttpResponse:
     ]
     if getattr(request.user, "is_local", False):
         pages.append(PaletteEntry("Account › Change password", reverse("accounts:password"), "lock"))
+    if request.GET.get("q", "").strip():
+        viewer = Viewer(rights, now_ms)
+        pages += [
+            PaletteEntry(f"Dashboards › {dashboard.name}", dashboard.get_absolute_url(), "grid")
+            for dashboard in (*viewer.list_saved(), *viewer.list_built_in())
+        ]
     groups = Palette(rights, nav.scope.broker_id, nav.scope.vhost, pages, now_ms).search(request.GET.get("q", ""))
     return render(request, "shell/suggestions.html", {"groups": groups})
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dashboard.dashboards import urls as dashboards
 from dashboard.pages import (
     access,
     access_edits,
@@ -135,6 +136,7 @@ urlpatterns = [
     *flow_probe.urlpatterns,
     *load_tests.urlpatterns,
     *charts.urlpatterns,
+    *dashboards.urlpatterns,
     *chart_notes.urlpatterns,
     *broker_settings.urlpatterns,
     *retention.urlpatterns,

@@ -240,6 +240,13 @@ SECTIONS = (
         manual="guides/permissions.html",
     ),
     Section(
+        "Dashboards",
+        "grid",
+        "b",
+        (Page("Dashboards", "dashboards", subpages=("dashboard*",)),),
+        manual="dashboards.html",
+    ),
+    Section(
         "Charts",
         "chart",
         "h",

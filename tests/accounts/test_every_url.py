@@ -25,6 +25,7 @@ from brokers.series.metrics import Kind
 from dashboard.accounts import tokens
 from dashboard.accounts.models import AuditEntry, Role, User
 from dashboard.annotations.models import Annotation
+from dashboard.dashboards.models import Dashboard
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 
 pytestmark = pytest.mark.django_db
@@ -113,6 +114,9 @@ def _store_shop() -> Broker:
         who="x", via="page", action="broker.edit", broker=broker, subject="secret", vhost="theirs"
     )
     _create_hidden_alerts(broker, now_ms)
+    chart = "s=ready:queue:1:mine:orders&s=drop_rate:exchange:1:theirs:secret-exchange&top=3:ready:max:queue:1"
+    panel = {"id": "1", "title": "", "author": None, "chart": chart}
+    Dashboard.objects.create(pk=1, name="Wall", shared=True, stored_panels=[panel])
     PollState.objects.filter(broker=broker).update(unknown={"node.running": "secret reason on 127.4.0.12"})
     return broker
 

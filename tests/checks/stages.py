@@ -92,7 +92,11 @@ _REMAINING = "slow or any_broker"
 # Drawing charts keeps a core busy, whereas other slow tests mostly wait. The applications install Debian packages,
 # which only one process can do at a time.
 _WORKERS = {"charts": 2, "apps": 0, "tour": 0}
-_WITHOUT_OWN_STAGES = ("--ignore=tests/apps/scorecard", "--ignore=tests/apps/permissions")
+_WITHOUT_OWN_STAGES = (
+    "--ignore=tests/apps/scorecard",
+    "--ignore=tests/apps/permissions",
+    "--ignore=tests/soak/test_open_dashboard.py",
+)
 _ALL_EXAMPLES = {"WARREN_TEST_ALL_EXAMPLES": "1"}
 # The tests that depend most on the broker's behavior.
 _CONTRACT = (
@@ -192,6 +196,12 @@ RELEASE = (
             (version,),
         )
         for version in VERSIONS
+    ),
+    Stage(
+        "open-dashboard",
+        "A 12-panel dashboard that stays open for 30 minutes, through a restart",
+        (*_pytest("soak/test_open_dashboard.py", workers=0), "--capture=no"),
+        (NEWEST,),
     ),
     Stage("lag-4.0", "Consumer lag against the true age", _pytest("soak/test_lag_truth.py", workers=0), ("4.0",)),
     *(

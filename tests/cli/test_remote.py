@@ -223,6 +223,20 @@ def test_access_errors_never_look_like_a_denial(warren, tmp_path):
     assert may("--broker", "none") == may("--typo") == may("--broker", "none", WARREN_URL="") == (3, False)
 
 
+def test_cli_manages_dashboards(warren, tmp_path):
+    file, local = tmp_path / "dashboards.yaml", io.StringIO()
+    file.write_text("- name: Wall\n  panels:\n  - series: [{metric: ready, top: 5}]\n")
+    for options in (["--dry-run"], ["--private"], []):
+        assert warren("dashboards", "apply", file, *options) == (0, "+ Wall\n", "")
+    call_command("dashboards", "export", stdout=local)
+    assert warren("dashboards", "export", "--private") == (0, local.getvalue(), "")
+    file.write_text(local.getvalue().replace("Wall", "Desk"))
+    call_command("dashboards", "apply", str(file), stdout=local)
+    assert warren("dashboards", "apply", file, "--prune") == (0, "- Wall\n", "")
+    assert "Wall" not in warren("dashboards", "export")[1]
+    assert "Wall" in warren("dashboards", "export", "--private")[1]
+
+
 def test_cli_manages_teams(warren, tmp_path):
     file, operator = tmp_path / "teams.yaml", make_api_client(make_user("operator", Role.OPERATOR)).token
     file.write_text("- name: Payments\n")

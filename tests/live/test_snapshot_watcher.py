@@ -37,9 +37,9 @@ def make_queue_tables(ready: float) -> dict[Kind, list[object]]:
 def test_query_count_is_independent_of_broker_count(django_assert_num_queries: DjangoAssertNumQueries) -> None:
     for _ in range(4):
         append_snapshot(make_broker(), make_queue_tables(1))  # type: ignore[arg-type]
-    with django_assert_num_queries(8):
+    with django_assert_num_queries(9):
         first = read_database_state(DatabaseState(), NOW_MS)
-    with django_assert_num_queries(7):
+    with django_assert_num_queries(8):
         second = read_database_state(first, NOW_MS)
     assert find_changed_brokers(first, second) == frozenset()
 

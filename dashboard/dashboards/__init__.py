@@ -1,0 +1,1 @@
+"""Dashboards: named, ordered grids of the charts that the Charts page builds."""

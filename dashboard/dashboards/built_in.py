@@ -1,0 +1,61 @@
+"""The dashboards that need no setup: one for cluster health, and one for each team."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from brokers.series.metrics import Kind
+from brokers.series.top import By
+from brokers.teams.models import Team
+from dashboard.charts.chart_url import MOST_SERIES, ChartUrl, TopRanking
+from dashboard.dashboards.models import Dashboard, Panel
+
+CLUSTER_KEY: Final = "cluster-health"
+TEAM_PREFIX: Final = "team-"
+
+_Row = tuple[str, Kind, str, By]
+_CLUSTER: Final[tuple[_Row, ...]] = (
+    ("Memory used", Kind.NODE, "memory_share", "max"),
+    ("Disk space above the alarm limit", Kind.NODE, "disk_margin", "min"),
+    ("File descriptors used", Kind.NODE, "fd_share", "max"),
+    ("Nodes running", Kind.BROKER, "nodes_running", "max"),
+    ("Connections", Kind.BROKER, "connections", "max"),
+    ("Connections opened", Kind.BROKER, "connection_open_rate", "mean"),
+    ("Ready messages", Kind.BROKER, "ready", "max"),
+    ("Published", Kind.BROKER, "publish_rate", "mean"),
+    ("Acknowledged", Kind.BROKER, "ack_rate", "mean"),
+    ("Unconfirmed", Kind.BROKER, "unconfirmed", "max"),
+    ("Unroutable", Kind.BROKER, "unroutable_rate", "mean"),
+    ("Dead-lettered", Kind.BROKER, "dead_letter_rate", "mean"),
+)
+_TEAM: Final[tuple[_Row, ...]] = (
+    ("Ready messages", Kind.QUEUE, "ready", "max"),
+    ("Consumer lag", Kind.QUEUE, "time_lag", "max"),
+    ("Published", Kind.QUEUE, "publish_rate", "mean"),
+    ("Acknowledged", Kind.QUEUE, "ack_rate", "mean"),
+    ("Failure ratio", Kind.QUEUE, "failure_ratio", "max"),
+    ("Consumers", Kind.QUEUE, "consumers", "max"),
+)
+
+
+def build_cluster_dashboard(broker_id: int | None = None) -> Dashboard:
+    """Return the health dashboard of one broker, or of all brokers."""
+    key = f"{CLUSTER_KEY}-{broker_id}" if broker_id else CLUSTER_KEY
+    return _build_dashboard(key, "Cluster health", _CLUSTER, broker_id=broker_id)
+
+
+def build_team_dashboard(team: Team) -> Dashboard:
+    return _build_dashboard(f"{TEAM_PREFIX}{team.pk}", team.name, _TEAM, team_id=team.pk)
+
+
+def _build_dashboard(
+    key: str, name: str, rows: Iterable[_Row], *, broker_id: int | None = None, team_id: int | None = None
+) -> Dashboard:
+    dashboard = Dashboard(name=name, shared=True)
+    dashboard.built_in_key = key
+    dashboard.set_panels(
+        Panel(ChartUrl(tops=(TopRanking(MOST_SERIES, metric, by, kind, broker_id, team=team_id),)), title, metric)
+        for title, kind, metric, by in rows
+    )
+    return dashboard

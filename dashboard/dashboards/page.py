@@ -1,0 +1,123 @@
+"""Builds a dashboard's charts for one viewer, for the first render and for live updates."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Final
+
+from django.utils import timezone
+
+from dashboard.accounts.rights import Rights
+from dashboard.cells import View, hash_static_content
+from dashboard.charts.window import Window, parse_window
+from dashboard.dashboards.models import Dashboard
+from dashboard.dashboards.queries import Viewer, compute_revision
+from dashboard.queries.batch import run_query_or_reuse_stale_result
+from dashboard.queries.charts.cards import Charts
+from dashboard.queries.charts.page import (
+    ChartPage,
+    build_chart_card,
+    build_chart_page,
+    build_chart_page_url,
+    read_live_points,
+)
+from dashboard.queries.metrics.data_age import (
+    StaleDataWarning,
+    build_stale_data_warning,
+    load_brokers_with_status_fields,
+)
+from dashboard.queries.metrics.facts import list_broker_states
+from dashboard.queries.timeline import Event, list_chart_markers
+
+UNAVAILABLE_SHAPE: Final = "unavailable"
+
+
+@dataclass(frozen=True, slots=True)
+class PanelChart:
+    """A panel's chart, and the URL that edits it on the Charts page."""
+
+    id: str
+    chart: ChartPage
+    edit_url: str
+
+
+@dataclass(frozen=True, slots=True)
+class DashboardPage:
+    """The panels that one viewer can see."""
+
+    dashboard: Dashboard
+    panels: tuple[PanelChart, ...]
+    window: Window
+    marks: tuple[Event, ...]
+    stale: StaleDataWarning
+    may_edit: bool
+
+    @property
+    def hidden_count(self) -> int:
+        return len(self.dashboard.stored_panels) - len(self.panels)
+
+    @property
+    def content_hash(self) -> str:
+        """A hash of everything except the points. If it changes, open pages are rendered again."""
+        panels = [(one.edit_url, one.chart.figure.title, one.chart.content_hash) for one in self.panels]
+        header = self.dashboard.name, self.dashboard.shared, self.may_edit, self.hidden_count
+        return hash_static_content(header, panels, self.marks, self.stale.shape)
+
+    def build_charts(self, zone: str) -> Charts:
+        charts = [panel.chart for panel in self.panels]
+        return Charts(
+            cards={chart.figure.key: build_chart_card(chart, zone, defer_points=True) for chart in charts},
+            window=self.window,
+            points_url="",
+            # Another time range can select other series only if a list has more matches than it shows.
+            ranked=any(chart.count_note for chart in charts),
+            marks=self.marks,
+        )
+
+
+def build_dashboard_page(
+    viewer: Viewer, dashboard: Dashboard, params: Mapping[str, str], zone: dt.tzinfo
+) -> DashboardPage:
+    """Build the dashboard for the time range in `params`."""
+    rights, now_ms = viewer.rights, viewer.now_ms
+    window_params = {name: params[name] for name in ("range", "from", "to") if name in params}
+    brokers = list_broker_states(rights, now_ms)
+    panels = []
+    for panel in viewer.list_panels(dashboard):
+        url, revision = replace(panel.chart, window=window_params), compute_revision(panel)
+        # An edited chart gets a new key, so that the browser doesn't join its points to those of the old series.
+        key = f"p{panel.id}-{revision}"
+        chart = build_chart_page(
+            rights, url, zone, now_ms, key=key, title=panel.title, with_marks=False, brokers=brokers
+        )
+        edit_url = build_chart_page_url(replace(panel.chart, panel=f"{dashboard.key}.{panel.id}.{revision}"))
+        panels.append(PanelChart(panel.id, chart, edit_url))
+    windows = [one.chart.window for one in panels if one.chart.brokers]
+    window = min(windows, key=lambda one: one.start_ms) if windows else parse_window(window_params, now_ms, None)
+    targets = tuple(dict.fromkeys(target for one in panels for target in one.chart.timeline_targets))
+    past_ms = None if window.is_rolling else window.end_ms
+    marks = run_query_or_reuse_stale_result(
+        ("dashboard markers", targets, past_ms),
+        timezone.override(zone)(lambda: list_chart_markers(rights, targets, past_ms)),
+    )
+    charted = {broker.id for one in panels for broker in one.chart.brokers}
+    rows = [broker for broker in load_brokers_with_status_fields() if broker.pk in charted]
+    stale = build_stale_data_warning(rights, rows, now_ms, None)
+    return DashboardPage(dashboard, tuple(panels), window, marks, stale, viewer.may_edit(dashboard))
+
+
+def build_live_dashboard_view(rights: Rights, params: Mapping[str, str], zone: dt.tzinfo, now_ms: int) -> View:
+    """Return the points of all panels. An unavailable dashboard stays subscribed, in case access is restored."""
+    viewer = Viewer(rights, now_ms)
+    dashboard = viewer.find(params.get("dashboard", ""))
+    if dashboard is None:
+        return View(cells={}, shape=UNAVAILABLE_SHAPE)
+    page = build_dashboard_page(viewer, dashboard, params, zone)
+    return View(
+        cells=page.stale.cells,
+        charts={key: points for one in page.panels for key, points in read_live_points(one.chart).items()},
+        at_ms=max((broker.at_ms or 0 for one in page.panels for broker in one.chart.brokers), default=0),
+        shape=page.content_hash,
+    )

@@ -1,0 +1,235 @@
+"""Who can see and change a dashboard, concurrent edits, and dashboard files."""
+
+from __future__ import annotations
+
+import datetime as dt
+import re
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from urllib.parse import parse_qs
+
+import pytest
+from django.db import connection
+
+from brokers import clock
+from brokers.registry.details import NodeDetail, VhostDetail
+from brokers.series.metrics import Kind
+from brokers.teams.models import Team
+from dashboard.accounts.audit import get_command_line_actor
+from dashboard.accounts.models import AuditEntry, Role
+from dashboard.accounts.rights import load_rights
+from dashboard.audit_log.models import AuditChange
+from dashboard.charts.chart_url import parse_chart_url
+from dashboard.dashboards import actions
+from dashboard.dashboards.models import MAX_PANELS, Dashboard, Panel
+from dashboard.dashboards.page import UNAVAILABLE_SHAPE
+from dashboard.live.snapshot_watcher import DASHBOARDS, DatabaseState, find_changed_brokers, read_database_state
+from dashboard.live.topics import TOPICS
+from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
+from tests.support.pages import Page, signed_in
+
+pytestmark = pytest.mark.django_db
+MINE, SECRET = "s=ready:queue:1:mine:orders", "s=ready:queue:1:secret-vhost:secret-queue"
+EXAMPLE = (Path(__file__).parents[2] / "docs/dashboards.md").read_text().split("```yaml\n")[1].split("```")[0]
+
+
+@pytest.fixture(autouse=True)
+def shop():
+    broker = make_broker("shop", pk=1)
+    tables = {
+        Kind.QUEUE: [
+            snapshot_queue("mine", "orders", ready=7),
+            snapshot_queue("secret-vhost", "secret-queue", ready=9),
+        ],
+        Kind.VHOST: [SnapshotObject("", name, {"ready": 7}, VhostDetail()) for name in ("mine", "secret-vhost")],
+        Kind.NODE: [SnapshotObject("", "rabbit@secret-node", {"running": 1}, NodeDetail())],
+    }
+    append_snapshot(broker, tables, whole={"ready": 16})
+    return broker
+
+
+@pytest.fixture
+def limited(shop):
+    return make_user("limited", (Role.OPERATOR, shop, "mine"))
+
+
+@pytest.fixture
+def operator():
+    return signed_in(make_user("operator", Role.OPERATOR))
+
+
+def store(owner=None, *, shared=True, name="Wall", **charts):
+    dashboard = Dashboard(name=name, owner=owner, shared=shared)
+    dashboard.set_panels(Panel(parse_chart_url(parse_qs(query)), "", key) for key, query in charts.items())
+    dashboard.save()
+    return dashboard
+
+
+def read_live(user, dashboard, **params):
+    return TOPICS["dashboard"].view(load_rights(user), {"dashboard": dashboard.key, **params}, dt.UTC, clock.now_ms())
+
+
+def apply(client, text, query=""):
+    return client.post(f"/api/v1/dashboard-file/apply?{query}", text, content_type="application/octet-stream")
+
+
+def open_editor(client, dashboard, query):
+    """Open the first panel on the Charts page, with its chart changed to `query`."""
+    token = re.search(r'panel=([\w.]+)">Edit chart', client.get(dashboard.get_absolute_url()).text)[1]
+    return Page(client.get(f"/charts?{query}&panel={token}"))
+
+
+def test_limited_viewer_gets_no_hidden_names(limited, operator):
+    wall = store(a=f"{MINE}&{SECRET}", b=SECRET, c="top=5:ready:max:queue:*", d="top=5:ready:max:queue:*:name=secret*")
+    hidden, client, url = store(name="secret plans", a=SECRET), signed_in(limited), wall.get_absolute_url()
+    operator.post(f"{url}/panels/b/rename", {"title": "secret title"})
+    assert "secret title" in operator.get(url).text
+    for path in (url, f"{url}/export", "/dashboards", "/api/v1/dashboard-file", "/find/suggestions?q=dashboards"):
+        text = client.get(path).text
+        assert ("Wall" in text, "secret" in text) == (True, False), path
+    assert client.get(hidden.get_absolute_url()).status_code == 404
+    charts = read_live(limited, wall).charts.values()
+    assert [{values[-1] for values in points.values.values()} for points in charts] == [{7}, {7}]
+    client.post(f"{url}/duplicate", {"name": "Own"})
+    panels = limited.dashboards.get(shared=False).stored_panels
+    assert (len(panels), "secret" in str(panels)) == (2, False)
+
+
+def test_only_editors_can_change_a_dashboard(limited, operator):
+    viewer = make_user("viewer", Role.VIEWER)
+    private, shared = store(viewer, shared=False, a=MINE), store(a=MINE)
+    before, client = list(Dashboard.objects.values()), signed_in(limited)
+    for verb in ("rename", "share", "unshare", "delete", *(f"panels/a/{one}" for one in ("save", "move", "remove"))):
+        assert operator.post(f"/dashboards/{private.pk}/{verb}").status_code == 404
+        assert client.post(f"/dashboards/{shared.pk}/{verb}").status_code == 403
+    assert client.post(f"/dashboards/add-panel?{MINE}", {"dashboard": shared.pk}).status_code == 422
+    assert apply(client, "{name: Wall, panels: []}").status_code == 403
+    assert "Only the owner" in operator.post(f"/dashboards/{shared.pk}/unshare").text
+    assert "requires the operator role" in signed_in(viewer).post(f"/dashboards/{private.pk}/share").text
+    assert AuditEntry.objects.get(action="dashboard.share").outcome == "refused"
+    assert list(Dashboard.objects.values()) == before
+    assert read_live(viewer, private, owner=True).charts
+    assert read_live(viewer, private).shape == read_live(limited, private, owner=True).shape == UNAVAILABLE_SHAPE
+
+
+def test_limited_owner_cannot_destroy_hidden_series(limited):
+    wall, client = store(limited, a=f"{MINE}&{SECRET}", b=SECRET, c=MINE), signed_in(limited)
+    url = wall.get_absolute_url()
+    for verb in ("delete", "unshare", "panels/a/remove"):
+        assert "series that you can’t see" in client.post(f"{url}/{verb}").text
+    assert client.post(f"{url}/panels/b/remove").status_code == 404
+    assert apply(client, client.get(f"{url}/export").text).json()["same"] == 1
+    assert apply(client, "{name: Wall, panels: []}").status_code == 409
+    assert apply(client, "{name: Other, panels: []}", "prune=true").status_code == 409
+    open_editor(client, wall, MINE.replace("ready", "unacked")).press("Save panel")
+    client.post(f"{url}/panels/a/move", {"position": 1})
+    panels = Dashboard.objects.get().get_panels()
+    assert [panel.id for panel in panels] == ["b", "c", "a"]
+    assert [(one.measure, one.name) for one in panels[2].chart.sources] == [
+        ("unacked", "orders"),
+        ("ready", "secret-queue"),
+    ]
+    logged = str(list(AuditChange.objects.values()))
+    assert ("unacked" in logged, "secret" in logged) == (True, False)
+
+
+def test_author_sees_their_pattern_before_it_matches(limited):
+    url = "/dashboards/add-panel?top=5:ready:max:queue:*:name=future*"
+    assert "No queues match" in signed_in(limited).post(url, {"name": "Soon"}, follow=True).text
+
+
+def test_second_edit_of_a_chart_is_offered_as_a_new_panel(operator):
+    wall = store(a=MINE)
+    first, second = open_editor(operator, wall, SECRET), open_editor(operator, wall, f"{MINE}&{SECRET}")
+    first.press("Save panel")
+    second.press("Save panel").follow("Add as new panel…").press("Add panel", dashboard=wall.pk)
+    assert [len(panel.chart.sources) for panel in Dashboard.objects.get().get_panels()] == [1, 2]
+
+
+@pytest.mark.slow
+@pytest.mark.django_db(transaction=True)
+def test_concurrent_additions_are_all_kept():
+    wall = store(a=MINE)
+
+    def add(_number):
+        actions.add_panel(get_command_line_actor(), wall, Panel(wall.get_panels()[0].chart))
+        connection.close()
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(add, range(12)))
+    assert len(Dashboard.objects.get().stored_panels) == 13
+
+
+def test_invalid_additions_change_nothing(limited):
+    full = store(limited, shared=False, **{f"p{number}": MINE for number in range(MAX_PANELS)})
+    client = signed_in(limited)
+    for query, data, message in (
+        (MINE, {"dashboard": full.pk}, "at most 24 panels"),
+        (MINE, {"name": "Wall"}, "You already have a private dashboard"),
+        (MINE, {}, "Enter a name"),
+        (SECRET, {"name": "New"}, "don’t have access"),
+        ("s=x", {"name": "New"}, "Invalid series"),
+    ):
+        assert message in client.post(f"/dashboards/add-panel?{query}", data).text
+    assert Dashboard.objects.get().stored_panels == full.stored_panels
+
+
+def test_dashboards_follow_renames_and_survive_removals(shop, limited, operator):
+    team = Team.objects.create(name="Payments")
+    url = store(limited, a=MINE, b=f"top=5:ready:max:queue:*:team={team.pk}").get_absolute_url()
+    store(limited, shared=False)
+    shop.name, team.name = "store", "Billing"
+    shop.save()
+    team.save()
+    assert re.findall(r"(?:broker|team): (\w+)", operator.get(f"{url}/export").text) == ["store", "Billing"]
+    for row in (limited, team, shop):
+        row.delete()
+    assert operator.get(url).text.count("broker or team was removed") == 2
+    assert operator.post(f"{url}/panels/a/remove").status_code == operator.post(f"{url}/delete").status_code == 302
+    assert not Dashboard.objects.exists()
+
+
+def test_built_in_dashboards_can_be_duplicated_but_not_changed(limited, operator):
+    team = Team.objects.create(name="Payments", queues=[{"name": "*"}])
+    assert f"/dashboards/team-{team.pk}" in operator.get(f"/settings/teams/{team.pk}").text
+    for key, count in ((f"team-{team.pk}", 6), ("cluster-health", 12)):
+        url = f"/dashboards/{key}"
+        assert "secret" in operator.get(url).text
+        text = signed_in(limited).get(url).text
+        assert ("data-chart=" in text, "secret" in text) == (True, False)
+        assert operator.post(f"{url}/delete").status_code == 403
+        operator.post(f"{url}/duplicate", {"name": key})
+        assert len(Dashboard.objects.get(name=key).stored_panels) == count
+    assert apply(operator, operator.get("/api/v1/dashboard-file?private=true").text, "private=true").json()["same"] == 2
+
+
+def test_change_reaches_open_pages_without_a_poll():
+    before = read_database_state(DatabaseState(), clock.now_ms())
+    store()
+    assert DASHBOARDS in find_changed_brokers(before, read_database_state(before, clock.now_ms()))
+
+
+def test_documented_file_is_previewed_and_round_trips(operator):
+    Team.objects.create(name="Payments")
+    preview = Page.open(operator, "/dashboards/apply").press("Preview", text=EXAMPLE)
+    assert not Dashboard.objects.exists()
+    preview.press("Apply", text=EXAMPLE)
+    for text in (EXAMPLE, operator.get(f"/dashboards/{Dashboard.objects.get().pk}/export").text):
+        result = apply(operator, text, "private=true").json()
+        assert result["same"] == 1
+        assert "has no queue “orders”" in result["warnings"][0]
+    changed = apply(operator, EXAMPLE.replace("top: 3", "top: 4"), "private=true").json()["changed"]
+    assert list(changed["Checkout"]) == ["panel 4"]
+
+
+def test_file_errors_name_their_place(operator):
+    for old, new, message in (
+        ("time_lag", "lag", "Line 8: panels: Entry 2, series 1: Unknown queue metric"),
+        ("compare", "compar", "Line 6: panels: Entry 1, compar: Unknown field"),
+        ("vhost: /, ", "", "For one queue, set exactly"),
+        ("shop", "shoq", "Checkout: panel 1: There is no broker"),
+        ("Payments", "Nobody", "Checkout: panel 3: There is no team"),
+        (EXAMPLE, "[]", "would delete every dashboard"),
+    ):
+        assert message in apply(operator, EXAMPLE.replace(old, new), "prune=true").text
+    assert not Dashboard.objects.exists()
