@@ -243,7 +243,7 @@ DERIVED: tuple[MetricDefinition, ...] = (
         "Confirm gap",
         (_BROKER,),
         "messages/s",
-        "Publish rate minus confirm rate, for publishers that use confirms",
+        "Publish rate minus confirm rate, for publishers that use confirms or transactions",
         "received_confirm_rate − confirm_rate",
         ("received_confirm_rate", "confirm_rate"),
         _build_difference_formula("received_confirm_rate", "confirm_rate"),
@@ -339,6 +339,7 @@ _LABELS = {
     "probe_failed": "Flow probe failed",
     "publish_rate": "Published",
     "confirm_rate": "Confirmed",
+    "nack_rate": "Nacked (estimated)",
     "deliver_rate": "Delivered",
     "ack_rate": "Acknowledged",
     "redeliver_rate": "Redelivered",
@@ -381,6 +382,10 @@ _COMPUTED_AT_POLL = {
     "failure_ratio": (
         "failed / (failed + acked) over 2 minutes, or up to 10 on a quiet queue; 0 without traffic",
         "computed with failure_state",
+    ),
+    "nack_rate": (
+        "missing confirms, up to the publish rate of the queues that are rejecting messages",
+        "computed at each poll; RabbitMQ does not count nacks",
     ),
     "statistics_interval": (
         "the shortest time between two changes of one queue's depth",

@@ -36,7 +36,7 @@ class MetricType(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Metric:
-    """One stored metric. `unit` is `messages`, `bytes`, `count`, `ratio`, `offsets`, `s`, `flag` (0 or 1) or `code`."""
+    """One stored metric. `MetricDefinition` in brokers.metrics.registry lists the units."""
 
     name: str
     shape: MetricType
@@ -67,6 +67,7 @@ _BACKLOG = (
 )
 _ENTERED = _define_counter("published", "Messages published to the queue, excluding dead-lettered messages")
 _PUBLISHED = _define_counter("published", "Messages published to the vhost's exchanges")
+_NACKED = _define_gauge("nack_rate", "messages/s", "Messages nacked by queues that are full or down (an estimate)")
 _FLOW = (
     _define_counter("delivered", "Messages delivered to consumers or fetched with basic.get, including redeliveries"),
     _define_counter("acknowledged", "Messages acknowledged by consumers"),
@@ -104,6 +105,7 @@ METRICS: dict[Kind, tuple[Metric, ...]] = {
         _define_counter("confirmed", "Messages confirmed to their publishers"),
         _define_counter("returned", "Messages returned as unroutable"),
         _define_counter("dropped", "Messages dropped as unroutable"),
+        _NACKED,
     ),
     Kind.EXCHANGE: (
         _define_counter("published", "Messages published to the exchange"),
@@ -165,6 +167,7 @@ METRICS: dict[Kind, tuple[Metric, ...]] = {
         _define_gauge("statistics_interval", "s", "How often queues report their depth"),
         _define_gauge("probe_time", "s", "Duration of the latest flow probe"),
         _define_gauge("probe_failed", "flag", "Whether the latest flow probe failed"),
+        _NACKED,
     ),
 }
 

@@ -15,6 +15,7 @@ _LATER = {
     "route_rate",
     "failure_state",
     "failure_ratio",
+    "nack_rate",
 }
 
 

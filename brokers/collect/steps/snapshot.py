@@ -20,6 +20,7 @@ from brokers.collect.snapshot.build import BuiltSnapshot, build_snapshot
 from brokers.collect.snapshot.labels import LabelCache, get_label_cache
 from brokers.collect.steps.fetch import PollResponses
 from brokers.lag import derived_columns
+from brokers.lag.exits.nacks import add_nack_rates
 from brokers.probe.last_round import get_probe_metrics
 from brokers.registry import slots
 from brokers.registry.slots import ObjectName, is_storable_name
@@ -52,12 +53,8 @@ def build_poll_snapshot(poll: PollContext, responses: PollResponses) -> BuiltSna
     facts = derived_columns.PollInputs(
         reading.counters_exposed, built.heads, base.last, count_non_amqp091_traffic(answers)
     )
-    built = replace(
-        built,
-        frame=_add_probe_metrics(
-            broker.id, derived_columns.add_derived_columns(broker.id, built.frame, labels.directory, facts)
-        ),
-    )
+    frame = derived_columns.add_derived_columns(broker.id, built.frame, labels.directory, facts)
+    built = replace(built, frame=_add_probe_metrics(broker.id, add_nack_rates(broker.id, frame)))
     poll.unknown = (
         _explain_incomplete_totals(built)
         | _explain_unknown_metrics(poll, responses)

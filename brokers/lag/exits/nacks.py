@@ -1,0 +1,87 @@
+"""Estimates how many published messages RabbitMQ nacks.
+
+RabbitMQ has no counter for nacks (measured on 3.10 and 4.3). A nacked message counts as published and not as confirmed,
+but so does a message that is in flight or part of a transaction. Missing confirms therefore count as nacks only if a
+queue that is full or down explains them.
+"""
+
+from __future__ import annotations
+
+import msgspec
+import numpy as np
+
+from brokers.lag.exits.routes import ExitRoutes, ExitSettings
+from brokers.lag.statistics_interval import Floats
+from brokers.rabbitmq.policy import get_effective_value
+from brokers.registry.details import DOWN, QueueDetail, VhostDetail
+from brokers.registry.slots import KnownObject
+from brokers.series.codec import Snapshot, Table
+from brokers.series.current import build_reorder_function
+from brokers.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
+from brokers.series.metrics import Kind
+from brokers.series.rates import HOLDS_MS
+
+# A queue with consumers is a little below its limit at most polls, even while it rejects messages.
+_FULL_SHARE, _SLACK = 0.7, 5
+
+
+def add_nack_rates(broker_id: int, snapshot: Snapshot) -> Snapshot:
+    """Return a new poll's snapshot with `nack_rate` for the broker and its vhosts, from the previous poll's rates."""
+    latest = get_latest_snapshot(broker_id)
+    if latest is None or not snapshot.complete or snapshot.at_ms - latest.at_ms > max(HOLDS_MS, 3 * latest.cadence_ms):
+        return snapshot
+    rates = estimate_nack_rates(latest)
+    if not len(rates):
+        return snapshot
+    broker, vhosts = snapshot.table(Kind.BROKER), snapshot.table(Kind.VHOST)
+    by_vhost = build_reorder_function(latest.table(Kind.VHOST).slots, vhosts.slots)(rates, np.nan)
+    tables = {
+        Kind.VHOST: Table(vhosts.slots, {**vhosts.columns, "nack_rate": by_vhost}),
+        Kind.BROKER: Table(broker.slots, {**broker.columns, "nack_rate": np.full(len(broker.slots), rates.sum())}),
+    }
+    return Snapshot(snapshot.at_ms, {**snapshot.tables, **tables}, snapshot.complete)
+
+
+def list_rejecting_queues(snapshot: LatestSnapshot) -> list[tuple[KnownObject, float]]:
+    """Return the queues that may be causing nacks, each with its publish rate, which is NaN if unknown."""
+    table = snapshot.table(Kind.QUEUE)
+    ready, published = table.get_metric_values("ready"), table.get_metric_values("publish_rate")
+    rows = np.flatnonzero((published != 0) | np.isnan(ready)).tolist()
+    routes = ExitRoutes({row: table.objects[row] for row in rows})
+    return [
+        (table.objects[row], float(published[row]) or np.nan)
+        for row in rows
+        if _may_be_rejecting(routes.get_settings(row), ready[row])
+    ]
+
+
+def estimate_nack_rates(snapshot: LatestSnapshot) -> Floats:
+    """Return the nacks per second for each row of the vhost table, or NaN if unknown."""
+    vhosts, broker = snapshot.table(Kind.VHOST), snapshot.table(Kind.BROKER)
+    rejectable: dict[str, float] = {}
+    for queue, rate in list_rejecting_queues(snapshot):
+        rejectable[queue.vhost] = rejectable.get(queue.vhost, 0) + rate
+    # A vhost's counters include publishers that don't use confirms. Only the broker's counters tell them apart.
+    not_confirmed = np.maximum(vhosts.get_metric_values("publish_rate") - vhosts.get_metric_values("confirm_rate"), 0)
+    missing = np.maximum(broker.get_value(0, "received_confirm_rate") - broker.get_value(0, "confirm_rate"), 0)
+    if missing == 0:
+        return np.zeros(len(vhosts.slots))
+    bounds = np.fmin([rejectable.get(vhost.name, 0.0) for vhost in vhosts.objects], not_confirmed)
+    if total := np.nansum(bounds):
+        bounds = np.where(bounds == 0, 0, bounds * np.minimum(missing / total, 1))
+    # Without access to a vhost, the length limits of its queues are unknown.
+    is_hidden = [msgspec.json.decode(vhost.detail, type=VhostDetail).readable is False for vhost in vhosts.objects]
+    return np.where(np.array(is_hidden, np.bool_) & (not_confirmed != 0), np.nan, bounds)
+
+
+def _may_be_rejecting(settings: ExitSettings, ready: float) -> bool:
+    if settings.detail.state in DOWN:
+        return True
+    # A queue's size in bytes is read too rarely to compare it with the limit.
+    is_full = ready >= _FULL_SHARE * settings.max_length - _SLACK or (settings.has_byte_limit and ready > 0)
+    return is_full and _rejects_when_full(settings.detail)
+
+
+def _rejects_when_full(detail: QueueDetail) -> bool:
+    overflow = get_effective_value("overflow", detail.arguments, detail.effective_policy, detail.type)
+    return overflow == "reject-publish" or (overflow == "reject-publish-dlx" and detail.type == "classic")
