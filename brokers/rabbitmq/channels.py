@@ -39,6 +39,7 @@ class ChannelStats(ApiStruct, frozen=True, kw_only=True):
     publish: Count | None = None
     publish_details: Rate | list[Any] | None = None
     confirm: Count | None = None
+    confirm_details: Rate | list[Any] | None = None
     get: Count | None = None
     get_no_ack: Count | None = None
     get_empty: Count | None = None

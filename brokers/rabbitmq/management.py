@@ -70,7 +70,10 @@ _CLIENT_COLUMNS = (
 _CLIENT_CHANNEL_COLUMNS = (
     "connection_details.name,prefetch_count,consumer_count,messages_unacknowledged,"
     "number,confirm,transactional,messages_unconfirmed,"
-    "message_stats.publish_details.rate,message_stats.deliver_get_details.rate"
+    "message_stats.deliver_get_details.rate,"
+) + ",".join(
+    f"message_stats.{name},message_stats.{name}_details.rate"
+    for name in ("publish", "confirm", "return_unroutable", "drop_unroutable")
 )
 
 

@@ -200,7 +200,11 @@ SECTIONS = (
         "Connections",
         "conn",
         "c",
-        (_build_list_page("Connections", "connections", "connection"), _build_list_page("Channels", "channels")),
+        (
+            _build_list_page("Connections", "connections", "connection"),
+            _build_list_page("Channels", "channels"),
+            Page("Publishers", "publishers", "broker_publishers", manual="publishers.html"),
+        ),
         manual="guides/queues.html#find-the-client",
     ),
     DEAD_LETTERS,

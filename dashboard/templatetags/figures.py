@@ -1,6 +1,8 @@
-"""The `count` filter, which formats a whole number like `2,006`."""
+"""Filters that format numbers, such as `2,006` and `4.6/s`."""
 
 from __future__ import annotations
+
+import math
 
 from django import template
 
@@ -13,3 +15,8 @@ register = template.Library()
 def count(value: float | None) -> str:
     """Format a number with thousands separators, or as a dash if it is unknown."""
     return formats.UNKNOWN if value is None else formats.format_count(value)
+
+
+@register.filter
+def per_second(value: float) -> str:
+    return formats.UNKNOWN if math.isnan(value) else formats.format_per_second(value)

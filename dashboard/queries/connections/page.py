@@ -7,9 +7,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
+import msgspec
+
+from brokers.rabbitmq.channels import ChannelInfo
 from brokers.rabbitmq.clients import ClientConnection
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.calls import OperationCalls
+from brokers.rabbitmq.publish_outcomes import infer_nacked_count
 from brokers.registry.connections import get_http_clients
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
@@ -35,6 +39,8 @@ class ChannelRow:
     unacked: int
     limit: int
     confirms: bool
+    # The published messages that failed or are waiting for a confirm, such as `90 returned`.
+    failures: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,7 +121,18 @@ def _build_channel_row(channel: Mapping[str, Any]) -> ChannelRow:
         unacked=unacked,
         limit=limit,
         confirms=bool(channel.get("confirm")),
+        failures=_list_publish_failures(msgspec.convert(channel, ChannelInfo)),
     )
+
+
+def _list_publish_failures(channel: ChannelInfo) -> tuple[str, ...]:
+    counts = {
+        "nacked (inferred)": infer_nacked_count(channel),
+        "returned": channel.stats.return_unroutable or 0,
+        "dropped": channel.stats.drop_unroutable or 0,
+        "unconfirmed": channel.messages_unconfirmed or 0,
+    }
+    return tuple(f"{formats.format_count(count)} {label}" for label, count in counts.items() if count > 0)
 
 
 def _format_stats_rate(stats: Any, name: str) -> str:

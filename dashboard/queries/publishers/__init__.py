@@ -1,0 +1,1 @@
+"""The Publishers page: which exchanges and clients have nacked, unroutable or unconfirmed messages."""
