@@ -27,10 +27,9 @@ from dashboard.pages.timeline import build_activity_context
 from dashboard.queries.charts.cards import read_chart_points_for_window
 from dashboard.queries.metrics.facts import list_broker_states
 from dashboard.queries.queue_page.charts import (
-    build_chart_tab_links,
+    CHART_KEYS,
     build_queue_chart_target,
     build_queue_charts,
-    get_selected_chart_name,
     select_queue_charts,
 )
 from dashboard.queries.queue_page.dead_letter_queues import find_dead_letter_queues
@@ -76,10 +75,9 @@ def queue_view(request: HttpRequest, broker_id: int) -> HttpResponse:
         **build_header_context(request, queue, "overview", page),
         "page": page,
         "live": page.cells,
-        "params": {**place, "range": charts.window.range, "chart": get_selected_chart_name(params)},
+        "params": {**place, "range": charts.window.range},
         "charts": charts,
-        "chart_key": next(iter(charts.cards)),
-        "switch": build_chart_tab_links(queue, params),
+        "requested_chart": CHART_KEYS.get(params.get("chart", ""), ""),
         "asked": None,
         "readers": _fetch_stream_consumer_table(queue),
         "purpose": get_intentional_drop_status(queue, zone),

@@ -27,3 +27,7 @@ section.addEventListener("htmx:beforeSwap", (event) => {
 document.addEventListener("htmx:load", (event) => {
   if (event.target.id === "main") reload(false);
 });
+
+// A link can name one of the stacked charts with `chart=`.
+const requested = document.querySelector("[data-requested-chart]")?.dataset.requestedChart;
+if (requested) document.querySelector(`[data-chart="${requested}"]`)?.scrollIntoView({ block: "nearest" });
