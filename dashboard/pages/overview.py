@@ -18,6 +18,7 @@ from brokers.collect.models import PollState
 from dashboard.accounts.audit import act, get_request_actor
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404
 from dashboard.accounts.rights import Role, get_request_rights
+from dashboard.queries.connections.urls import build_publishers_url
 from dashboard.queries.overview.charts import build_overview_charts, read_overview_points
 from dashboard.queries.overview.page import build_overview, list_brokers_for_totals
 from dashboard.queries.overview.top_queues import rank_top_queues
@@ -45,6 +46,8 @@ def overview_view(request: HttpRequest, broker_id: int | None = None) -> HttpRes
         "broker_id": broker_id,
         "vhost": vhost,
         "problems_url": f"{request.path.rstrip('/')}/problems" + (f"?{urlencode({'vhost': vhost})}" if vhost else ""),
+        "publishers_url": build_publishers_url(broker_id, vhost),
+        "now_ms": now_ms,
         "rights": rights,
     }
     return render(request, "overview/page.html", context)

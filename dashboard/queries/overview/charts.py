@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+import msgspec
 import numpy as np
 from django.urls import reverse
 from numpy.typing import NDArray
@@ -12,61 +13,29 @@ from numpy.typing import NDArray
 from brokers.metrics.read import Series
 from brokers.series.metrics import Kind
 from dashboard.cells import ChartPoints
-from dashboard.charts.figures import DASHED, DOTTED, Axis, ChartDefinition, Trace
+from dashboard.charts.chart_url import ChartUrl, TopRanking
+from dashboard.charts.figures import Axis, ChartDefinition, Trace, get_series_color
 from dashboard.charts.grid import align_to_grid, build_time_grid, get_length_without_trailing_nans
-from dashboard.charts.points import describe_resolution, to_json_values
+from dashboard.charts.points import describe_resolution
 from dashboard.charts.window import Window, parse_window
 from dashboard.queries.charts.cards import ChartCard, Charts, append_query_params, serialize_points
+from dashboard.queries.charts.latest_values import add_latest_line_values
 from dashboard.queries.charts.series import ChartTarget, read_many_series
 from dashboard.queries.charts.window_start import get_earliest_chart_time_ms
 from dashboard.queries.metrics.facts import VisibleBrokerState
-from dashboard.queries.overview.page import Overview
-from dashboard.queries.overview.top_queues import DEPTH, LAG, TopQueues
-
-_RATES = ("publish_rate", "confirm_rate")
-
-
-def _build_line_styles_for_top_queues(token: str) -> tuple[Trace, ...]:
-    """Return the line styles for a chart of the top three queues.
-
-    The lines have no labels, because the browser fills in the queue names later.
-    """
-    return (
-        Trace("q0", "", token, area="plain"),
-        Trace("q1", "", token, dash=DASHED),
-        Trace("q2", "", token, dash=DOTTED),
-    )
-
-
-FIGURES = (
-    ChartDefinition(
-        "depth",
-        "Queue depth",
-        "ready messages",
-        Axis.STOCK,
-        _build_line_styles_for_top_queues("--s-ready"),
-        floor=10,
-        ends=False,
-    ),
-    ChartDefinition(
-        "lag",
-        "Consumer lag",
-        "age of the oldest message",
-        Axis.SECONDS,
-        _build_line_styles_for_top_queues("--s-lag"),
-        5,
-        ends=False,
-    ),
-    ChartDefinition(
-        "confirms",
-        "Publisher confirms",
-        "messages per second",
-        Axis.FLOW,
-        (Trace("publish_rate", "Published", "--s-publish"), Trace("confirm_rate", "Confirmed", "--s-confirm", DASHED)),
-        floor=1,
-        ends=False,
-    ),
+from dashboard.queries.overview.confirms import (
+    build_confirm_chart_url,
+    define_confirm_chart,
+    list_confirm_metrics,
+    list_confirm_targets,
 )
+from dashboard.queries.overview.page import Overview
+from dashboard.queries.overview.top_queues import CHARTED, DEPTH, LAG, TopQueues
+
+_RANKED = {
+    DEPTH: ChartDefinition("depth", "Queue depth", "ready messages", Axis.STOCK, (), floor=10),
+    LAG: ChartDefinition("lag", "Consumer lag", "age of the oldest message", Axis.SECONDS, (), floor=5),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,15 +55,32 @@ def build_overview_charts(
     points_url = f"{page_url.rstrip('/')}/points"
     points_url = append_query_params(points_url, scope) if scope else points_url
     cadence_ms = _get_longest_poll_interval_ms(page.counted)
-    return Charts(
-        cards={
-            figure.key: ChartCard(figure, f"{figure.title}, {figure.says}", None, window, points_url, zone, cadence_ms)
-            for figure in FIGURES
-        },
-        window=window,
-        points_url=points_url,
-        marks=page.marks,
-    )
+    cards = {
+        figure.key: ChartCard(
+            figure,
+            f"{figure.title}, {figure.says}",
+            None,
+            window,
+            points_url,
+            zone,
+            cadence_ms,
+            explore_url=f"{reverse('pages:charts')}?{address.query(window.query)}",
+        )
+        for figure, address in _define_charts(page, broker_id, params.get("vhost", ""))
+    }
+    return Charts(cards=cards, window=window, points_url=points_url, marks=page.marks)
+
+
+def _define_charts(page: Overview, broker_id: int | None, vhost: str) -> Iterator[tuple[ChartDefinition, ChartUrl]]:
+    """Yield each chart with its equivalent on the Charts page."""
+    for metric, figure in _RANKED.items():
+        traces = tuple(
+            Trace(f"q{place}", name.text, get_series_color(place), url=name.url)
+            for place, name in enumerate(page.charted_queues[figure.key])
+        )
+        top = TopRanking(CHARTED, metric, "last", Kind.QUEUE, broker_id, vhost or None)
+        yield msgspec.structs.replace(figure, traces=traces), ChartUrl(tops=(top,))
+    yield define_confirm_chart(page.counted, broker_id, vhost), build_confirm_chart_url(page.counted, broker_id, vhost)
 
 
 def read_overview_points(
@@ -133,29 +119,27 @@ def _read_chart_data(all_facts: Sequence[VisibleBrokerState], top: TopQueues, wi
         for chart, metric, charted in ranked
         for place, queue in enumerate(charted)
     }
-    # One unreachable broker would make every sum unknown.
-    brokers = [
-        ChartTarget(facts.id, facts.kind, (0,) if facts.sees_all_vhosts else tuple(facts.vhost_slots.tolist()), _RATES)
-        for facts in [facts for facts in all_facts if facts.has_fresh_data] or all_facts
-        if facts.sees_all_vhosts or len(facts.vhost_slots)
-    ]
+    brokers = list_confirm_targets(all_facts)
     series = read_many_series([*queues.values(), *brokers], window)
     resolution_ms = max((one.resolution_ms for one in series), default=0)
     if not window.is_rolling and resolution_ms > window.step_ms:
         return _read_chart_data(all_facts, top, replace(window, step_ms=resolution_ms))
     at_ms = build_time_grid(window.start_ms, window.end_ms, window.step_ms)
-    columns: dict[str, dict[str, NDArray[np.float64]]] = {figure.key: {} for figure in FIGURES}
+    columns: dict[str, dict[str, NDArray[np.float64]]] = {"depth": {}, "lag": {}, "confirms": {}}
+    targets: dict[str, dict[str, tuple[ChartTarget, ...]]] = {chart: {} for chart in columns}
     for ((chart, line), subject), one in zip(queues.items(), series, strict=False):
         columns[chart][line] = align_to_grid(one.times_ms, at_ms, window.step_ms).resample(
             one.values[subject.metrics[0]]
         )
-    columns["confirms"] = {
-        name: _sum_broker_series(series[len(queues) :], name, at_ms, window.step_ms) for name in _RATES
-    }
+        targets[chart][line] = (subject,)
+    for name in list_confirm_metrics(all_facts):
+        columns["confirms"][name] = _sum_broker_series(series[len(queues) :], name, at_ms, window.step_ms)
+        targets["confirms"][name] = tuple(replace(broker, metrics=(name,)) for broker in brokers)
     by_chart = {}
     for chart, lines in columns.items():
         end = get_length_without_trailing_nans(list(lines.values())) if window.is_rolling else len(at_ms)
-        by_chart[chart] = ChartPoints(at_ms[:end].tolist(), {line: to_json_values(lines[line][:end]) for line in lines})
+        points = ChartPoints(at_ms[:end], {line: values[:end] for line, values in lines.items()})
+        by_chart[chart] = add_latest_line_values(points, targets[chart], window)
     return _OverviewChartData(by_chart, window.step_ms, resolution_ms)
 
 

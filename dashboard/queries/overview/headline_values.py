@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
+from brokers.rabbitmq.publish_outcomes import are_confirms_delayed
 from brokers.series.metrics import Kind
 from dashboard import formats
 from dashboard.cells import Cell, Cells
@@ -20,6 +21,7 @@ from dashboard.queries.overview.top_queues import DEPTH, LAG, RankingCandidates,
 from dashboard.queries.queues.urls import build_queue_url
 
 _NOTABLE_SHARE = 0.01
+_FAILURES = {"nack_rate": "~{} nacked", "return_rate": "{} returned", "drop_rate": "{} dropped"}
 
 
 def build_headline_metric_cells(all_facts: Sequence[VisibleBrokerState], top: TopQueues) -> Cells:
@@ -93,7 +95,6 @@ def _build_lag_cells(top: TopQueues, why: str) -> Cells:
 
 def _build_publisher_confirm_cells(fresh: Sequence[VisibleBrokerState], why: str) -> Cells:
     published, confirmed = sum_broker_totals(fresh, "publish_rate"), sum_broker_totals(fresh, "confirm_rate")
-    unroutable = sum_broker_totals(fresh, "return_rate") + sum_broker_totals(fresh, "drop_rate")
     if published == 0:
         share, detail = Cell(text="Idle", zero=True), "no messages are being published"
     else:
@@ -102,18 +103,31 @@ def _build_publisher_confirm_cells(fresh: Sequence[VisibleBrokerState], why: str
         share = cell_builders.build_percent_cell(ratio, why)
         opted_out = float(np.minimum(1 - sum_broker_totals(fresh, "received_confirm_rate") / published, 1 - ratio))
         detail = "of published messages confirmed"
-        if unroutable > 0:
-            detail = f"confirmed, {formats.format_per_second(unroutable)} unroutable"
-        elif opted_out >= _NOTABLE_SHARE:
+        if opted_out >= _NOTABLE_SHARE:
             detail = f"confirmed, {formats.format_percent(opted_out)} sent without confirms"
         elif np.isnan(opted_out) and 1 - ratio >= _NOTABLE_SHARE:
             detail = "confirmed; some publishers may not use confirms"
     return {
         "page.confirms": share,
         "page.confirms.detail": Cell(text=detail),
+        "page.confirms.failures": _build_publish_failure_cell(fresh),
         "page.confirms.publish_rate": cell_builders.build_rate_cell(published, why),
         "page.confirms.confirm_rate": cell_builders.build_rate_cell(confirmed, why),
     }
+
+
+def _build_publish_failure_cell(fresh: Sequence[VisibleBrokerState]) -> Cell:
+    """List the failures. The confirmed share hides some of them, because RabbitMQ confirms unroutable messages too."""
+    # One broker's unknown value must not hide another's failures.
+    rates = {name: float(np.nansum([facts.get_metric_total(name) for facts in fresh])) for name in _FAILURES}
+    parts = {name: _FAILURES[name].format(formats.format_per_second(rate)) for name, rate in rates.items() if rate > 0}
+    waiting = [(facts.get_metric_total("unconfirmed"), facts.get_metric_total("confirm_rate")) for facts in fresh]
+    if delayed := sum(count for count, rate in waiting if are_confirms_delayed(count, rate)):
+        parts["unconfirmed"] = f"{formats.format_count(delayed)} unconfirmed"
+    if not parts:
+        return Cell(hidden=True)
+    # Many applications drop events that nobody subscribes to on purpose.
+    return Cell(text=", ".join(parts.values()), state="notice" if list(parts) == ["drop_rate"] else "warning")
 
 
 def _build_queue_name_cell(queue: TopQueue, charted: Sequence[TopQueue], *, several_brokers: bool) -> Cell:

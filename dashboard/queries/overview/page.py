@@ -53,9 +53,17 @@ class Overview:
         """Whether all brokers have been polled and none of them has the selected vhost."""
         return all(facts.snapshot is not None and not facts.vhosts for facts in self.counted)
 
+    @property
+    def charted_queues(self) -> dict[str, list[Cell]]:
+        """The name and URL of each line, by chart key."""
+        return {
+            chart: [self.cells[f"page.{chart}.q{place}.name"] for place in range(len(queues))]
+            for chart, queues in (("depth", self.top.depth), ("lag", self.top.lag))
+        }
+
     def build_live_view(self, charts: dict[str, ChartPoints] | None = None) -> View:
         problems = [problem.static_content_key for problem in self.top_problems], self.problems.count
-        charted = self.marks, len(self.top.depth), len(self.top.lag), self.is_selected_vhost_missing
+        charted = self.marks, self.charted_queues, self.is_selected_vhost_missing
         shape = hash_static_content(self.rows, problems, self.activity, charted)
         at_ms = max((facts.at_ms or 0 for facts in self.problems.facts), default=0)
         return View(self.cells, [row.key for row in self.rows], charts or {}, at_ms, shape)

@@ -132,6 +132,8 @@ def _rank_queues_by_metric(metric: str, candidates: Sequence[RankingCandidates],
     # The sort is stable, so a queue that has just drained stays until another one has more.
     unique = {(queue.facts.id, queue.queue_id): queue for queue in (*kept, *leaders)}
     ranking = tuple(sorted(unique, key=lambda queue_id: _queue_sort_key(unique[queue_id], metric))[:CHARTED])
+    if set(ranking) == set(before):
+        ranking = before  # A new order would make every open page render again.
     for unused in [other for other, (ms, _) in list(rankings.items()) if abs(now_ms - ms) > 10 * _RANKING_MS]:
         rankings.pop(unused, None)
     rankings[key] = now_ms, ranking
