@@ -37,6 +37,7 @@ nav:
       - Audit permissions: guides/permissions.md
   - Monitor:
       - overview.md
+      - publishers.md
       - problems.md
       - detection.md
       - work-patterns.md

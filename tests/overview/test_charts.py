@@ -44,7 +44,11 @@ def build_overview_view(user: User, at_ms: int, **params: object) -> View:
 
 
 def get_last_points(view: View, chart: str) -> dict[str, float | None]:
-    return {line: values[-1] for line, values in view.charts[chart].values.items()}
+    """Return the last value of each line that has one, after checking that the legend gets the same value."""
+    last = {line: values[-1] for line, values in view.charts[chart].values.items() if values[-1] is not None}
+    lines = {line: value for line, value in last.items() if ":" not in line}
+    assert lines == {line: last[f"{line}:latest"] for line in lines}
+    return lines
 
 
 def test_totals_and_rankings_exclude_dead_letters_and_streams() -> None:

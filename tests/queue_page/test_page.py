@@ -137,18 +137,18 @@ def test_dead_letters_of_unrelated_queues_are_not_counted() -> None:
     assert ">In orders.dlq<" in page
 
 
-def test_page_embeds_the_initial_chart_points() -> None:
+def test_page_stacks_all_charts_and_subscribes_to_them() -> None:
     broker = polled()
     page = signed_in(make_user("a", Role.VIEWER)).get(address(broker, range="15m")).content.decode()
     told = extract_chart_data(page, "waiting")
-    assert told["points"]["values"]["ready"][-1] == 7
+    assert re.findall(r'data-chart="(\w+)"', page) == ["waiting", "lag", "flow", "failures"]
     assert told["window"]["range"] == "15m"
     assert 'data-topic="queue"' in page
     assert "Keeping up" in page
     assert "Based on " in page
 
 
-def test_long_time_ranges_are_loaded_separately() -> None:
+def test_chart_points_are_loaded_separately() -> None:
     broker = polled()
     # Make the history a day old, because ranges are clipped to the stored history.
     Snapshot.objects.filter(pk=Snapshot.objects.earliest("id").pk).update(at_ms=now() - 86_400_000)
@@ -156,9 +156,8 @@ def test_long_time_ranges_are_loaded_separately() -> None:
     assert extract_chart_data(client.get(address(broker, range="24h")).content.decode(), "waiting")["points"] is None
     told = client.get(address(broker, part="queue/points", range="24h", chart="depth")).json()
     assert told["charts"]["waiting"]["values"]["ready"][-1] == 7
-    assert (
-        extract_chart_data(client.get(address(broker, range="24h")).content.decode(), "waiting")["points"] is not None
-    )
+    assert list(told["charts"]) == ["waiting"]
+    assert len(client.get(address(broker, part="queue/points")).json()["charts"]) == 4
 
 
 def test_chart_shows_the_time_range_from_the_url() -> None:
@@ -170,11 +169,9 @@ def test_chart_shows_the_time_range_from_the_url() -> None:
         .content.decode()
     )
     told = extract_chart_data(page, "flow")
-    said = {"says": "one point per poll, every 5 s"}
-    assert told["window"] == {"start": start, "end": end, "step": 1000, "range": "", **said}
+    assert told["window"] == {"start": start, "end": end, "step": 1000, "range": "", "says": ""}
     assert 'aria-pressed="false">Follow' in page
-    assert page.count("data-chart-data=") == 1
-    assert f"chart=lag&amp;from={start}&amp;to={end}" in page
+    assert 'data-requested-chart="flow"' in page
 
 
 @pytest.mark.slow
@@ -272,7 +269,9 @@ def test_deleted_queue_keeps_its_history() -> None:
     page = client.get(address(broker, range="15m")).content.decode()
     assert ">Deleted<" in page
     assert "was deleted or expired at" in page
-    assert extract_chart_data(page, "waiting")["points"]["times"]
+    assert 'data-chart="waiting"' in page
+    points = signed_in(make_user(None, Role.VIEWER)).get(address(broker, part="queue/points")).json()
+    assert 7 in points["charts"]["waiting"]["values"]["ready"]
 
 
 def test_missing_queue_is_shown_as_deleted() -> None:
