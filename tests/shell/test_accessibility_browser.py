@@ -32,6 +32,8 @@ PAGES = (
     "/archive",
     "/replays",
     "/charts",
+    "/dashboards",
+    "/dashboards/cluster-health",
     "/alerts",
     "/recommendations",
     "/alerts/rules",

@@ -22,7 +22,7 @@ pytestmark = pytest.mark.django_db
 
 SIDEBAR = [
     *("Overview", "Problems", "Alert rules", "Queues", "Exchanges", "Connections", "Dead letters", "Topology"),
-    *("Policies", "Access", "Charts", "Cluster", "Settings"),
+    *("Policies", "Access", "Dashboards", "Charts", "Cluster", "Settings"),
 ]
 
 

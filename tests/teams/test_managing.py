@@ -117,7 +117,7 @@ def test_teams_can_be_exported_and_imported(admin: Client, tmp_path: Path) -> No
     assert apply_teams_file(admin.get("/settings/teams/export").content.decode()) == "No changes.\n"
     assert apply_teams_file(FILE.replace("  members: [ada]\n", "")) == "No changes.\n"
     for text, error in (
-        (FILE.replace("vhost:", "vhosts:"), "Line 4: queues: Entry 2, vhosts: Unknown field."),
+        (FILE.replace("vhost:", "vhosts:"), "Line 6: queues: Entry 2, vhosts: Unknown field."),
         (FILE.replace("notify: pay", "notify: sms"), "Payments: notify: There is no channel “sms”."),
         (FILE.replace("Payments", "Billing"), "The team “Payments” already owns"),
     ):
