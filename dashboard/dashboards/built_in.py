@@ -25,7 +25,7 @@ _CLUSTER: Final[tuple[_Row, ...]] = (
     ("Ready messages", Kind.BROKER, "ready", "max"),
     ("Published", Kind.BROKER, "publish_rate", "mean"),
     ("Acknowledged", Kind.BROKER, "ack_rate", "mean"),
-    ("Unconfirmed", Kind.BROKER, "unconfirmed", "max"),
+    ("Nacked (estimated)", Kind.BROKER, "nack_rate", "mean"),
     ("Unroutable", Kind.BROKER, "unroutable_rate", "mean"),
     ("Dead-lettered", Kind.BROKER, "dead_letter_rate", "mean"),
 )
