@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 from brokers.collect.models import BrokerEvent, PollState
 from brokers.series import upkeep
-from brokers.series.rates import GAP_CADENCES
+from brokers.series.rates import compute_gap_limit_ms
 
 ERROR_KIND = "clock"
 REMEDY = (
@@ -19,7 +19,7 @@ def explain_polling_pause_after_clock_reset(state: PollState, now_ms: int, caden
     """Return a message if polling is on hold because the system clock was set back, or "" if not."""
     newest_ms = state.last_ok_ms or 0
     # The broker's counters kept growing during the wait. Leaving a gap keeps that from looking like a burst.
-    gap_ms = GAP_CADENCES * cadence_ms if state.error_kind == ERROR_KIND else 0
+    gap_ms = float(compute_gap_limit_ms(cadence_ms)) if state.error_kind == ERROR_KIND else 0
     if now_ms > newest_ms + gap_ms:
         return ""
     return (

@@ -20,7 +20,7 @@ class Snapshot(models.Model):
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="snapshots")
     at_ms = models.BigIntegerField()
     stored_ms = models.BigIntegerField()
-    # The poll interval at the time. More than 2.5 intervals until the next snapshot is a gap.
+    # The poll interval at the time, which brokers.series.gaps needs.
     cadence_ms = models.PositiveIntegerField()
     # False if a node didn't respond. Missing values are then unknown.
     complete = models.BooleanField(default=True)

@@ -5,8 +5,10 @@ from __future__ import annotations
 import numpy as np
 from numpy.typing import NDArray
 
-# Snapshots more than this many poll intervals apart have a gap of unknown data between them.
+# Polls that are more than this many intervals apart are late, or some have failed.
 GAP_CADENCES = 2.5
+# Polls on an overloaded machine can be this far apart without leaving a gap.
+LATE_POLL_MS = 60_000
 # Expensive counters are read at most once a minute, so a rate stays valid until the next reading is due.
 HOLDS_MS = 130_000
 # With longer intervals, a rate stays valid for this many reading intervals, up to this maximum.
@@ -71,12 +73,17 @@ def count_gaps_before_each_sample(times_ms: NDArray[np.int64], gap_ms: float | F
     return np.concatenate(([0], np.cumsum(np.diff(times_ms) > gap_ms)))
 
 
+def compute_gap_limit_ms(cadence_ms: int | NDArray[np.int64]) -> Floats:
+    """Return the time between two polls beyond which there is a gap, even if no poll failed."""
+    return np.maximum(np.asarray(cadence_ms, np.float64) * GAP_CADENCES, LATE_POLL_MS)
+
+
 def compute_gap_thresholds_ms(cadences_ms: NDArray[np.int64]) -> Floats:
     """Return the longest time allowed between each pair of adjacent samples before it counts as a gap.
 
-    The limit is 2.5 poll intervals. If the two samples have different poll intervals, the longer one is used.
+    If the two samples have different poll intervals, the longer one is used.
     """
-    return np.maximum(cadences_ms[1:], cadences_ms[:-1]) * GAP_CADENCES
+    return compute_gap_limit_ms(np.maximum(cadences_ms[1:], cadences_ms[:-1]))
 
 
 def compute_rates_with_forward_fill(

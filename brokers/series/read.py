@@ -9,6 +9,7 @@ import numpy as np
 from django.db.models import Min
 from numpy.typing import NDArray
 
+from brokers.series.gaps import find_gap_indexes
 from brokers.series.history import History, compute_lookback_ms, open_history, retry_read_if_history_compacted
 from brokers.series.metrics import RATES, Kind
 from brokers.series.models import Snapshot, Span
@@ -21,7 +22,6 @@ from brokers.series.samples import (
     aggregate_sample_times,
     aggregate_samples,
     compute_display_values,
-    find_gap_indexes,
     find_interval_start_indexes,
 )
 from brokers.series.spans import list_history_periods
@@ -134,7 +134,7 @@ def read_series(
 
     history, summed = retry_read_if_history_compacted(load_sums)
     polls, stepped = _aggregate_into_intervals(history.ticks, summed, kind, start_ms, step)
-    times, columns = _insert_gap_points(polls, stepped, step)
+    times, columns = _insert_gap_points(broker_id, polls, stepped, step)
     return Series(
         times,
         {name: column.values[0] for name, column in columns.items()},
@@ -189,7 +189,7 @@ def read_series_by_object(
         )
         for name in metrics
     }
-    times, columns = _insert_gap_points(parts[0][0], joined, step)
+    times, columns = _insert_gap_points(broker_id, parts[0][0], joined, step)
     return SeriesByObject(
         rows,
         times,
@@ -219,9 +219,9 @@ def _aggregate_into_intervals(
 
 
 def _insert_gap_points(
-    polls: SampleTimes, columns: dict[str, DisplayValues], step_ms: int
+    broker_id: int, polls: SampleTimes, columns: dict[str, DisplayValues], step_ms: int
 ) -> tuple[NDArray[np.int64], dict[str, DisplayValues]]:
-    gaps = find_gap_indexes(polls, step_ms)
+    gaps = find_gap_indexes(broker_id, polls, step_ms)
     if len(gaps) == 0:
         return polls.times_ms, columns
     middles = polls.times_ms[gaps] + np.diff(polls.times_ms)[gaps] // 2

@@ -14,7 +14,6 @@ from numpy.typing import NDArray
 
 from brokers.series.metrics import METRICS, RATES, Kind, MetricType
 from brokers.series.rates import (
-    GAP_CADENCES,
     HOLDS_LONGEST_MS,
     HOLDS_MS,
     MIN_RATE_SPAN_MS,
@@ -357,16 +356,3 @@ class MetricSum:
         since = np.searchsorted(self.ticks.times_ms, self.ticks.times_ms - HOLDS_MS)
         before = np.where(since > 0, absent[:, np.maximum(since - 1, 0)], 0.0)
         return absent - before > 0
-
-
-def find_gap_indexes(polls: SampleTimes, step_ms: int) -> NDArray[np.intp]:
-    """Return the indexes of the samples that are followed by a gap in the data.
-
-    The time between two samples counts as a gap if it exceeds all three of these limits: 2.5 poll intervals, twice
-    `step_ms`, and twice the samples' resolution.
-    """
-    if len(polls) < 2:
-        return np.empty(0, dtype=np.intp)
-    limits = np.maximum(polls.cadences_ms[:-1] * GAP_CADENCES, step_ms * 2.0)
-    limits = np.maximum(limits, np.maximum(polls.resolution_ms[:-1], polls.resolution_ms[1:]) * 2.0)
-    return np.flatnonzero(np.diff(polls.times_ms) > limits)

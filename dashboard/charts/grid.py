@@ -1,8 +1,7 @@
 """Resamples time series to the same evenly spaced timestamps.
 
 The last sample in each interval becomes the interval's value. Because polls are not evenly spaced, an interval may have
-no sample, and then the previous value is repeated. If a sample is NaN or polling paused for unusually long, the chart
-shows a gap.
+no sample, and then the previous value is repeated. A NaN sample marks a gap, which extends to the samples on both sides.
 """
 
 from __future__ import annotations
@@ -22,25 +21,23 @@ def build_time_grid(start_ms: int, end_ms: int, step_ms: int) -> NDArray[np.int6
     return np.arange(start_ms // step_ms * step_ms, end_ms + 1, step_ms, dtype=np.int64)
 
 
-# An interval longer than this multiple of the median interval is a gap.
-_GAP = 2.5
-
-
 @dataclass(frozen=True, slots=True)
 class GridAlignment:
     """Records which sample of a series to show at each timestamp of a chart.
 
     `index` holds the sample's position in the series. `filled` is false at timestamps that have no sample to show.
+    `following` is the position of the next sample if a value is repeated, and otherwise equals `index`.
     """
 
     index: NDArray[np.int64]
+    following: NDArray[np.int64]
     filled: NDArray[np.bool_]
 
     def resample(self, values: NDArray[np.float64]) -> NDArray[np.float64]:
         """Return one value for each of the chart's timestamps, with NaN for gaps."""
         if not len(values):
             return np.full(len(self.index), np.nan)
-        return np.where(self.filled, values[self.index], np.nan)
+        return np.where(self.filled & ~np.isnan(values[self.following]), values[self.index], np.nan)
 
 
 def align_to_grid(times_ms: NDArray[np.int64], at_ms: NDArray[np.int64], step_ms: int) -> GridAlignment:
@@ -51,13 +48,11 @@ def align_to_grid(times_ms: NDArray[np.int64], at_ms: NDArray[np.int64], step_ms
     steps = times_ms // step_ms * step_ms
     index = np.searchsorted(steps, at_ms, side="right") - 1
     if not len(steps):
-        return GridAlignment(index, np.zeros(len(at_ms), dtype=np.bool_))
+        return GridAlignment(index, index, np.zeros(len(at_ms), dtype=np.bool_))
     here = np.maximum(index, 0)
-    distances = np.diff(steps)
-    longest = _GAP * max(step_ms, float(np.median(distances)) if len(distances) else 0.0)
+    following = np.minimum(here + (at_ms != steps[here]), len(steps) - 1)
     # Don't carry the newest sample forward: later values are not known yet.
-    carries_on = np.append(distances <= longest, False)
-    return GridAlignment(here, (index >= 0) & ((at_ms == steps[here]) | carries_on[here]))
+    return GridAlignment(here, following, (index >= 0) & (at_ms <= steps[-1]))
 
 
 def get_length_without_trailing_nans(columns: Sequence[NDArray[np.float64]]) -> int:

@@ -26,7 +26,7 @@ def test_delayed_sample_does_not_create_a_gap() -> None:
 
 
 def test_resampling_preserves_gaps() -> None:
-    found = on([0, 5_000, 10_000, 40_000, 45_000], [1, 2, 3, 4, 5], 45_000)
+    found = on([0, 5_000, 10_000, 25_000, 40_000, 45_000], [1, 2, 3, np.nan, 4, 5], 45_000)
     assert found[:3] == [1, 2, 3]
     assert np.isnan(found[3:8]).all()
     assert found[8:] == [4, 5]

@@ -5,11 +5,13 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping
 from dataclasses import replace
+from functools import cache, partial
 
 import numpy as np
 
 from brokers.metrics.current_values import PACE, compute_backlog_growth_rate, get_metric_column
 from brokers.metrics.registry import Form, MetricAggregation, get_metric_definition
+from brokers.series.gaps import has_gap_since
 from brokers.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 from dashboard.cells import ChartPoints
 from dashboard.charts.figures import ChartDefinition
@@ -34,21 +36,31 @@ def add_latest_values(
 def add_latest_line_values(
     points: ChartPoints, lines: Mapping[str, ChartTarget | tuple[ChartTarget, ...]], window: Window
 ) -> ChartPoints:
-    """Add the column `LINE:latest`, which ends with the latest poll's value. A line's targets are summed."""
+    """Add the column `LINE:latest`, which ends with the latest poll's value, or with None during an outage.
+
+    A line's targets are summed.
+    """
     if not window.is_rolling or not points.times:
         return points
     padding = [None] * (len(points.times) - 1)
+    get_snapshot = cache(partial(_get_current_snapshot, now_ms=window.end_ms))
     latest = {}
     for key, line in lines.items():
         targets = line if isinstance(line, tuple) else (line,)
         if targets and key in points.values:
-            total = sum(_read_latest_value(_get_snapshot(target.broker_id), target) for target in targets)
+            total = sum(_read_latest_value(get_snapshot(target.broker_id), target) for target in targets)
             latest[f"{key}:latest"] = [*padding, *to_json_values(np.array([total]))]
     return ChartPoints(points.times, points.values | latest)
 
 
-def _get_snapshot(broker_id: int) -> LatestSnapshot | None:
-    return run_query_once_per_batch(("snapshot", broker_id), lambda: get_latest_snapshot(broker_id))
+def _get_current_snapshot(broker_id: int, now_ms: int) -> LatestSnapshot | None:
+    def read() -> LatestSnapshot | None:
+        snapshot = run_query_once_per_batch(("snapshot", broker_id), lambda: get_latest_snapshot(broker_id))
+        return (
+            None if not snapshot or has_gap_since(broker_id, snapshot.at_ms, snapshot.cadence_ms, now_ms) else snapshot
+        )
+
+    return run_query_once_per_batch(("current snapshot", broker_id), read)
 
 
 def _read_latest_value(snapshot: LatestSnapshot | None, target: ChartTarget) -> float:
