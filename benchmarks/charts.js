@@ -10,7 +10,8 @@ const kept = {};
 
 /** Draw for the first time; return how long it took. */
 export async function begin({ figure, points, window_ }) {
-  const chart = { element: document.getElementById("ours"), figure, points, zone: "Europe/Madrid", cadence: 5000, marks: [] };
+  const [canvas, element, area] = document.querySelector(".plot-wrap").children;
+  const chart = { canvas, element, area, figure, points, zone: "Europe/Madrid", hidden: new Set() };
   const bare = { element: document.getElementById("bare"), x: points.times, y: points.values.s0 };
   Object.assign(kept, { chart, window_, bare });
   return { first: await timed(ours), bareFirst: await timed(alone) };
@@ -28,7 +29,8 @@ export async function again(whose, times) {
 }
 
 function ours() {
-  drawChart(kept.chart, kept.window_);
+  kept.chart.range = kept.window_;
+  drawChart(kept.chart);
 }
 
 const alone = () => Plotly.react(kept.bare.element, [{ type: "scatter", mode: "lines", x: kept.bare.x, y: kept.bare.y }], { width: 1100, height: 380, xaxis: { type: "date" } }, config);

@@ -83,7 +83,7 @@ def _build_chart_data() -> dict[str, object]:
         traces.append({"metric": key, "name": f"ready · queue {number}", "token": f"--x-{number}", "band": True})
         own = [100 * (number + 1) * (1.5 + math.sin(place / 40)) + chance.random() * 80 for place in range(POINTS)]
         values |= {key: own, f"{key}:low": [one * 0.9 for one in own], f"{key}:high": [one * 1.2 for one in own]}
-    figure = {"key": "explore", "title": "Chart", "axis": "stock", "floor": 4, "traces": traces, "ends": False}
+    figure = {"key": "explore", "title": "Chart", "axis": "stock", "floor": 4, "traces": traces}
     return {
         "figure": figure,
         "points": {"times": [begin + place * step for place in range(POINTS)], "values": values},

@@ -23,7 +23,9 @@ class Axis(StrEnum):
     FLOW = "flow"
     BYTES = "bytes"
     SECONDS = "seconds"
+    MILLISECONDS = "milliseconds"
     SHARE = "share"
+    MULTIPLE = "multiple"
     CONSUMER_STATE = "consumer_state"
     FAILURE_STATE = "failure_state"
     LAG_SOURCE = "lag_source"
@@ -93,9 +95,13 @@ class ChartDefinition(msgspec.Struct, frozen=True, omit_defaults=True):
     def metrics(self) -> tuple[str, ...]:
         return tuple(trace.metric for trace in self.traces)
 
+    def serialize(self) -> dict[str, object]:
+        """Return the definition as JSON data for charts.js."""
+        return msgspec.structs.asdict(self) | {"traces": [msgspec.structs.asdict(trace) for trace in self.traces]}
+
 
 DASHED = "6px,4px"
-DOTTED = "1px,4px"
+DOTTED = "2px,3px"
 
 _READY = Trace("ready", "ready", "--s-ready", area="plain", band=True)
 _UNACKED = Trace("unacked", "unacknowledged", "--s-unacked", area="hatched", stacked=True)
@@ -131,10 +137,10 @@ CHURN = ChartDefinition(
     "opened and closed per second",
     Axis.FLOW,
     (
-        Trace("connection_open_rate", "connections opened", "--s-ready"),
-        Trace("connection_close_rate", "connections closed", "--s-ready", dash=DASHED),
-        Trace("channel_open_rate", "channels opened", "--s-unacked"),
-        Trace("channel_close_rate", "channels closed", "--s-unacked", dash=DASHED),
+        Trace("connection_open_rate", "connections opened", "--x-0"),
+        Trace("connection_close_rate", "connections closed", "--x-1", dash=DASHED),
+        Trace("channel_open_rate", "channels opened", "--x-2"),
+        Trace("channel_close_rate", "channels closed", "--x-3", dash=DASHED),
     ),
     floor=1,
 )

@@ -1,4 +1,4 @@
-"""Stops plotly.js from injecting style sheets that the CSP blocks. See static/css/plots.css."""
+"""Stops plotly.js from injecting style sheets that the CSP blocks. See static/css/plotly.css."""
 
 from __future__ import annotations
 

@@ -1,8 +1,7 @@
-"""Converts series to JSON chart points, rounding values and replacing NaN with None."""
+"""Selects a chart's points from a series, and describes their resolution."""
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterable
 
 import numpy as np
@@ -20,16 +19,13 @@ def build_chart_points(series: Series, figure: ChartDefinition) -> ChartPoints:
 
     If a line has a min-max band around it, the band's lower and upper values are included.
     """
-    values: dict[str, list[float | None]] = {}
+    values: dict[str, NDArray[np.float64]] = {}
     for trace in figure.traces:
         if trace.metric in series.values:
-            values[trace.metric] = to_json_values(series.values[trace.metric])
+            values[trace.metric] = series.values[trace.metric]
             if trace.band:
-                values |= {
-                    f"{trace.metric}:{part}": to_json_values(column)
-                    for part, column in get_min_max_band(series, trace.metric)
-                }
-    return ChartPoints(times=series.times_ms.tolist(), values=values)
+                values |= {f"{trace.metric}:{part}": column for part, column in get_min_max_band(series, trace.metric)}
+    return ChartPoints(times=series.times_ms, values=values)
 
 
 def get_min_max_band(series: Series, metric: str) -> list[tuple[str, NDArray[np.float64]]]:
@@ -61,26 +57,3 @@ def _format_interval(span_ms: int) -> str:
 def build_points_by_chart(series: Series, figures: Iterable[ChartDefinition]) -> dict[str, ChartPoints]:
     """Return the data points of each chart, by chart key."""
     return {figure.key: build_chart_points(series, figure) for figure in figures}
-
-
-def to_json_values(values: NDArray[np.float64]) -> list[float | None]:
-    """Convert an array to a list of rounded numbers for JSON.
-
-    NaN and infinity become None, and whole numbers become integers. Other values are rounded to three decimal places,
-    or to three significant digits if they are below 0.1.
-    """
-    # Queue depths are whole numbers and need no rounding.
-    is_whole = (values == np.rint(values)) & (np.abs(values) < 2**53)
-    numbers: list[float | None] = np.where(is_whole, values, 0).astype(np.int64).tolist()
-    for index, value in zip(np.flatnonzero(~is_whole).tolist(), values[~is_whole].tolist(), strict=True):
-        numbers[index] = _round_value(value)
-    return numbers
-
-
-def _round_value(value: float) -> float | None:
-    if not math.isfinite(value):
-        return None
-    if value == int(value):
-        return int(value)
-    # One message per hour is 0.0003/s, which must not round to zero.
-    return round(value, 3) if abs(value) >= 0.1 else float(f"{value:.3g}")

@@ -14,6 +14,8 @@ export function setClock(nowMs) {
   clockOffsetMs = nowMs - Date.now();
 }
 
+export const getServerTime = () => Date.now() + clockOffsetMs;
+
 /** Update each element from `cells`, which maps `data-live` keys to HTML. */
 export function show(elements, cells) {
   const template = document.createElement("template");

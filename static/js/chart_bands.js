@@ -1,13 +1,15 @@
 // Paints the translucent min/max bands around lines, on a canvas below the Plotly chart. Plotly is too slow for this:
-// on every poll it would rebuild ten outlines of 1,200 points, parsing one date at a time.
+// on every poll it would rebuild ten outlines of 1,200 points.
 
-import { BAND, withAlpha } from "./chart_traces.js";
+import { getColor } from "./chart_theme.js";
+import { BAND } from "./chart_traces.js";
+import { getColumn, hasValue, listShownTraces } from "./chart_values.js";
 
-/** Paint a chart's bands from the result of figureOf(). `ends` and `x` are axis times in ms. */
-export function paintBands(chart, { theme, layout, x, ends }) {
-  const canvas = chart.element.parentElement?.querySelector("[data-bands-of]");
-  if (!canvas) return;
-  const { plot, figure, points } = chart;
+export function paintBands(chart) {
+  const { canvas, plot, points, range } = chart;
+  const shown = listShownTraces(chart).filter((trace) => trace.band && getColumn(chart, trace, "low"));
+  canvas.hidden = !shown.length;
+  if (canvas.hidden) return;
   const ratio = globalThis.devicePixelRatio || 1;
   const [width, height] = [Math.round(plot.width * ratio), Math.round(plot.height * ratio)];
   // Resize only when necessary, because setting the size clears the canvas and reallocates its memory.
@@ -15,23 +17,21 @@ export function paintBands(chart, { theme, layout, x, ends }) {
   const context = canvas.getContext("2d");
   context.setTransform(ratio, 0, 0, ratio, 0, 0);
   context.clearRect(0, 0, plot.width, plot.height);
-  const shown = figure.traces.filter((trace) => trace.band && points.values[`${trace.metric}:low`]);
-  if (!shown.length) return;
   const plotWidth = plot.width - plot.left - plot.right;
   const plotHeight = plot.height - plot.top - plot.bottom;
   context.save();
   context.beginPath();
   context.rect(plot.left, plot.top, plotWidth, plotHeight);
   context.clip();
-  const xs = x.map((time) => plot.left + ((time - ends[0]) / (ends[1] - ends[0])) * plotWidth);
+  const xs = points.times.map((time) => plot.left + ((time - range.start) / (range.end - range.start)) * plotWidth);
   for (const trace of shown) {
-    const [bottom, top] = (trace.right ? layout.yaxis2 : layout.yaxis).range;
+    const { start: bottom, end: top } = plot.axes[trace.right ? 1 : 0];
     const toY = (value) => plot.top + ((top - value) / (top - bottom)) * plotHeight;
     const path = buildBandPath(xs, points.values[`${trace.metric}:low`], points.values[`${trace.metric}:high`], toY);
-    context.fillStyle = withAlpha(theme.traces[trace.metric], BAND.fill);
+    context.fillStyle = getColor(trace.token, BAND.fill);
     context.fill(path);
     // Stroke the outline too, so that a spike only one step wide is visible.
-    context.strokeStyle = withAlpha(theme.traces[trace.metric], BAND.edge);
+    context.strokeStyle = getColor(trace.token, BAND.edge);
     context.stroke(path);
   }
   context.restore();
@@ -53,5 +53,3 @@ function buildBandPath(xs, low, high, toY) {
   }
   return path;
 }
-
-const hasValue = (value) => value !== null && value !== undefined;

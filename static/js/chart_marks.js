@@ -1,9 +1,14 @@
-// Timeline markers on the page's charts. Plotly draws their lines; each has a flag above the plot with its details.
+// The strip along a chart's time axis. Events, alerts and gaps have a flag with their details, and periods also have a
+// bar. A flag draws lines across the plot only while it is hovered or focused.
+
+import { formatChartTime } from "./chart_time.js";
+import { findGaps, toPercent } from "./chart_values.js";
+import { duration } from "./duration.js";
 
 const MARKS_ID = "chart-marks";
 const SVG = "http://www.w3.org/2000/svg";
 // Markers that are closer than this share one flag.
-const NEAR_PX = 22;
+const NEAR_PX = 25;
 // A flag has a label if the chart is this wide, and the next flag is this far away.
 const LABELED_CHART_PX = 560;
 const LABEL_PX = 76;
@@ -14,11 +19,11 @@ let cachedJson = "";
 let marks = [];
 
 /** Return the page's markers, in the format of `Event.marker` in dashboard/queries/timeline/event.py. */
-export function marksOfPage() {
+function marksOfPage() {
   const json = document.getElementById(MARKS_ID)?.textContent ?? "[]";
   if (json !== cachedJson) {
     cachedJson = json;
-    marks = JSON.parse(json).map((mark) => (mark.lasts ? { ...mark, end: Infinity } : mark));
+    marks = JSON.parse(json);
   }
   return marks;
 }
@@ -29,28 +34,54 @@ export function watchMarks(onChange) {
   if (element) new MutationObserver(onChange).observe(element, { childList: true, characterData: true, subtree: true });
 }
 
-/** Position a chart's flags in its time window. */
-export function drawMarks(chart, timeRange) {
-  const layer = chart.element.parentElement?.querySelector("[data-marks-of]");
-  if (!layer) return;
-  const flags = groupMarks(chart, timeRange);
-  while (layer.children.length > flags.length) layer.lastElementChild.remove();
-  flags.forEach(({ x, marks: shared }, index) => {
-    const button = layer.children[index] ?? layer.appendChild(createFlag());
-    const space = (flags[index + 1]?.x ?? chart.plot.width) - x - 14;
-    const labeled = chart.plot.width >= LABELED_CHART_PX && space >= LABEL_PX;
-    button.style.left = `${x}px`;
-    button.style.maxWidth = `${Math.max(space + 9, 18)}px`;
-    button.lastElementChild.hidden = !labeled;
+export function drawMarks(chart) {
+  const { area, plot, range } = chart;
+  chart.gaps = chart.figure.traces.length ? findGaps(chart) : [];
+  const visible = [...chart.gaps.map((gap) => describeGap(chart, gap)), ...(chart.marks ?? marksOfPage())]
+    .map((mark) => ({ ...mark, end: mark.lasts ? Infinity : (mark.end ?? mark.at) }))
+    .filter((mark) => mark.at <= range.end && mark.end >= range.start);
+  const periods = visible.filter((mark) => mark.end > mark.at);
+  drawSpans(area.querySelector(".plot-periods"), periods, range);
+  const width = plot.width - plot.left - plot.right;
+  const flags = groupMarks(visible, range, width);
+  resizeLayer(area.querySelector(".plot-marks"), flags.length, createFlag).forEach((flag, index) => {
+    const [button, lines] = flag.children;
+    const { x, marks: shared } = flags[index];
+    const space = (flags[index + 1]?.x ?? width + 24) - x;
+    button.style.left = `${(100 * x) / width}%`;
+    button.style.maxWidth = `${space}px`;
+    button.lastElementChild.hidden = plot.width < LABELED_CHART_PX || space < LABEL_PX;
     fillFlag(button, shared);
+    drawSpans(lines, shared.slice(0, MAX_LISTED), range);
   });
 }
 
-function groupMarks({ marks: all, plot }, { start, end }) {
+function describeGap(chart, { at, end }) {
+  const times = `${formatChartTime(chart, at)} to ${formatChartTime(chart, end)}`;
+  const says = `No data for ${duration((end - at) / 1000)}\n${times}`;
+  return { at, end, kind: "gap", icon: "pause", label: "No data", says };
+}
+
+// Elements are reused, so that a redraw keeps the focus and an open tooltip.
+function resizeLayer(layer, count, create) {
+  while (layer.children.length > count) layer.lastElementChild.remove();
+  while (layer.children.length < count) layer.append(create());
+  return [...layer.children];
+}
+
+function drawSpans(layer, spans, range) {
+  resizeLayer(layer, spans.length, () => document.createElement("div")).forEach((element, index) => {
+    const { at, end, kind } = spans[index];
+    element.dataset.kind = kind;
+    element.style.left = `${toPercent(range, at)}%`;
+    element.style.right = `${100 - toPercent(range, end)}%`;
+  });
+}
+
+function groupMarks(visible, range, width) {
   const flags = [];
-  const visible = all.filter((mark) => mark.at <= end && (mark.end ?? mark.at) >= start);
   for (const mark of visible.sort((a, b) => a.at - b.at)) {
-    const x = plot.left + (Math.max(mark.at - start, 0) / (end - start)) * (plot.width - plot.left - plot.right);
+    const x = (toPercent(range, mark.at) / 100) * width;
     const last = flags.at(-1);
     if (last && x - last.x < NEAR_PX) last.marks.push(mark);
     else flags.push({ x, marks: [mark] });
@@ -65,13 +96,11 @@ function fillFlag(button, shared) {
   const [badge, label] = button.children;
   const single = shared.length === 1;
   button.dataset.tip = tip;
-  button.dataset.kind = shared.some((mark) => mark.kind === "incident") ? "incident" : "note";
+  button.dataset.kind = shared.some((mark) => mark.kind === "incident") ? "incident" : shared[0].kind;
   button.setAttribute("aria-label", tip);
   badge.replaceChildren(single ? createIcon(shared[0].icon) : shared.length > 9 ? "9+" : String(shared.length));
-  const name = document.createElement("b");
   const [first, ...others] = new Set(shared.map((mark) => mark.label));
-  name.textContent = first;
-  label.replaceChildren(name, " ", [shared[0].summary, ...others].filter(Boolean).join(" · "));
+  label.textContent = [`${first} ${shared[0].summary ?? ""}`.trim(), ...others].join(" · ");
 }
 
 function createFlag() {
@@ -79,7 +108,11 @@ function createFlag() {
   button.type = "button";
   button.className = "plot-mark";
   button.append(document.createElement("span"), document.createElement("span"));
-  return button;
+  // Safari doesn't focus a button that is tapped.
+  button.addEventListener("click", () => button.focus());
+  const flag = document.createElement("div");
+  flag.append(button, Object.assign(document.createElement("div"), { className: "plot-mark-lines" }));
+  return flag;
 }
 
 function createIcon(name) {

@@ -1,4 +1,4 @@
-// Formats numbers, durations and times for charts. The output must match dashboard/formats.py.
+// Formats numbers and durations for charts. The output must match dashboard/formats.py.
 
 import { duration } from "./duration.js";
 
@@ -46,14 +46,18 @@ const formatGauge = (value) =>
   Number.isInteger(value) || Math.abs(value) >= 99.95 ? formatCount(value) : decimal.format(value);
 
 // States are numeric codes, and higher is worse. They are defined in brokers/metrics/registry.py.
-const STATE_LABELS = {
+export const STATE_LABELS = {
   consumer_state: ["idle", "ok", "falling behind", "limited by prefetch", "stalled", "no consumers"],
   failure_state: ["none", "messages expiring", "redelivery loop", "failing"],
   lag_source: ["counters", "message timestamp", "stream offsets", "at least", "about"],
 };
 const createLabelFormatter = (labels) => (value) => labels[Math.round(value)] ?? String(value);
 
+export const SUFFIXES = { flow: "/s", seconds: " s", share: "%", milliseconds: " ms", multiple: "×" };
+
 const FORMATTERS = {
+  milliseconds: (value) => `${formatRate(value)} ms`,
+  multiple: (value) => `${formatRate(value)}×`,
   flow: (value) => `${value < 0 ? `\u2212${formatRate(-value)}` : formatRate(value)}/s`,
   bytes: formatBytes,
   seconds: formatSeconds,
@@ -66,44 +70,3 @@ export const formatter = (axis) => FORMATTERS[axis] ?? formatGauge;
 
 // Stop Plotly from interpreting text as its pseudo-HTML (<b>, <a href>, <br>, entities).
 export const escapeHtml = (text) => String(text).replace(/&/g, "&amp;").replace(/</g, "&lt;").replace(/>/g, "&gt;");
-
-const offsets = new Map();
-const dateFormats = new Map();
-
-// A time zone's UTC offset at the given time, in ms. Cached per quarter hour, within which the offset is constant.
-export function getUtcOffset(zone, time) {
-  const key = `${zone} ${Math.floor(time / 900_000)}`;
-  if (!offsets.has(key)) {
-    if (offsets.size > 5000) offsets.clear();
-    offsets.set(key, computeUtcOffset(zone, Math.floor(time / 900_000) * 900_000));
-  }
-  return offsets.get(key);
-}
-
-function computeUtcOffset(zone, time) {
-  if (!dateFormats.has(zone)) {
-    const options = {
-      hourCycle: "h23",
-      year: "numeric",
-      month: "numeric",
-      day: "numeric",
-      hour: "numeric",
-      minute: "numeric",
-      second: "numeric",
-    };
-    let format;
-    try {
-      format = new Intl.DateTimeFormat("en-US", { ...options, timeZone: zone });
-    } catch {
-      format = new Intl.DateTimeFormat("en-US", { ...options, timeZone: "UTC" });
-    }
-    dateFormats.set(zone, format);
-  }
-  const part = Object.fromEntries(
-    dateFormats
-      .get(zone)
-      .formatToParts(time)
-      .map(({ type, value }) => [type, Number(value)]),
-  );
-  return Date.UTC(part.year, part.month - 1, part.day, part.hour, part.minute, part.second) - time;
-}

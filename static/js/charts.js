@@ -1,274 +1,291 @@
-// Draws the charts defined in dashboard/charts with plotly.js, in the current theme's colors.
+// Keeps the page's charts (templates/charts/plot.html) in step with their markup, their data and the time range.
 //
-// All charts on a page share one time range (time_range.js). Dragging selects a fixed range and loads it at a higher
-// resolution. A double click returns to live.
+// Most charts follow the time picker, and get their points from live frames and a URL. A standalone chart has its own
+// `period`, and all of its points are in its configuration.
 
+import { getServerTime } from "./cells.js";
+import { showCursor, watchCursor } from "./chart_cursor.js";
 import { drawChart } from "./chart_draw.js";
-import { clearThemeCache } from "./chart_figure.js";
+import { watchLegends } from "./chart_legend.js";
 import { loadPlotly } from "./chart_library.js";
-import { drawMarks, marksOfPage, watchMarks } from "./chart_marks.js";
-import { formatter } from "./chart_words.js";
+import { drawMarks, watchMarks } from "./chart_marks.js";
+import { assignColors, watchTheme } from "./chart_theme.js";
 import { duration } from "./duration.js";
-import { advanceLiveRange, followLive, getRangeParams, getTimeRange, setFixedRange } from "./time_range.js";
+import {
+  advanceLiveRange,
+  buildRangeUrl,
+  followLive,
+  getRangeParams,
+  getTimeRange,
+  setFixedRange,
+} from "./time_range.js";
 
 const RETRY_MS = 5_000;
-const charts = new Map();
-const view = { asked: 0, libraryFailed: false };
+// If no poll arrives for this long, the clock moves a live range instead, so that an outage shows as a growing gap.
+const IDLE_MS = 10_000;
+// Live updates yield to the browser after this long, and redraw a chart outside the viewport only this often.
+const FRAME_BUDGET_MS = 10;
+const OFFSCREEN_MS = 30_000;
 
-function init() {
-  for (const element of document.querySelectorAll("[data-chart]")) addChart(element);
-  if (!charts.size) return;
-  addListeners();
-  if (document.readyState === "complete") drawWhenLoaded();
-  else addEventListener("load", drawWhenLoaded);
-  if ([...charts.values()].some((chart) => chart.points === null)) fetchPoints(getTimeRange());
-}
+export const chartsByKey = new Map();
+const listCharts = () => [...chartsByKey.values()];
+// The charts to draw, each with whether the user is waiting for it.
+const pending = new Map();
+let animationFrame = 0;
+let dragged = null;
+let standaloneZoom = null;
+let libraryRequested = false;
 
-async function drawWhenLoaded() {
-  try {
-    await loadPlotly();
-  } catch (error) {
-    for (const { element } of charts.values()) delete element.dataset.state;
-    view.libraryFailed = true;
-    setError(error.message);
-    setTimeout(drawWhenLoaded, RETRY_MS);
-    return;
+const getRange = (chart) => (chart.period ? (standaloneZoom ?? chart.period) : getTimeRange());
+const describeRange = (range) => JSON.stringify(getRangeParams(range));
+
+// Markup
+
+function syncCharts() {
+  const elements = new Map([...document.querySelectorAll("[data-chart]")].map((one) => [one.dataset.chart, one]));
+  for (const [key, chart] of chartsByKey) if (!elements.has(key)) removeChart(key, chart);
+  const outdated = [];
+  for (const [key, element] of elements) {
+    const chart = chartsByKey.get(key) ?? addChart(key, element);
+    if (chart.element !== element) {
+      // The markup was replaced. Moving the drawn plot into it avoids a flicker.
+      element.parentElement.replaceChildren(chart.canvas, chart.element, chart.area);
+      if (chart.focused?.isConnected) chart.focused.focus({ preventScroll: true });
+    }
+    if (readConfig(chart)) outdated.push(chart);
+    showValues(chart);
   }
-  if (view.libraryFailed) setError("");
-  charts.forEach(scheduleDraw);
+  fetchPoints(outdated);
+  if (chartsByKey.size && !libraryRequested && document.readyState === "complete") drawWhenLoaded();
 }
 
-function addChart(element) {
-  const config = JSON.parse(document.getElementById(element.dataset.chartData).textContent);
+function addChart(key, element) {
   const chart = {
     element,
-    figure: config.figure,
-    zone: config.zone,
-    cadence: config.cadence,
-    points: config.points,
+    canvas: element.previousElementSibling,
+    area: element.nextElementSibling,
+    points: null,
     live: null,
-    // The `step` and its caption (`says`) of the displayed points and of the live points.
-    resolution: config.window,
-    liveResolution: config.window,
-    due: false,
-    drawn: false,
-    dragging: false,
+    hidden: new Set(),
+    isolated: null,
+    drawnAt: -Infinity,
   };
-  charts.set(config.figure.key, chart);
+  chart.observers = [
+    new ResizeObserver(() => scheduleDraw(chart, Boolean(chart.plot))),
+    new IntersectionObserver((entries) => {
+      chart.offscreen = !entries.at(-1).isIntersecting;
+      requestFrame();
+    }),
+  ];
+  for (const observer of chart.observers) observer.observe(element);
   element.addEventListener("warren:chart", (event) => applyLivePoints(chart, event.detail));
-  element.addEventListener("pointerdown", () => {
-    chart.dragging = true;
+  element.addEventListener("pointerdown", (event) => {
+    if (event.button === 0) dragged = chart;
   });
-  new ResizeObserver(() => scheduleDraw(chart)).observe(element);
-  if (chart.points) scheduleDraw(chart);
+  chart.area.querySelector(".plot-reset").addEventListener("click", () => zoom(chart, null));
+  watchCursor(chart, () => chartsByKey.forEach(showCursor));
+  chartsByKey.set(key, chart);
+  return chart;
 }
 
-/** The page's charts and their time range, for use by other modules. */
-export const chartsByKey = charts;
-export const getChartWindow = (chart) => ({ ...getTimeRange(), step: chart.resolution.step });
-
-function addListeners() {
-  const redrawAll = () => charts.forEach(scheduleDraw);
-  const applyTheme = () => {
-    clearThemeCache();
-    redrawAll();
-  };
-  watchMarks(redrawAll);
-  new MutationObserver(applyTheme).observe(document.documentElement, {
-    attributes: true,
-    attributeFilter: ["data-theme"],
-  });
-  matchMedia("(prefers-color-scheme: dark)").addEventListener("change", applyTheme);
-  addEventListener("pointerup", endDrag);
-  addEventListener("pointercancel", endDrag);
-  document.addEventListener("warren:window", applyTimeRange);
-  // Without a WebSocket no live points arrive, and live.js refreshes the page instead. Fetch the points too.
-  document.addEventListener("warren:redrawn", () => {
-    for (const chart of charts.values()) chart.live = null;
-    if (getTimeRange().range) fetchPoints(getTimeRange());
-  });
-  document.addEventListener("visibilitychange", () => {
-    if (!document.hidden) redrawAll();
-  });
+function removeChart(key, chart) {
+  for (const observer of chart.observers) observer.disconnect();
+  globalThis.Plotly?.purge(chart.element);
+  chart.request = null;
+  if (chart.period) standaloneZoom = null;
+  pending.delete(chart);
+  chartsByKey.delete(key);
 }
 
-function endDrag() {
-  for (const chart of charts.values()) {
-    if (!chart.dragging) continue;
-    chart.dragging = false;
-    if (chart.late) scheduleDraw(chart);
+// Apply the chart's configuration if it has changed. Returns whether its points must be fetched.
+function readConfig(chart) {
+  const json = document.getElementById(chart.element.dataset.chartData).textContent;
+  if (json === chart.json) return false;
+  const { points, window: rendered, ...config } = JSON.parse(json);
+  const lines = JSON.stringify(config.figure.traces.map(({ metric, name, then }) => [metric, name, then]));
+  const linesChanged = lines !== chart.lines;
+  Object.assign(chart, config, { json, lines });
+  assignColors(chart);
+  scheduleDraw(chart, false);
+  if (chart.period) {
+    chart.points = points;
+    if (standaloneZoom?.start < chart.period.start) standaloneZoom = null;
+    return false;
   }
+  chart.resolution ??= rendered;
+  if (!linesChanged) return false;
+  chart.live = chart.request = null;
+  if (!points || describeRange(rendered) !== describeRange(getTimeRange())) return true;
+  applyPoints(chart, points, rendered);
+  return false;
 }
+
+// Points
 
 // Apply a live frame. `whole` holds all of the server's points for the live range.
 function applyLivePoints(chart, { whole, atMs }) {
-  const newest = whole.times.at(-1);
-  if (newest === undefined) return;
+  if (!whole.times.length) return;
   chart.live = whole;
-  // A fixed time range gets no live points, so it is loaded again when a line changes to another queue.
-  if (updateTraceNames(chart) && !getTimeRange().range) fetchPoints(getTimeRange());
   // Extend the range to the latest poll, not just to the start of its step, so that fixing the range keeps that poll.
-  advanceLiveRange(Math.max(newest, atMs));
-  if (!getTimeRange().range) return;
-  chart.points = whole;
-  scheduleDraw(chart);
+  if (getTimeRange().range) chart.points = whole;
+  advance(Math.max(whole.times.at(-1), atMs));
 }
 
-// Overview's top queues change while the page is open, so read the names from its live legend. Returns whether any name
-// changed.
-function updateTraceNames({ figure }) {
-  let changed = false;
-  for (const trace of figure.traces) {
-    const legend = document.querySelector(`[data-chart-name="${figure.key}.${trace.metric}"]`);
-    const name = legend?.textContent.trim() ?? trace.name;
-    changed ||= name !== trace.name;
-    trace.name = name;
-  }
-  return changed;
+function advance(time) {
+  advanceLiveRange(time);
+  if (getTimeRange().range) for (const chart of listCharts()) if (!chart.period) scheduleDraw(chart, false);
 }
 
-function applyTimeRange() {
-  const timeRange = getTimeRange();
-  view.asked += 1;
-  for (const chart of charts.values()) {
-    if (timeRange.range && chart.live) Object.assign(chart, { points: chart.live, resolution: chart.liveResolution });
-    scheduleDraw(chart);
-  }
-  if (!timeRange.range || [...charts.values()].some((chart) => !chart.live)) fetchPoints(timeRange);
+function applyPoints(chart, points, resolution) {
+  // Prefer live points that arrived during the request, because they are newer.
+  chart.points = (resolution.range && chart.live) || points;
+  chart.resolution = resolution;
+  if (resolution.range && points.times.length) advance(points.times.at(-1));
+  scheduleDraw(chart, Boolean(chart.plot));
 }
 
-// Load every chart's points for a time range. Charts with the same URL share one request.
-async function fetchPoints(timeRange) {
-  const requestId = (view.asked += 1);
-  const urls = new Set([...charts.values()].map((chart) => chart.element.dataset.pointsUrl));
-  const query = getRangeParams(timeRange);
-  await Promise.all(
-    [...urls].map(async (text) => {
-      const url = new URL(text, location.href);
-      for (const [name, value] of Object.entries(query)) url.searchParams.set(name, value);
-      try {
-        const response = await fetch(url, { headers: { Accept: "application/json" }, credentials: "same-origin" });
-        if (!response.ok) throw new Error(`${response.status}`);
-        const data = await response.json();
-        if (requestId === view.asked) applyFetchedPoints(data, timeRange);
-      } catch {
-        if (requestId === view.asked) setError("Could not load this time range. Select a range to try again.");
-      }
-    }),
-  );
-}
-
-function applyFetchedPoints(data, timeRange) {
-  if (globalThis.Plotly) setError("");
-  for (const [key, points] of Object.entries(data.charts)) {
-    const chart = charts.get(key);
-    if (!chart) continue;
-    chart.resolution = data.window;
-    if (timeRange.range) chart.liveResolution = data.window;
-    // Prefer live points that arrived during the request, because they are newer.
-    chart.points = (timeRange.range && chart.live) || points;
-    if (timeRange.range && points.times.length) advanceLiveRange(points.times.at(-1));
-    scheduleDraw(chart);
+// Load the charts' points for the time range. Charts with the same URL share one request.
+function fetchPoints(charts) {
+  const getUrl = (chart) => chart.element.parentElement.dataset.pointsUrl;
+  for (const url of new Set(charts.map(getUrl).filter(Boolean))) {
+    const group = charts.filter((chart) => getUrl(chart) === url);
+    fetchGroup(buildRangeUrl(getRangeParams(), url), group);
   }
 }
 
-function setError(message) {
-  for (const element of document.querySelectorAll("[data-chart-say]")) {
-    element.textContent = message;
-    element.hidden = !message;
-  }
-}
-
-// Draw a chart at most once per animation frame, and never during a drag.
-function scheduleDraw(chart) {
-  if (chart.dragging) {
-    chart.late = true;
+async function fetchGroup(url, charts) {
+  for (const chart of charts) chart.request = url;
+  const listWaiting = () => charts.filter((chart) => chart.request === url);
+  let response;
+  let data;
+  try {
+    response = await fetch(url, { headers: { Accept: "application/json" } });
+    if (!response.ok) throw new Error(`${response.status}`);
+    data = await response.json();
+  } catch {
+    const isTemporary = !response || response.status >= 500;
+    const remedy = isTemporary ? "Retrying…" : "Reload the page to try again.";
+    for (const chart of listWaiting()) setError(chart, `Could not load this time range. ${remedy}`);
+    if (isTemporary) setTimeout(() => fetchPoints(listWaiting()), RETRY_MS);
     return;
   }
-  chart.late = false;
-  if (chart.due || !chart.points || document.hidden) return;
-  chart.due = true;
-  requestAnimationFrame(() => {
-    chart.due = false;
-    // The chart's table of values doesn't wait for Plotly.
-    if (!globalThis.Plotly) updateTable(chart);
-    else if (chart.element.clientWidth) render(chart);
-  });
+  for (const chart of listWaiting()) {
+    setError(chart, "");
+    applyPoints(chart, data.charts[chart.figure.key] ?? { times: [], values: {} }, data.window);
+  }
 }
 
-function render(chart) {
-  updateTraceNames(chart);
-  chart.marks = marksOfPage();
-  delete chart.element.dataset.state;
-  drawChart(chart, getChartWindow(chart));
-  drawMarks(chart, getChartWindow(chart));
-  updateTable(chart);
-  const caption = chart.element.closest(".card")?.querySelector("[data-chart-step]");
-  const { says, step } = chart.resolution;
-  if (caption) caption.textContent = says || `one point every ${duration(step / 1000)}`;
-  chart.element.dispatchEvent(new CustomEvent("warren:drawn"));
-  if (chart.drawn) return;
-  chart.drawn = true;
-  chart.element.on("plotly_relayout", (change) => handleZoom(chart, change));
-  chart.element.on("plotly_doubleclick", () => {
-    if (!getTimeRange().range) followLive();
-  });
+function setError(chart, message) {
+  Object.assign(chart.area.querySelector(".plot-error"), { textContent: message, hidden: !message });
 }
 
-function handleZoom(chart, change) {
-  const from = change["xaxis.range[0]"] ?? change["xaxis.range"]?.[0];
-  const to = change["xaxis.range[1]"] ?? change["xaxis.range"]?.[1];
-  if (from === undefined || to === undefined) return;
-  chart.dragging = false;
-  const toTimestamp = chart.fromAxis;
-  const start = Math.round(toTimestamp(from));
-  const end = Math.round(toTimestamp(to));
-  if (Number.isFinite(start) && Number.isFinite(end) && end > start) setFixedRange({ start, end });
+// Drawing
+
+async function drawWhenLoaded(isRetry = false) {
+  libraryRequested = true;
+  try {
+    await loadPlotly();
+  } catch (error) {
+    for (const chart of listCharts()) setError(chart, error.message);
+    setTimeout(drawWhenLoaded, RETRY_MS, true);
+    return;
+  }
+  for (const chart of listCharts()) {
+    if (isRetry) setError(chart, "");
+    scheduleDraw(chart, false);
+  }
 }
 
-function updateTable(chart) {
-  for (const table of document.querySelectorAll(`[data-chart-table="${chart.figure.key}"]`)) {
-    for (const trace of chart.figure.traces) {
-      const format = formatter(trace.right ? chart.figure.right : chart.figure.axis);
-      for (const [part, value] of Object.entries(summarizeSeries(chart, trace.metric))) {
-        const cell = table.querySelector(`[data-chart-${part}="${trace.metric}"]`);
-        if (cell) setCellText(cell, value === undefined ? "unknown" : format(value));
-      }
+function scheduleDraw(chart, urgent = true) {
+  pending.set(chart, urgent || pending.get(chart));
+  requestFrame();
+}
+
+const redrawAll = () => listCharts().forEach((chart) => scheduleDraw(chart));
+
+function requestFrame() {
+  if (pending.size) animationFrame ||= requestAnimationFrame(drawPending);
+}
+
+function drawPending() {
+  animationFrame = 0;
+  const began = performance.now();
+  for (const [chart, urgent] of pending) {
+    if (chart === dragged) continue;
+    if (!urgent && chart.offscreen && began - chart.drawnAt < OFFSCREEN_MS) showValues(chart);
+    else if (!urgent && performance.now() - began > FRAME_BUDGET_MS) requestFrame();
+    else {
+      pending.delete(chart);
+      // The legend doesn't wait for Plotly.
+      if (globalThis.Plotly && chart.points && chart.element.clientWidth) render(chart);
+      showValues(chart);
     }
   }
 }
 
-// If the cell has a reason for an unknown value, show a dash with the reason as its tooltip, like the rest of the UI.
-function setCellText(cell, text) {
-  if (text !== "unknown" || !cell.dataset.why) {
-    if (cell.textContent !== text) cell.textContent = text;
-    return;
-  }
-  if (cell.firstElementChild) return;
-  const dash = document.createElement("span");
-  dash.className = "unknown";
-  dash.dataset.tip = cell.dataset.why;
-  dash.tabIndex = 0;
-  dash.textContent = "—";
-  cell.replaceChildren(dash);
+function showValues(chart) {
+  chart.range = getRange(chart);
+  showCursor(chart);
+  const caption = chart.element.closest(".plot-card")?.querySelector("[data-chart-step]");
+  if (!caption) return;
+  const { range, start, end } = chart.range;
+  const { says, step } = chart.resolution;
+  const length = range ? "" : `${duration((end - start) / 1000)}, `;
+  caption.textContent = length + (says || `one point every ${duration(step / 1000)}`);
 }
 
-// A series' last known value, and its minimum and maximum within the time range.
-function summarizeSeries({ points }, key) {
-  const values = points.values[key] ?? [];
-  const lows = points.values[`${key}:low`];
-  const highs = points.values[`${key}:high`];
-  const { start, end } = getTimeRange();
-  let low;
-  let high;
-  values.forEach((value, index) => {
-    if (value === null || points.times[index] < start || points.times[index] > end) return;
-    const min = lows?.[index] ?? value;
-    const max = highs?.[index] ?? value;
-    if (low === undefined || min < low) low = min;
-    if (high === undefined || max > high) high = max;
+function render(chart) {
+  const isFirst = !chart.plot;
+  chart.range = getRange(chart);
+  chart.drawnAt = performance.now();
+  delete chart.element.dataset.state;
+  drawChart(chart);
+  drawMarks(chart);
+  chart.area.querySelector(".plot-reset").hidden = !(chart.period && standaloneZoom);
+  chart.element.dispatchEvent(new CustomEvent("warren:drawn"));
+  if (!isFirst) return;
+  chart.element.on("plotly_doubleclick", () => zoom(chart, null));
+  chart.element.on("plotly_relayout", ({ "xaxis.range[0]": start, "xaxis.range[1]": end }) => {
+    if (end > start) zoom(chart, { start, end });
   });
-  return { last: values.findLast((value) => value !== null), low, high };
 }
 
-init();
+// Zoom all charts to `range`, or back out if it is null.
+function zoom(chart, range) {
+  if (chart.period) {
+    standaloneZoom = range && { start: range.start, end: Math.max(range.end, range.start + 2_000) };
+    redrawAll();
+  } else if (range) setFixedRange(range);
+  else if (!getTimeRange().range) followLive();
+}
+
+// Events
+
+watchTheme(redrawAll);
+watchMarks(() => listCharts().forEach((chart) => scheduleDraw(chart, false)));
+watchLegends(chartsByKey, scheduleDraw);
+for (const name of ["pointerup", "pointercancel"]) {
+  addEventListener(name, () => {
+    dragged = null;
+    requestFrame();
+  });
+}
+document.addEventListener("warren:window", () => {
+  for (const chart of listCharts()) if (getTimeRange().range && chart.live) chart.points = chart.live;
+  redrawAll();
+  fetchPoints(listCharts());
+});
+// Without a WebSocket no live points arrive, and live.js refreshes the page instead. Fetch the points too.
+document.addEventListener("warren:redrawn", () => {
+  for (const chart of listCharts()) chart.live = null;
+  if (getTimeRange()?.range) fetchPoints(listCharts());
+});
+document.addEventListener("htmx:beforeSwap", () => {
+  for (const chart of listCharts()) chart.focused = chart.element.parentElement.querySelector(":focus");
+});
+for (const name of ["htmx:afterSwap", "htmx:load", "load"]) addEventListener(name, syncCharts);
+setInterval(() => {
+  const range = getTimeRange();
+  if (range?.range && getServerTime() - range.end > IDLE_MS) advance(getServerTime());
+}, IDLE_MS / 2);
+syncCharts();

@@ -38,10 +38,8 @@ def test_gauges_and_rates_never_share_an_axis(kind: Kind, figure: ChartDefinitio
 @all_cases(("kind", "figure"), ALL, ids=IDS)
 def test_line_colors_refer_to_existing_css_variables(kind: Kind, figure: ChartDefinition) -> None:
     tokens = (ROOT / "static/css/tokens.css").read_text()
-    lines = (ROOT / "static/css/charts.css").read_text()
     for trace in figure.traces:
-        assert re.search(rf"{trace.token}:\s+light-dark", tokens)
-        assert f".ln--{trace.css_class_suffix} " in lines
+        assert re.search(rf"{trace.token}:\s+(light-dark|var)", tokens)
 
 
 @all_cases(("kind", "figure"), ALL, ids=IDS)

@@ -6,9 +6,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from urllib.parse import urlencode
 
-import msgspec
 from django.urls import reverse
 
+from brokers.series.rates import compute_gap_limit_ms
+from dashboard import formats
 from dashboard.cells import ChartPoints
 from dashboard.charts.chart_url import ChartSeries, ChartUrl
 from dashboard.charts.figures import ChartDefinition
@@ -52,21 +53,14 @@ class ChartCard:
     usual: UsualRangeLegend | None = None
 
     @property
+    def resolution(self) -> str:
+        return self.says or f"one point every {formats.format_duration(self.window.step_ms / 1000)}"
+
+    @property
     def chart_config(self) -> dict[str, object]:
         """The chart's configuration for charts.js, as JSON data."""
         return {
-            "figure": {
-                "key": self.figure.key,
-                "title": self.figure.title,
-                "says": self.figure.says,
-                "axis": self.figure.axis.value,
-                "floor": self.figure.floor,
-                "right": self.figure.right.value if self.figure.right else None,
-                "right_floor": self.figure.right_floor,
-                "ends": self.figure.ends,
-                "usual": self.figure.usual,
-                "traces": [msgspec.structs.asdict(trace) for trace in self.figure.traces],
-            },
+            "figure": self.figure.serialize(),
             "window": {
                 "start": self.window.start_ms,
                 "end": self.window.end_ms,
@@ -77,7 +71,7 @@ class ChartCard:
                 "says": self.says,
             },
             "points": None if self.points is None else {"times": self.points.times, "values": self.points.values},
-            "cadence": self.cadence_ms,
+            "gap": float(compute_gap_limit_ms(self.cadence_ms)),
             "zone": self.zone,
         }
 
@@ -127,6 +121,7 @@ def build_chart_cards(
     window = parse_window(params, now_ms, get_earliest_chart_time_ms(subject.broker_id))
     series = read_series_with_rounded_timestamps(subject, window) if is_series_cheap_to_read(subject, window) else None
     points = add_usual_range_bands(build_points_by_chart(series, figures), subject, figures, window) if series else {}
+    points = add_latest_values(points, subject, figures, window) if series else {}
     window = replace(window, step_ms=series.step_ms) if series else window
     says = describe_resolution(window.step_ms, series.resolution_ms, cadence_ms) if series else ""
     cards = {

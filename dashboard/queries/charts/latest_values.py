@@ -15,7 +15,6 @@ from brokers.series.gaps import has_gap_since
 from brokers.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 from dashboard.cells import ChartPoints
 from dashboard.charts.figures import ChartDefinition
-from dashboard.charts.points import to_json_values
 from dashboard.charts.window import Window
 from dashboard.queries.batch import run_query_once_per_batch
 from dashboard.queries.charts.series import ChartTarget
@@ -36,21 +35,21 @@ def add_latest_values(
 def add_latest_line_values(
     points: ChartPoints, lines: Mapping[str, ChartTarget | tuple[ChartTarget, ...]], window: Window
 ) -> ChartPoints:
-    """Add the column `LINE:latest`, which ends with the latest poll's value, or with None during an outage.
+    """Add the column `LINE:latest`, which ends with the latest poll's value, or with NaN during an outage.
 
     A line's targets are summed.
     """
-    if not window.is_rolling or not points.times:
+    if not window.is_rolling or not len(points.times_ms):
         return points
-    padding = [None] * (len(points.times) - 1)
+    padding = np.full(len(points.times_ms) - 1, np.nan)
     get_snapshot = cache(partial(_get_current_snapshot, now_ms=window.end_ms))
     latest = {}
     for key, line in lines.items():
         targets = line if isinstance(line, tuple) else (line,)
-        if targets and key in points.values:
+        if targets and key in points.columns:
             total = sum(_read_latest_value(get_snapshot(target.broker_id), target) for target in targets)
-            latest[f"{key}:latest"] = [*padding, *to_json_values(np.array([total]))]
-    return ChartPoints(points.times, points.values | latest)
+            latest[f"{key}:latest"] = np.append(padding, total)
+    return ChartPoints(points.times_ms, points.columns | latest)
 
 
 def _get_current_snapshot(broker_id: int, now_ms: int) -> LatestSnapshot | None:

@@ -14,7 +14,6 @@ from brokers.usual.read import get_usual_ranges_for_one_object
 from dashboard import formats
 from dashboard.cells import ChartPoints
 from dashboard.charts.figures import ChartDefinition
-from dashboard.charts.points import to_json_values
 from dashboard.charts.window import Window
 from dashboard.queries.charts.series import ChartTarget
 
@@ -43,13 +42,10 @@ def add_usual_range_bands(
     for figure in figures:
         usual = _get_usual_range(subject, figure, window)
         if usual is not None and usual.weeks.any() and figure.key in points:
-            times = points[figure.key].times
-            low, high = usual.get_bounds_at(np.array(times, np.int64))
-            band = {
-                f"{figure.usual}:usual-low": to_json_values(low[0]),
-                f"{figure.usual}:usual-high": to_json_values(high[0]),
-            }
-            result[figure.key] = ChartPoints(times=times, values={**points[figure.key].values, **band})
+            times = points[figure.key].times_ms
+            low, high = usual.get_bounds_at(times)
+            band = {f"{figure.usual}:usual-low": low[0], f"{figure.usual}:usual-high": high[0]}
+            result[figure.key] = ChartPoints(times=times, values={**points[figure.key].columns, **band})
     return result
 
 
