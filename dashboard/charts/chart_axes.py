@@ -11,14 +11,7 @@ from dashboard.charts.chart_metrics import MetricStyle
 from dashboard.charts.figures import Axis, ChartDefinition, Trace, get_series_color
 
 KEY = "explore"
-_FLOORS = {
-    Axis.STOCK: 4,
-    Axis.BYTES: 1024,
-    Axis.SHARE: 0.1,
-    Axis.CONSUMER_STATE: 5,
-    Axis.FAILURE_STATE: 3,
-    Axis.LAG_SOURCE: 4,
-}
+_FLOORS = {Axis.STOCK: 4, Axis.BYTES: 1024, Axis.SHARE: 0.1}
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,10 +53,10 @@ def build_chart_definition(lines: Sequence[ChartLine], *, then: str = "") -> Cha
         " · ".join(units),
         left.axis if left else Axis.STOCK,
         traces,
-        floor=_get_minimum_axis_range(left),
+        floor=get_axis_floor(left.axis) if left else 1,
         tall=True,
         right=right.axis if right else None,
-        right_floor=_get_minimum_axis_range(right),
+        right_floor=get_axis_floor(right.axis) if right else 1,
         ends=False,
     )
 
@@ -87,6 +80,6 @@ def describe_omitted_series(lines: Sequence[ChartLine]) -> str:
     )
 
 
-def _get_minimum_axis_range(measure: MetricStyle | None) -> float:
-    """Return the value that a metric's y-axis must at least reach, so that tiny values don't look large."""
-    return _FLOORS.get(measure.axis, 1) if measure else 1
+def get_axis_floor(axis: Axis) -> float:
+    """Return the value that a y-axis must at least reach, so that tiny values don't look large."""
+    return _FLOORS.get(axis, 1)

@@ -35,6 +35,8 @@ class StandaloneChart:
     bounds: tuple[float, float] | None = None
     # Whether times count from the start of a run instead of the Unix epoch.
     elapsed: bool = False
+    # Links to the same series on the Charts page.
+    explore_url: str = ""
 
     @property
     def chart_config(self) -> dict[str, object]:

@@ -214,7 +214,7 @@ def backtest_rule(request: HttpRequest) -> HttpResponse:
     backtest = compute_backtest_summary(narrowed, brokers, span, zone, clock.now_ms(), rights.user_id)
     if backtest is None:
         return HttpResponse(status=204)
-    slider = _build_threshold_slider(form, backtest.chart) if backtest.chart and backtest.chart.threshold else None
+    slider = _build_threshold_slider(form, backtest.chart) if backtest.chart and backtest.chart.plot.threshold else None
     return render(request, "alerts/rule_past.html", {**context, "past": backtest, "slider": slider})
 
 

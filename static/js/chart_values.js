@@ -49,7 +49,7 @@ export function findGaps(chart) {
   // A run that is in progress hasn't reached the end of its period yet.
   if (!chart.elapsed) {
     if (first - range.start > limit) gaps.unshift({ at: range.start, end: first });
-    if (range.end - last > (isDown ? 2 * chart.resolution.step : limit)) gaps.push({ at: last, end: range.end });
+    if (range.end - last > (isDown && range.range ? 2 * chart.resolution.step : limit)) gaps.push({ at: last, end: range.end });
   }
   return gaps.filter((gap) => gap.end > range.start && gap.at < range.end);
 }
@@ -68,6 +68,8 @@ export function findIndexAt(chart, time) {
 export function getLastValue(chart, trace, part) {
   const { points, range } = chart;
   const values = getColumn(chart, trace, part) ?? [];
+  const latest = range === chart.period && getColumn(chart, trace, "latest");
+  if (latest) return latest.at(-1);
   if (!range.range) return values.findLast((value, i) => hasValue(value) && isInRange(chart, i));
   if (range.end - points.times.at(-1) > getGapLimit(chart)) return null;
   return (getColumn(chart, trace, part ?? "latest") ?? values).at(-1);

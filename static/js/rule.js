@@ -5,12 +5,12 @@ const getSlider = () => document.querySelector("[data-threshold]");
 
 function setThreshold(value) {
   const slider = getSlider();
-  const line = document.querySelector("[data-threshold-line]");
+  const line = document.querySelector(".plot-threshold");
   const { min, max } = slider;
   const fraction = (Number(value) - Number(min)) / (Number(max) - Number(min));
-  line.setAttribute("y", String(line.ownerSVGElement.getBoundingClientRect().height * (1 - fraction)));
+  line.style.top = `${100 * (1 - fraction)}%`;
   const text = `${Number(value).toLocaleString("en-US")} ${slider.dataset.threshold}`.trim();
-  for (const label of document.querySelectorAll("[data-threshold-text]")) label.textContent = text;
+  line.firstElementChild.textContent = text;
   // The server refuses a count of 1.125 as ambiguous, and accepts 1.1250.
   document.getElementById("f-threshold").value = /\.\d{3}$/.test(value) ? `${value}0` : value;
 }
@@ -39,11 +39,11 @@ document.addEventListener(
 );
 
 document.addEventListener("pointerdown", (event) => {
-  const line = event.target.closest?.("[data-threshold-line]");
+  const line = event.target.closest?.(".plot-threshold");
   const slider = getSlider();
   if (!line || !slider) return;
   event.preventDefault();
-  const box = line.ownerSVGElement.getBoundingClientRect();
+  const box = line.parentElement.getBoundingClientRect();
   const move = ({ clientY }) => {
     const fraction = Math.min(1, Math.max(0, 1 - (clientY - box.top) / box.height));
     slider.value = String(Number(slider.min) + fraction * (Number(slider.max) - Number(slider.min)));

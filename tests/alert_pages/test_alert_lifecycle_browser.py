@@ -28,9 +28,9 @@ def test_new_rule_fires_is_silenced_and_resolves(
     expect(would).to_have_text(re.compile(r"This rule would have fired once in the .* [45]\d min"))
 
     # Drag the threshold above all stored values, then type one.
-    line = page.locator("[data-threshold-line] .thr-hit").bounding_box()
+    line = page.locator(".plot-threshold:visible").bounding_box()
     assert line
-    page.mouse.move(line["x"] + 200, line["y"] + 9)
+    page.mouse.move(line["x"] + 200, line["y"])
     page.mouse.down()
     page.mouse.move(line["x"] + 200, line["y"] - 400, steps=4)
     page.mouse.up()

@@ -44,7 +44,6 @@ FRACTIONAL = {
     "brokers.units.numbers:format_number": "messages",
     "dashboard.charts.series_csv:format_csv_number": "/s",
     "dashboard.queries.alerts.words:format_ratio_to_baseline": "ratio",
-    "dashboard.queries.probe.load_charts:_format_axis_label": "/s",
     "dashboard.queries.probe.page:format_milliseconds": "ms",
     "dashboard.queries.queues.failures:format_period": "s",
     "dashboard.queries.queues.overflow:format_loss_rate": "/s",

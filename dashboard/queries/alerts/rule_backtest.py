@@ -145,7 +145,7 @@ def _run_and_summarize_backtest(
     periods.sort(key=lambda period: period[1][0].fired_ms, reverse=True)
     worst = choose_object_for_backtest_chart(compiled, backtests, directories, start_ms, now_ms)
     spans = [(some[0].fired_ms, ends_ms) for _, some, ends_ms in periods]
-    subject, chart, known_ms = build_object_chart(rule, compiled, worst, spans, start_ms, now_ms, zone)
+    subject, chart, known_ms = build_object_chart(rule, compiled, worst, spans, start_ms, now_ms)
     count = sum(len(find_matching_object_ids(compiled.scope, directory)) for _, directory in directories)
     return BacktestSummary(
         period=period_words,

@@ -2,92 +2,78 @@
 
 from __future__ import annotations
 
-import datetime as dt
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from itertools import groupby
+from functools import partial
 
 import numpy as np
 from numpy.typing import NDArray
 
-from brokers.clock import DAY_MS
-from dashboard.charts.scale import ScaleLine
+from brokers.alerts.compiled_rule import STALENESS, CompiledRule
+from dashboard import formats
+from dashboard.cells import ChartPoints
+from dashboard.charts.chart_metrics import get_chartable_metrics
+from dashboard.charts.figures import Axis, ChartDefinition, Trace, get_series_color
+from dashboard.charts.standalone import StandaloneChart, Threshold
+from dashboard.queries.alerts.thresholds import format_axis_label, get_metric_label, round_threshold
 
-HEIGHT, WIDTH = 300, 1000
 _TICKS = 5
 # Peaks above this multiple of the threshold are clipped, so that the threshold stays visible.
 _CUT = 5.0
 
 
 @dataclass(frozen=True, slots=True)
-class ShadedPeriod:
-    """A shaded period in which the rule would have fired.
-
-    Its position and width are percentages of the chart's width.
-    """
-
-    x: str
-    width: str
-
-
-@dataclass(frozen=True, slots=True)
 class RuleChart:
-    """The data for drawing an alert rule's chart as a 1000 × 300 SVG.
+    """A backtest's chart and the range of its y-axis. `cut` states the highest value if it is off the scale."""
 
-    `cut` is a label that states the highest value if it is off the scale, and is empty otherwise.
-    """
-
-    line: str
-    area: str
-    ticks: tuple[ScaleLine, ...]
-    days: tuple[str, ...]
-    bands: tuple[ShadedPeriod, ...]
+    plot: StandaloneChart
     bottom: float
     top: float
-    threshold: ScaleLine | None
     cut: str
 
 
 def build_rule_chart(
+    rule: CompiledRule,
+    name: str,
     times_ms: NDArray[np.int64],
     values: NDArray[np.float64],
     spans: Sequence[tuple[int, int]],
-    start_ms: int,
     end_ms: int,
     threshold: float | None,
-    write: Callable[[float], str],
-    rounded: Callable[[float], float],
-    zone: dt.tzinfo,
 ) -> RuleChart:
-    """Build a line chart of a metric, shading the periods in which the alert rule would have fired.
-
-    `spans` holds the start and end time of each of these periods. NaN values leave a gap in the line.
-    """
+    """Chart a metric of the object `name`, and mark the periods (`spans`) in which the rule would have fired."""
     finite = values[np.isfinite(values)]
     highest, lowest = (float(finite.max()), float(finite.min())) if len(finite) else (0.0, 0.0)
     median = float(np.median(finite)) if len(finite) else 0.0
-    bottom, top = _compute_axis_range(lowest, median, highest, threshold, rounded)
-    span = max(1, end_ms - start_ms)
-
-    def compute_y(value: float) -> float:
-        return round(HEIGHT - HEIGHT * (min(max(value, bottom), top) - bottom) / (top - bottom), 1)
-
-    line, area = _build_line_and_area_paths(
-        [(at - start_ms) / span * WIDTH for at in times_ms.tolist()], values.tolist(), compute_y
+    bottom, top = _compute_axis_range(lowest, median, highest, threshold, partial(round_threshold, rule))
+    title = get_metric_label(rule.scope.kind, rule.measure)
+    trace = Trace("value", title, get_series_color(0), area="plain")
+    line = None if threshold is None else Threshold(threshold, format_axis_label(rule, threshold))
+    plot = StandaloneChart(
+        ChartDefinition("backtest", title, "", _choose_axis(rule), (trace,), floor=0),
+        f"{title} for {name}" + (f", with the threshold at {line.text}" if line else ""),
+        ChartPoints(times_ms, {"value": values}),
+        int(times_ms[0]),
+        end_ms,
+        marks=[_build_marker(*span) for span in spans],
+        threshold=line,
+        bounds=(bottom, top),
     )
-    steps = [bottom + (top - bottom) * place / _TICKS for place in range(_TICKS + 1)]
-    return RuleChart(
-        line=line,
-        area=area,
-        ticks=tuple(ScaleLine(compute_y(value), write(value)) for value in steps),
-        days=_format_time_labels(start_ms, end_ms, zone),
-        bands=tuple(_build_shaded_period(first, last, start_ms, span) for first, last in spans),
-        bottom=bottom,
-        top=top,
-        threshold=None if threshold is None else ScaleLine(compute_y(threshold), write(threshold)),
-        cut=f"{write(highest)}, off the scale ↑" if highest > top else "",
-    )
+    return RuleChart(plot, bottom, top, format_axis_label(rule, highest) if highest > top else "")
+
+
+def _choose_axis(rule: CompiledRule) -> Axis:
+    if rule.condition.usual:
+        return Axis.MULTIPLE if rule.condition.below is None else Axis.SHARE
+    style = get_chartable_metrics(rule.scope.kind).get(rule.measure)
+    return style.axis if style else Axis.SECONDS if rule.measure == STALENESS else Axis.STOCK
+
+
+def _build_marker(start_ms: int, end_ms: int) -> dict[str, object]:
+    length = formats.format_duration((end_ms - start_ms) / 1000)
+    says = f"{formats.format_time_with_seconds(start_ms)} Would have fired for {length}"
+    return {"at": start_ms, "end": end_ms, "kind": "incident", "icon": "alert", "label": "Firing", "says": says}
 
 
 def _compute_axis_range(
@@ -103,34 +89,3 @@ def _compute_axis_range(
     step = rounded((top - least) / _TICKS)
     bottom = math.floor(least / step) * step if least < 0 else 0.0
     return bottom, bottom + step * _TICKS if bottom + step * _TICKS >= top else bottom + step * (_TICKS + 1)
-
-
-def _build_line_and_area_paths(
-    places: Sequence[float], values: Sequence[float], y: Callable[[float], float]
-) -> tuple[str, str]:
-    line = area = ""
-    for is_gap, points in groupby(zip(places, values, strict=True), key=lambda point: math.isnan(point[1])):
-        if is_gap:
-            continue
-        run = list(points)
-        path = "M" + "L".join(f"{place:.1f} {y(value)}" for place, value in run)
-        line += path if len(run) > 1 else f"{path}h.01"
-        if len(run) > 1:
-            area += f"{path}L{run[-1][0]:.1f} {HEIGHT}L{run[0][0]:.1f} {HEIGHT}Z"
-    return line, area
-
-
-def _build_shaded_period(first_ms: int, last_ms: int, start_ms: int, span: int) -> ShadedPeriod:
-    x = min(max(0.0, (first_ms - start_ms) / span * 100), 99.6)
-    width = max(0.4, (last_ms - first_ms) / span * 100)
-    return ShadedPeriod(f"{x:.2f}%", f"{min(width, 100 - x):.2f}%")
-
-
-def _format_time_labels(start_ms: int, end_ms: int, zone: dt.tzinfo) -> tuple[str, ...]:
-    """Return evenly spaced labels for the time axis, including both ends."""
-    short = end_ms - start_ms <= 2 * DAY_MS
-    count = 7 if not short else 6
-    moments = [start_ms + (end_ms - start_ms) * place // count for place in range(count + 1)]
-    at = [dt.datetime.fromtimestamp(at_ms / 1000, zone) for at_ms in moments]
-    time_format = "%H:%M" if end_ms - start_ms >= count * 60_000 else "%H:%M:%S"
-    return tuple(f"{moment:{time_format}}" if short else f"{moment:%a} {moment.day}" for moment in at)

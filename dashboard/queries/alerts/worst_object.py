@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import datetime as dt
 from collections.abc import Sequence
-from functools import partial
 
 import numpy as np
 from numpy.typing import NDArray
@@ -24,7 +22,6 @@ from brokers.series.top import By
 from brokers.usual.read import get_usual_range_for_objects
 from dashboard.formats import format_display_name
 from dashboard.queries.alerts.rule_chart import RuleChart, build_rule_chart
-from dashboard.queries.alerts.thresholds import format_axis_label, round_threshold
 
 _POINTS = 400
 
@@ -91,7 +88,6 @@ def build_object_chart(
     fired: Sequence[tuple[int, int]],
     start_ms: int,
     end_ms: int,
-    zone: dt.tzinfo,
 ) -> tuple[str, RuleChart | None, float]:
     """Return an object's name, its backtest chart, and for how many milliseconds it has data."""
     if worst is None:
@@ -106,10 +102,9 @@ def build_object_chart(
     if since_ms > (start_ms + end_ms) // 2:
         times_ms, values = _read_rule_metric_history(compiled, broker, slot, since_ms, end_ms)
         first = int(np.argmax(np.isfinite(values)))
-    times_ms, values, start_ms = times_ms[first:], values[first:], int(times_ms[first])
+    times_ms, values = times_ms[first:], values[first:]
     threshold = rule.above if rule.above is not None else rule.below
-    write, rounded = partial(format_axis_label, compiled), partial(round_threshold, compiled)
-    chart = build_rule_chart(times_ms, values, fired, start_ms, end_ms, threshold, write, rounded, zone)
+    chart = build_rule_chart(compiled, name, times_ms, values, fired, end_ms, threshold)
     return name, chart, _measure_known_time_ms(times_ms, values, end_ms)
 
 

@@ -1,80 +1,78 @@
-"""Builds SVG charts of load test results."""
+"""Builds the charts of load test results."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+
+from django.utils.text import slugify
 
 from brokers.probe.load.runs import LoadTestRun
-from dashboard.charts.scale import ScaleLine
-from dashboard.queries.alerts.thresholds import round_up_to_nice_number
+from dashboard.cells import ChartPoints
+from dashboard.charts.chart_axes import get_axis_floor
+from dashboard.charts.figures import Axis, ChartDefinition, Trace, get_series_color
+from dashboard.charts.standalone import StandaloneChart
 
-_WIDTH, _HEIGHT = 1000, 180
-_GRID = (0, 0.25, 0.5, 0.75, 1)
 Points = Sequence[tuple[float, float | None]]
-# Name, style and points.
+# Name, color and points.
 Line = tuple[str, str, Points]
 
 
-@dataclass(frozen=True, slots=True)
-class LoadChart:
-    """An SVG chart of a load test.
-
-    `lines` holds a (name, style, path) tuple for each line that has data. Paths use a 1000 × 180 view box.
-    """
-
-    title: str
-    unit: str
-    lines: list[tuple[str, str, str]]
-    ticks: list[ScaleLine]
-    times: list[str]
-
-
-def build_load_test_charts(run: LoadTestRun) -> list[LoadChart]:
+def build_load_test_charts(run: LoadTestRun) -> list[StandaloneChart]:
     """Return a load test's charts. Each chart of client measurements is followed by one of broker metrics."""
     throughput = _build_chart_lines(
         run,
         _get_client_metric_series,
-        ("Sent", "publish", "sent"),
-        ("Received", "deliver", "received"),
-        ("Confirmed", "confirm", "confirmed"),
+        ("Sent", "--s-publish", "sent"),
+        ("Received", "--s-deliver", "received"),
+        ("Confirmed", "--s-confirm", "confirmed"),
     )
     latency = _build_chart_lines(
-        run, _get_client_metric_series, ("Median", "x-0", "p50_ms"), ("p95", "x-1", "p95_ms"), ("p99", "x-2", "p99_ms")
+        run,
+        _get_client_metric_series,
+        ("Median", "--x-0", "p50_ms"),
+        ("p95", "--x-1", "p95_ms"),
+        ("p99", "--x-2", "p99_ms"),
     )
     rates = _build_chart_lines(
         run,
         _get_broker_metric_series,
-        ("Published", "publish", "publish_rate"),
-        ("Delivered", "deliver", "deliver_rate"),
+        ("Published", "--s-publish", "publish_rate"),
+        ("Delivered", "--s-deliver", "deliver_rate"),
     )
     depth = _build_chart_lines(
-        run, _get_broker_metric_series, ("Ready", "ready", "ready"), ("Unacked", "unacked", "unacked")
+        run, _get_broker_metric_series, ("Ready", "--s-ready", "ready"), ("Unacked", "--s-unacked", "unacked")
     )
-    cpu = [("Busiest client", "x-0", _scale_points(_get_client_metric_series(run, "client_cpu"), 100))]
-    memory = [("All nodes", "x-0", _scale_points(_get_broker_metric_series(run, "memory_used"), 2**-20))]
+    cpu = [("Busiest client", "--x-0", _get_client_metric_series(run, "client_cpu"))]
+    memory = [("All nodes", "--x-0", _get_broker_metric_series(run, "memory_used"))]
     span_s = run.settings.seconds
     return [
-        _build_chart("Throughput", "messages/s", span_s, throughput),
-        _build_chart("Broker: message rates", "messages/s, all vhosts", span_s, rates),
-        _build_chart("Latency", "ms from publish to delivery", span_s, latency),
-        _build_chart("Broker: queued messages", "all vhosts", span_s, depth),
-        _build_chart("Client CPU", "% of a core", span_s, cpu),
-        _build_chart("Broker: memory", "MiB", span_s, memory),
+        _build_chart("Throughput", "messages/s", Axis.FLOW, span_s, throughput),
+        _build_chart("Broker: message rates", "messages/s, all vhosts", Axis.FLOW, span_s, rates),
+        _build_chart("Latency", "ms from publish to delivery", Axis.MILLISECONDS, span_s, latency),
+        _build_chart("Broker: queued messages", "all vhosts", Axis.STOCK, span_s, depth),
+        _build_chart("Client CPU", "% of a core", Axis.SHARE, span_s, cpu),
+        _build_chart("Broker: memory", "in use", Axis.BYTES, span_s, memory),
     ]
 
 
-def build_comparison_charts(runs: Sequence[LoadTestRun]) -> list[LoadChart]:
+def build_comparison_charts(runs: Sequence[LoadTestRun]) -> list[StandaloneChart]:
     """Return throughput and latency charts with one line per load test."""
     span_s = max(run.settings.seconds for run in runs)
     return [
         _build_chart(
             title,
             unit,
+            axis,
             span_s,
-            [(f"Test {run.number}", f"x-{n}", _get_client_metric_series(run, name)) for n, run in enumerate(runs)],
+            [
+                (f"Test {run.number}", get_series_color(n), _get_client_metric_series(run, name))
+                for n, run in enumerate(runs)
+            ],
         )
-        for title, unit, name in (("Received", "messages/s", "received"), ("Latency p99", "ms", "p99_ms"))
+        for title, unit, axis, name in (
+            ("Received", "messages/s", Axis.FLOW, "received"),
+            ("Latency p99", "ms", Axis.MILLISECONDS, "p99_ms"),
+        )
     ]
 
 
@@ -92,34 +90,16 @@ def _get_broker_metric_series(run: LoadTestRun, name: str) -> Points:
     return [(sample.second, getattr(sample, name)) for sample in run.broker_samples]
 
 
-def _scale_points(points: Points, factor: float) -> Points:
-    return [(second, None if value is None else value * factor) for second, value in points]
-
-
-def _build_chart(title: str, unit: str, span_s: int, lines: Sequence[Line]) -> LoadChart:
-    highest = max((value or 0 for _, _, points in lines for _, value in points), default=0)
-    top = 4 * round_up_to_nice_number(highest / 4)
-    return LoadChart(
-        title,
-        unit,
-        lines=[(name, style, path) for name, style, points in lines if (path := _build_svg_path(points, span_s, top))],
-        ticks=[ScaleLine(_HEIGHT * (1 - share), _format_axis_label(top * share)) for share in _GRID],
-        times=[f"{span_s * share:g} s" for share in (0, 0.5, 1)],
+def _build_chart(title: str, unit: str, axis: Axis, span_s: int, lines: Sequence[Line]) -> StandaloneChart:
+    """Build a chart of the lines that have data."""
+    measured = [line for line in lines if any(value is not None for _, value in line[2])]
+    by_second: dict[str, dict[float, float | None]] = {slugify(name): dict(points) for name, _, points in measured}
+    seconds = sorted({second for values in by_second.values() for second in values})
+    points = ChartPoints(
+        [round(second * 1000) for second in seconds],
+        {key: [values.get(second) for second in seconds] for key, values in by_second.items()},
     )
-
-
-def _format_axis_label(value: float) -> str:
-    return f"{value / 1000:,g}k" if value >= 10_000 else f"{value:,g}"
-
-
-def _build_svg_path(points: Points, span_s: int, top: float) -> str:
-    """Return an SVG path with gaps at unknown values.
-
-    Isolated points get a zero-length line so that they are visible.
-    """
-    path, pen = [], "M"
-    for second, value in points:
-        if value is not None:
-            path.append(f"{pen}{min(1, second / span_s) * _WIDTH:.0f} {_HEIGHT * (1 - value / top):.1f}h0")
-        pen = "M" if value is None else "L"
-    return "".join(path)
+    traces = tuple(Trace(slugify(name), name, token) for name, token, _ in measured)
+    figure = ChartDefinition(slugify(title), title, unit, axis, traces, floor=get_axis_floor(axis))
+    label = f"{title} over time. Download the CSV for the values."
+    return StandaloneChart(figure, label, points, 0, span_s * 1000, elapsed=True)

@@ -17,6 +17,9 @@ from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
 from dashboard import formats
 from dashboard.accounts.rights import Rights
+from dashboard.cells import ChartPoints
+from dashboard.charts.figures import Axis, ChartDefinition, Trace, get_series_color
+from dashboard.charts.standalone import StandaloneChart
 
 # The SVG arrows of each step in the sequence diagram, with their style: `go` for a request or message, `back` for a
 # response.
@@ -95,20 +98,15 @@ class ProbeRunDiagram:
 
 @dataclass(frozen=True, slots=True)
 class DailyProbeStats:
-    """Flow probe statistics for the last 24 hours: run counts and latency percentiles.
-
-    `line_median` and `line_p99` hold the SVG points for the latency chart.
-    """
+    """Flow probe statistics for the last 24 hours: run counts and latency percentiles."""
 
     rounds: int
     failed: int
     median: str
     p95: str
     p99: str
-    # The top of the chart's scale. Empty if there is too little data for a chart.
-    top: str
-    line_median: str
-    line_p99: str
+    # None if there is too little data.
+    chart: StandaloneChart | None
 
 
 def build_latest_probe_diagrams(rights: Rights, broker: Broker, now_ms: int) -> list[ProbeRunDiagram]:
@@ -129,22 +127,13 @@ def compute_daily_probe_stats(rights: Rights, broker: Broker, now_ms: int) -> Da
     totals_ms = sorted(row.took_ms for row in rounds if not row.failed)
     if not totals_ms:
         return None
-    buckets: defaultdict[int, list[float]] = defaultdict(list)
-    for row in rounds:
-        if not row.failed:
-            buckets[row.at_ms // _BUCKET_MS].append(row.took_ms)
-    last = now_ms // _BUCKET_MS
-    high = {place: compute_percentile(sorted(took), 0.99) for place, took in buckets.items()}
-    top = max(high.values()) * 1.1 or 1.0
     return DailyProbeStats(
         rounds=len(rounds),
         failed=sum(bool(row.failed) for row in rounds),
         median=format_milliseconds(median(totals_ms)),
         p95=format_milliseconds(compute_percentile(totals_ms, 0.95)),
         p99=format_milliseconds(compute_percentile(totals_ms, 0.99)),
-        top=format_milliseconds(top) if len(buckets) > 1 else "",
-        line_median=_format_polyline_points({place: median(took) for place, took in buckets.items()}, last, top),
-        line_p99=_format_polyline_points(high, last, top),
+        chart=_build_duration_chart(rounds, now_ms),
     )
 
 
@@ -265,10 +254,18 @@ def _get_step_label_x_position(step: Step) -> int:
     return 116 if step is Step.DELIVER else 256
 
 
-def _format_polyline_points(values: dict[int, float], last: int, top: float) -> str:
-    """Return the SVG `points` attribute for a line on the 24-hour chart, whose view box is 1000 × 180."""
-    count = DAY_MS // _BUCKET_MS
-    return " ".join(
-        f"{round((place - last + count) / count * 1000)},{round(_HEIGHT - value / top * _HEIGHT)}"
-        for place, value in sorted(values.items())
-    )
+def _build_duration_chart(rounds: Sequence[ProbeRound], now_ms: int) -> StandaloneChart | None:
+    """Chart the duration of successful runs. An interval in which all runs failed is a gap."""
+    buckets: defaultdict[int, list[float]] = defaultdict(list)
+    for row in rounds:
+        buckets[row.at_ms // _BUCKET_MS * _BUCKET_MS] += [] if row.failed else [row.took_ms]
+    if len(buckets) < 2:
+        return None
+    lines = {
+        "median": [median(took) if took else None for took in buckets.values()],
+        "p99": [compute_percentile(sorted(took), 0.99) if took else None for took in buckets.values()],
+    }
+    traces = Trace("median", "Median", get_series_color(0)), Trace("p99", "p99", get_series_color(1))
+    figure = ChartDefinition("probe", "Probe duration", "ms", Axis.MILLISECONDS, traces, floor=1)
+    label = "Median and 99th percentile probe duration, in 15-minute intervals"
+    return StandaloneChart(figure, label, ChartPoints(list(buckets), lines), now_ms - DAY_MS, now_ms)

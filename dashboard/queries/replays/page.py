@@ -20,6 +20,7 @@ from brokers.messages.replay.watch.state import load_watch
 from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells, View, hash_static_content
+from dashboard.charts.standalone import StandaloneChart
 from dashboard.queries.messages.archive import get_archive_url
 from dashboard.queries.messages.replay_outcome import Outcome, ReplayResult
 from dashboard.queries.messages.selected import get_failure_group_url
@@ -33,7 +34,7 @@ from dashboard.queries.replays.progress import (
     compute_rate_series,
     estimate_batch_time_spans,
 )
-from dashboard.queries.replays.rate_chart import RateChart, build_rate_chart
+from dashboard.queries.replays.rate_chart import build_rate_chart
 from dashboard.queries.replays.visible_replays import Replay, can_pause_replay, can_resume_replay, get_visible_replay
 from dashboard.queries.replays.words import (
     OUTCOMES,
@@ -99,7 +100,7 @@ class ReplayPage:
     progress: ReplayProgress
     dry_run: DryRunSummary | None
     steps: tuple[ReplayStep, ...]
-    chart: RateChart | None
+    chart: StandaloneChart | None
     rows: tuple[LedgerRow, ...]
     doubts: list[UnconfirmedMessageGroup]
     story: str
@@ -291,7 +292,7 @@ def build_replay_page(
         progress=progress,
         dry_run=dry_run,
         steps=steps,
-        chart=build_rate_chart(values, start_ms, end_ms, replay.spec.rate, zone),
+        chart=build_rate_chart(values, start_ms, end_ms, replay.spec.rate),
         rows=tuple(_build_ledger_row(replay, message, zone) for message in lines),
         doubts=group_unconfirmed_messages(replay) if progress.uncertain_delivery_count and not job.is_live else [],
         story=describe_replay(replay, now_ms),
