@@ -1,7 +1,7 @@
 """Resamples time series to the same evenly spaced timestamps.
 
 The last sample in each interval becomes the interval's value. Because polls are not evenly spaced, an interval may have
-no sample, and then the previous value is repeated. A NaN sample marks a gap, which extends to the samples on both sides.
+no sample, and then the previous value is repeated. A NaN sample marks a gap, which extends to both of its neighbors.
 """
 
 from __future__ import annotations

@@ -1,15 +1,12 @@
 // The chart explorer: copies a permalink, keeps fields and links in sync with the time range, and exports a PNG.
 
-import { figureOf } from "./chart_figure.js";
-import { loadPlotly } from "./chart_library.js";
-import { chartsByKey, getChartWindow } from "./charts.js";
-import { escapeHtml } from "./chart_words.js";
+import { renderChartImage } from "./chart_image.js";
+import { chartsByKey } from "./charts.js";
 import { copyText } from "./copy.js";
 import { getTimeRange } from "./time_range.js";
 import { showToast } from "./toasts.js";
 
 const RESET_LABEL_MS = 2500;
-const LEGEND_ROW = 19;
 
 const getChart = () => chartsByKey.get("explore");
 
@@ -36,48 +33,10 @@ async function copyLink(event) {
   }, RESET_LABEL_MS);
 }
 
-// The image needs its own title, legend and background, which the page normally provides.
 async function downloadImage(button) {
-  const chart = getChart();
-  const { data, layout } = figureOf(chart, getChartWindow(chart), { bands: true });
-  const legendTraces = data.filter((trace) => trace.hoverinfo !== "skip");
-  const background = getComputedStyle(document.querySelector(".card")).backgroundColor;
-  // The page shows the units above the chart. The image uses axis titles instead.
-  const units = chart.figure.says.split(" · ").map((unit) => ({ title: { text: escapeHtml(unit), standoff: 10 } }));
-  const image = {
-    ...layout,
-    width: 1200,
-    height: 560 + legendTraces.length * LEGEND_ROW,
-    paper_bgcolor: background,
-    plot_bgcolor: background,
-    title: { text: escapeHtml(formatTitle()), x: 0.02, xanchor: "left", font: { size: 13 } },
-    showlegend: true,
-    legend: {
-      orientation: "h",
-      x: 0,
-      y: -0.1,
-      yanchor: "top",
-      font: { size: 12 },
-      entrywidth: 1,
-      entrywidthmode: "fraction",
-    },
-    yaxis: { ...layout.yaxis, ...units[0] },
-    ...(layout.yaxis2 ? { yaxis2: { ...layout.yaxis2, ...units[1] } } : {}),
-    margin: {
-      ...layout.margin,
-      l: layout.margin.l + 30,
-      r: layout.margin.r + 30,
-      t: 46,
-      b: 40 + legendTraces.length * LEGEND_ROW,
-    },
-  };
   button.setAttribute("aria-busy", "true");
   try {
-    await loadPlotly();
-    const url = await globalThis.Plotly.toImage(
-      { data, layout: image },
-      { format: "png", width: image.width, height: image.height, scale: 2 },
-    );
+    const url = await renderChartImage(getChart(), formatTitle());
     const link = document.createElement("a");
     link.href = url;
     link.download = `warren-${getRangeParams().from}-${getRangeParams().to}.png`;

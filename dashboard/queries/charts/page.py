@@ -15,13 +15,13 @@ from numpy.typing import NDArray
 
 from dashboard import formats
 from dashboard.accounts.rights import Rights
-from dashboard.cells import ChartPoints, View, hash_static_content
+from dashboard.cells import ChartPoints, View, hash_static_content, to_json_values
 from dashboard.charts.chart_axes import KEY, ChartLine, build_chart_definition, describe_omitted_series
 from dashboard.charts.chart_metrics import NEVER
 from dashboard.charts.chart_url import COMPARES, MOST_SERIES, ChartSeries, ChartUrl
 from dashboard.charts.figures import ChartDefinition
 from dashboard.charts.grid import align_to_grid, build_time_grid, get_length_without_trailing_nans
-from dashboard.charts.points import describe_resolution, get_min_max_band, to_json_values
+from dashboard.charts.points import describe_resolution, get_min_max_band
 from dashboard.charts.series_csv import Column
 from dashboard.charts.window import MAX_POINTS, Window, parse_window, shift_window
 from dashboard.queries.charts.cards import ChartCard, Charts, serialize_points

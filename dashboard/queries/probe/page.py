@@ -44,7 +44,6 @@ _CONFIRMS = {
     "classic": "A classic queue confirms a persistent message once it is on disk.",
 }
 _BUCKET_MS = 900_000
-_HEIGHT = 180
 
 
 @dataclass(frozen=True, slots=True)
