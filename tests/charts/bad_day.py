@@ -24,13 +24,13 @@ def store(management_url: str, start_ms: int) -> None:
         if any(start < second < end for start, end in (OUTAGE, PAUSE)):
             continue
         published = round(40 * second + 2000 * math.sin(second / 150))
-        counters = {"publish": published, "deliver": 30 * second, "ack": 28 * second}
+        counters = {"published": published, "delivered": 30 * second, "acknowledged": 28 * second}
         depths = [round(number * 200 + second / 3 + 150 * math.sin(second / 200 + number)) for number in range(10)]
         queues = [
             snapshot_queue("shop", name, ready=ready, unacked=40, consumers=1, time_lag=ready / 4, **counters)
             for name, ready in zip(QUEUES, depths, strict=True)
         ]
-        totals = {**counters, "confirm": published, "ready": sum(depths), "unacked": 400}
+        totals = {**counters, "confirmed": published, "ready": sum(depths), "unacked": 400}
         objects = {Kind.QUEUE: queues, Kind.VHOST: [SnapshotObject("", "shop", totals)]}
         append_snapshot(broker, objects, whole=totals, at_ms=start_ms + second * 1000)
     for second, kind, severity, sentence in (

@@ -1,4 +1,4 @@
-"""Browser tests for chart axes, number formats and markers."""
+"""Browser tests for chart axes and number formats."""
 
 from __future__ import annotations
 
@@ -29,9 +29,9 @@ pytestmark = pytest.mark.browser
 def test_axis_labels_use_the_metric_unit(
     bare_page: Callable[..., Page], kind: str, top: float, texts: list[str]
 ) -> None:
-    page = bare_page("", script="chart_figure.js")
+    page = bare_page("", script="chart_axis.js")
     axis = page.evaluate(
-        "async ([kind, top]) => (await import('/static/js/chart_figure.js')).axisFor(kind, top, 1)", [kind, top]
+        "async ([kind, top]) => (await import('/static/js/chart_axis.js')).axisFor(kind, top, 1)", [kind, top]
     )
     assert axis["texts"] == texts
     assert axis["end"] >= top
@@ -48,49 +48,20 @@ def test_values_never_round_to_zero_or_100_percent(bare_page: Callable[..., Page
     assert texts == ["0%", "<0.1%", "5.4%", "50%", "99.9%", "100%", "<0.01/s"]
 
 
-def test_time_axis_handles_dst_changes(bare_page: Callable[..., Page]) -> None:
-    page = bare_page("", script="chart_figure.js")
+def test_time_axis_handles_dst_changes_and_phones(bare_page: Callable[..., Page]) -> None:
+    page = bare_page("", script="chart_time.js")
 
-    def get_offset_hours(start: str, end: str, at: str) -> float:
-        """Return by how many hours a moment in Berlin is moved on the axis of a window."""
+    def list_labels(start: str, hours: float) -> list[str]:
         return page.evaluate(
-            """async ([start, end, at]) => {
-                const { offsetIn } = await import('/static/js/chart_figure.js');
-                const moved = offsetIn('Europe/Berlin', { start: Date.parse(start), end: Date.parse(end) });
-                return moved(Date.parse(at)) / 36e5;
+            """async ([start, hours]) => {
+                const { listTimeTicks } = await import('/static/js/chart_time.js');
+                const range = { start: Date.parse(start), end: Date.parse(start) + hours * 36e5 };
+                return listTimeTicks({ zone: 'Europe/Berlin', range }, 254).map((tick) => tick.text);
             }""",
-            [start, end, at],
+            [start, hours],
         )
 
-    # Spring: the previous day is still shown in standard time.
-    assert get_offset_hours("2026-03-28T12:00Z", "2026-03-29T12:00Z", "2026-03-28T22:30Z") == 1
-    # Fall: a short window keeps one offset so that time doesn't run backward. A long one uses each point's offset.
-    assert get_offset_hours("2026-10-24T23:00Z", "2026-10-25T02:00Z", "2026-10-25T00:30Z") == 1
-    assert get_offset_hours("2026-10-24T12:00Z", "2026-10-25T12:00Z", "2026-10-24T20:00Z") == 2
-
-
-def test_chart_marks_an_alert_that_started_earlier(bare_page: Callable[..., Page]) -> None:
-    page = bare_page(
-        '<script id="chart-marks" type="application/json">'
-        '[{"at": 1000, "end": null, "kind": "incident", "text": "Backlog", "says": "Backlog", "lasts": true},'
-        ' {"at": 1000, "end": null, "kind": "deploy", "text": "v1", "says": "v1"}]</script>'
-        '<div><div id="plot"></div><div data-marks-of="x"></div></div>',
-        script="chart_figure.js",
-    )
-    drawn = page.evaluate(
-        """async () => {
-            const [{ figureOf }, { drawMarks, marksOfPage }] = await Promise.all(
-              ['figure', 'marks'].map((name) => import(`/static/js/chart_${name}.js`)));
-            const figure = { traces: [], axis: 'stock', floor: 1 };
-            const element = document.getElementById('plot');
-            // With so long an interval between polls nothing counts as a gap.
-            const chart = { element, figure, points: { times: [], values: {} }, cadence: 1e9, zone: 'UTC' };
-            chart.marks = marksOfPage();
-            const window_ = { start: 5_000_000, end: 6_000_000, step: 5_000 };
-            const { layout } = figureOf(chart, window_);
-            drawMarks(chart, window_);
-            const bands = layout.shapes.filter((shape) => shape.type === 'rect').map((shape) => [shape.x0, shape.x1]);
-            return [bands, [...document.querySelectorAll('.plot-mark')].map((one) => one.dataset.tip)];
-        }"""
-    )
-    assert drawn == [[["1970-01-01T01:23:20.000", "1970-01-01T01:40:00.000"]], ["Backlog"]]
+    assert list_labels("2026-03-28T23:00Z", 4) == ["Mar 29", "01:00", "03:00", "04:00", "05:00"]
+    assert list_labels("2026-10-24T23:00Z", 4) == ["01:00", "02:00", "02:00", "03:00", "04:00"]
+    for hours in (1 / 12, 0.25, 1, 6, 24, 7 * 24, 30 * 24, 90 * 24, 365 * 24):
+        assert 3 <= len(list_labels("2026-01-05T10:07:03Z", hours)) <= 6

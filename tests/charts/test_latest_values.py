@@ -1,4 +1,4 @@
-"""The label at the end of a line shows the latest value."""
+"""The legend shows the latest poll's value."""
 
 import pytest
 
@@ -20,3 +20,6 @@ def test_long_range_includes_the_latest_value_beside_the_average(clock):
     url = f"/brokers/{broker.pk}/queue/points?vhost=a&name=orders&range=7d"
     values = signed_in(make_user(None, Role.VIEWER)).get(url).json()["charts"]["lag"]["values"]
     assert (values["time_lag"][-1], values["time_lag:latest"][-1]) == (180, 540)
+    clock.freeze(NOW_MS + 61_000)
+    values = signed_in(make_user(None, Role.VIEWER)).get(url).json()["charts"]["lag"]["values"]
+    assert (values["time_lag"][-1], values["time_lag:latest"][-1]) == (180, None)
