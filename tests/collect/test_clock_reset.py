@@ -25,7 +25,10 @@ def state() -> BrokerState:
 
 
 @pytest.mark.django_db(transaction=True)
-def test_polling_stops_while_history_has_future_timestamps(any_broker: TestBroker, tick: Poll) -> None:
+def test_polling_stops_while_history_has_future_timestamps(
+    any_broker: TestBroker, tick: Poll, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("brokers.series.rates.LATE_POLL_MS", 2_500)
     broker = register(any_broker)
     Broker.objects.update(cadence_s=1)
     assert tick(broker) is PollOutcome.STORED
@@ -48,7 +51,7 @@ def test_polling_stops_while_history_has_future_timestamps(any_broker: TestBroke
 
 @pytest.mark.parametrize(
     ("later_ms", "error_kind", "waits"),
-    [(-1, "", True), (0, "", True), (1, "", False), (12_500, "clock", True), (12_501, "clock", False)],
+    [(-1, "", True), (0, "", True), (1, "", False), (60_000, "clock", True), (60_001, "clock", False)],
 )
 def test_polling_pauses_temporarily_after_a_clock_change(later_ms: int, error_kind: str, waits: bool) -> None:
     poll_state = PollState(last_ok_ms=YEAR_MS, error_kind=error_kind)

@@ -46,10 +46,10 @@ def test_gauge_is_returned_for_each_snapshot() -> None:
 
 def test_gap_reads_as_unknown() -> None:
     broker = make_broker()
-    for second in (0, 5, 60, 65):
+    for second in (0, 5, 70, 75):
         write(broker, second, {0: {"ready": 1.0}})
-    found = read_series(broker.id, Kind.QUEUE, [0], ["ready"], START, START + 70_000, step_ms=5000)
-    assert list_seconds(found) == [0, 5, 32.5, 60, 65]
+    found = read_series(broker.id, Kind.QUEUE, [0], ["ready"], START, START + 80_000, step_ms=5000)
+    assert list_seconds(found) == [0, 5, 37.5, 70, 75]
     assert np.isnan(found.values["ready"]).tolist() == [False, False, True, False, False]
 
 

@@ -63,7 +63,7 @@ def compute_expected_rate(written: Written, slot: int, start_ms: int, end_ms: in
     grown = over = 0.0
     for (before, one), (now, two) in pairwise(known):
         poll_before = max((at for at in times if at < now), default=now)
-        if now >= start_ms and two >= one and now - before <= 2.5 * CADENCE and now - poll_before <= 2.5 * CADENCE:
+        if now >= start_ms and two >= one and now - before <= 60_000 and now - poll_before <= 60_000:
             grown, over = grown + two - one, over + now - before
     return grown / over * 1000 if over else math.nan
 
