@@ -57,7 +57,6 @@ def build_chart_definition(lines: Sequence[ChartLine], *, then: str = "") -> Cha
         tall=True,
         right=right.axis if right else None,
         right_floor=get_axis_floor(right.axis) if right else 1,
-        ends=False,
     )
 
 

@@ -86,8 +86,6 @@ class ChartDefinition(msgspec.Struct, frozen=True, omit_defaults=True):
     # The right axis, if there is one.
     right: Axis | None = None
     right_floor: float = 1
-    # Label each line at its end instead of in a legend beside the chart.
-    ends: bool = True
     # The metric whose usual range is drawn behind the lines.
     usual: str = ""
 

@@ -23,16 +23,6 @@ from dashboard.queries.timeline import Event
 
 
 @dataclass(frozen=True, slots=True)
-class RangeLink:
-    """A link that switches a card to another chart."""
-
-    name: str
-    word: str
-    url: str
-    chosen: bool
-
-
-@dataclass(frozen=True, slots=True)
 class ChartCard:
     """The template data for one chart.
 
