@@ -175,6 +175,7 @@ MIDDLEWARE = [
     "django.middleware.clickjacking.XFrameOptionsMiddleware",
     "django_htmx.middleware.HtmxMiddleware",
     "dashboard.time_zone.TimeZoneMiddleware",
+    "dashboard.carried_range.CarriedRangeMiddleware",
     "axes.middleware.AxesMiddleware",
 ]
 

@@ -28,13 +28,14 @@ RANGES: dict[str, tuple[str, int | None]] = {
     "all": ("All", None),
 }
 DEFAULT_RANGE = "1h"
+RANGE_PARAMS = ("range", "from", "to")
 # The maximum points per line. Charts are rarely wider in pixels, and each point requires decoding a snapshot.
 MAX_POINTS = 720
 _STEPS_S = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 1_800, 3_600, 7_200, 14_400, 21_600, 43_200, 86_400)
 SHORTEST_MS = 10_000
 # The minimum length of a rolling window, even for a broker that was just added.
 _NEWEST_MS = 15_000
-_LONGEST_MS = 400 * DAY_MS
+LONGEST_MS = 400 * DAY_MS
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +113,7 @@ def normalize_range(text: str) -> str:
         span_ms = round(parse_duration(text, "ms")) * 1000
     except ValueError:
         return ""
-    if not (text[-1].isalpha() and SHORTEST_MS <= span_ms <= _LONGEST_MS):
+    if not (text[-1].isalpha() and SHORTEST_MS <= span_ms <= LONGEST_MS):
         return ""
     return next(
         (name for name, (_, preset_ms) in RANGES.items() if preset_ms == span_ms), format_rule_duration(span_ms)
@@ -132,7 +133,7 @@ def build_rolling_window(name: str, now_ms: int, oldest_ms: int | None, problem:
     span = get_range(name)[1]
     stored = now_ms - oldest_ms if oldest_ms is not None else 0
     if span is None:
-        span = min(max(stored, RANGES["5m"][1] or 0), _LONGEST_MS)
+        span = min(max(stored, RANGES["5m"][1] or 0), LONGEST_MS)
     step = choose_step_ms(span, least_ms)
     length = min(span, max(stored, _NEWEST_MS)) if stored else span
     return Window((now_ms - length) // step * step, now_ms, step, name, problem, span_ms=span)
@@ -141,7 +142,7 @@ def build_rolling_window(name: str, now_ms: int, oldest_ms: int | None, problem:
 def build_fixed_window(start_ms: int, end_ms: int, now_ms: int, least_ms: int = 0) -> Window:
     """Return a fixed window that is at least 10 s long and does not extend into the future."""
     end = max(min(end_ms, now_ms), SHORTEST_MS)
-    start = max(min(start_ms, end - SHORTEST_MS), end - _LONGEST_MS)
+    start = max(min(start_ms, end - SHORTEST_MS), end - LONGEST_MS)
     return Window(start, end, choose_step_ms(end - start, least_ms))
 
 

@@ -16,7 +16,6 @@ class TimelineFilter(Form):
     """The form for filtering the timeline. A field with an invalid value shows an error and is not applied."""
 
     q = fields.Text("Search", max_length=200, attrs={"type": "search", "placeholder": "Name, member or text"})
-    until = fields.DateTime("Until", latest=True)
 
     def __init__(self, categories: Collection[Category], data: QueryDict) -> None:
         super().__init__(data, auto_id="f-timeline-%s")

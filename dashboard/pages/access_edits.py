@@ -9,7 +9,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.utils import timezone
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
@@ -27,6 +26,7 @@ from dashboard.accounts.guards import get_broker_and_require_role, get_plan_or_4
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.actions import access as acting
 from dashboard.actions import reviews
+from dashboard.charts.period import parse_period
 from dashboard.confirmations.contract import ConfirmationRequiredError
 from dashboard.forms.access import NewPasswordForm
 from dashboard.forms.access_edit import AccessEditForm, get_permissions_fetch_error, load_stored_access_records
@@ -166,11 +166,13 @@ def undo_single_permission_change(request: HttpRequest, broker_id: int, plan_id:
 def access_history(request: HttpRequest, broker_id: int) -> HttpResponse:
     """List the changes to RabbitMQ users and permissions.
 
-    If the query string has `from` and `to`, compare the permissions at those two times instead.
+    If the query string has a time range, compare the permissions at its start and its end instead.
     """
     broker = get_broker_and_require_role(get_request_rights(request), broker_id, Role.OPERATOR)
-    changes = build_history_page(broker, request.GET.dict(), timezone.get_current_timezone(), clock.now())
-    return render(request, "access_edits/history.html", {"broker": broker, "history": changes})
+    params, now_ms = request.GET.dict(), clock.now_ms()
+    period = parse_period(params, now_ms)
+    changes = build_history_page(broker, params, period, now_ms)
+    return render(request, "access_edits/history.html", {"broker": broker, "history": changes, "period": period})
 
 
 def _find_review_for_plan(plan: Plan) -> Review | None:

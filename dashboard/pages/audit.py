@@ -14,6 +14,7 @@ from django.utils.http import urlencode
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
+from brokers import clock
 from dashboard.accounts import audit_queries
 from dashboard.accounts.rights import get_request_rights
 from dashboard.audit_log.forwarding import get_forwarding_status
@@ -24,6 +25,7 @@ from dashboard.audit_log.records import (
     build_audit_record,
     prefetch_entry_details,
 )
+from dashboard.charts.period import parse_period
 from dashboard.forms.audit import AuditFilterForm
 from dashboard.ids import parse_whole_number
 from dashboard.queries.activity import VisibleAuditEntry, build_visible_audit_entries
@@ -78,7 +80,8 @@ def audit_log_page(request: HttpRequest) -> HttpResponse:
     """List the entries that the user may see."""
     rights = get_request_rights(request)
     form = AuditFilterForm(request.GET.dict(), audit_queries.list_filter_choices(rights))
-    filters = form.to_filter()
+    period = parse_period(request.GET.dict(), clock.now_ms())
+    filters = form.to_filter(period)
     before, after = (parse_whole_number(request.GET.get(name, "")) for name in ("before", "after"))
     page = audit_queries.paginate_entries(
         prefetch_entry_details(audit_queries.filter_entries(rights, filters)), before=before, after=after
@@ -90,6 +93,7 @@ def audit_log_page(request: HttpRequest) -> HttpResponse:
         ],
         "shown": page,
         "form": form,
+        "period": period,
         "is_filtered": filters != audit_queries.Filter(),
         "sees_all": rights.is_global_admin,
         "csv_url": _build_csv_url(filters),
@@ -122,8 +126,8 @@ def _format_value(value: Any) -> str:
 
 def _build_csv_url(filters: audit_queries.Filter) -> str:
     query = {
-        "from": filters.start_ms and max(0, filters.start_ms // 1000),
-        "to": filters.end_ms and filters.end_ms // 1000,
+        "from": _format_unix_seconds(filters.start_ms),
+        "to": _format_unix_seconds(filters.end_ms),
         "user": filters.who,
         "action": filters.action,
         "object": filters.subject,
@@ -132,6 +136,10 @@ def _build_csv_url(filters: audit_queries.Filter) -> str:
     }
     encoded = urlencode({name: value for name, value in query.items() if value})
     return f"{reverse('api:export_audit_entries')}?{encoded}".rstrip("?")
+
+
+def _format_unix_seconds(at_ms: int | None) -> str:
+    return "" if at_ms is None else f"{at_ms / 1000:.3f}".removesuffix(".000")
 
 
 urlpatterns: list[URLPattern] = [path("settings/audit", audit_log_page, name="audit")]

@@ -20,6 +20,7 @@ from brokers import clock
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import RefusedError, get_broker_or_404
 from dashboard.accounts.rights import Role, get_request_rights
+from dashboard.charts.period import parse_period
 from dashboard.forms.chart_note import NoteForm
 from dashboard.forms.timeline import TimelineFilter
 from dashboard.in_place import get_dialog_parent_url
@@ -56,6 +57,7 @@ def build_activity_context(
     rights, form = get_request_rights(request), TimelineFilter(categories, request.GET)
     form.is_valid()
     chosen, before = form.cleaned_data, Position.parse(request.GET.get("before", ""))
+    period = parse_period(request.GET.dict(), clock.now_ms())
     # Read the version first, so that a change that arrives while the page is being built triggers a refresh.
     version = hash_latest_timeline_events(rights, target)
     timeline = read_timeline(
@@ -63,12 +65,14 @@ def build_activity_context(
         target,
         categories=[Category(chosen["type"])] if chosen.get("type") else categories,
         search=chosen.get("q", ""),
-        until_ms=chosen.get("until"),
+        since_ms=period.start_ms,
+        until_ms=period.end_ms,
         before=before,
     )
     today: dt.date = timezone.localdate()
     days = groupby(timeline.events, key=lambda event: event.at.date())
     return {
+        "period": period,
         "timeline_filter": form,
         "timeline_days": [(format_day_name(day, today), list(events)) for day, events in days],
         "timeline_older": str(timeline.older or ""),

@@ -76,6 +76,7 @@ from dashboard.pages import (
     selection_actions,
     sso,
     teams,
+    time_range,
     timeline,
     topology,
     users,
@@ -157,6 +158,7 @@ urlpatterns = [
     *components.urlpatterns,
     *manual.urlpatterns,
     *health_checks.urlpatterns,
+    *time_range.urlpatterns,
     *scope.urlpatterns,
     *legacy_redirects.urlpatterns,
 ]

@@ -1,18 +1,83 @@
-"""The template tag for the time picker."""
+"""Template tags for the time picker. They are available without `load`."""
 
 from __future__ import annotations
 
-from typing import Any
+from dataclasses import dataclass
+from urllib.parse import urlencode
 
 from django import template
+from django.http import HttpRequest
 
-from dashboard.charts.window import RANGES
+from brokers import clock
+from dashboard.carried_range import get_range_pages_pattern
+from dashboard.charts.period import Period, format_range_name
+from dashboard.charts.window import RANGE_PARAMS, RANGES, get_range
 from dashboard.queries.charts.cards import Charts
 
 register = template.Library()
+register.simple_tag(get_range_pages_pattern, name="range_pages_pattern")
+
+# A new range also replaces the aliases of `from` and `to`, and starts a list at its first page.
+_REPLACED_PARAMS = (*RANGE_PARAMS, "start", "end", "until", "before", "after")
+
+
+@dataclass(frozen=True, slots=True)
+class Picker:
+    """The template data for the time picker. `charts` is None on a page that lists events."""
+
+    request: HttpRequest
+    period: Period
+    charts: Charts | None = None
+
+    @property
+    def other_params(self) -> list[tuple[str, str]]:
+        """The URL parameters that stay when the range changes."""
+        params = self.request.GET.lists()
+        return [(name, value) for name, values in params if name not in _REPLACED_PARAMS for value in values]
+
+    @property
+    def presets(self) -> list[tuple[str, str, int | None, str]]:
+        """The name, label, length in milliseconds and URL of each preset."""
+        prefix = f"?{query}&" if (query := urlencode(self.other_params)) else "?"
+        return [(name, format_range_name(name), span, f"{prefix}range={name}") for name, (_, span) in RANGES.items()]
+
+    @property
+    def config(self) -> dict[str, object]:
+        """The range and the picker's settings, for time_range.js."""
+        period, now_ms = self.period, clock.now_ms()
+        return {
+            "start": period.start_ms,
+            "end": now_ms if period.end_ms is None else period.end_ms,
+            "span": get_range(period.range)[1] if period.range else None,
+            "range": period.range,
+            "now": now_ms,
+            # Empty if the page shows its default range.
+            "params": period.query if self._is_chosen() else {},
+            "replaces": _REPLACED_PARAMS,
+            "reloads": self.charts is None or self.charts.ranked,
+        }
+
+    def _is_chosen(self) -> bool:
+        if self.charts is None:
+            return self.period.is_limited
+        return not self.period.problem and any(name in self.request.GET for name in RANGE_PARAMS)
 
 
 @register.inclusion_tag("time/picker.html", takes_context=True)
-def time_picker(context: template.RequestContext, charts: Charts) -> dict[str, Any]:
+def time_picker(context: template.RequestContext, charts: Charts) -> dict[str, Picker]:
     """Render the time picker for a page's charts."""
-    return {"request": context.request, "charts": charts, "window": charts.window, "ranges": RANGES}
+    window = charts.window
+    period = Period(window.start_ms, window.end_ms, window.range, window.problem)
+    return _share_with_base_template(context, Picker(context.request, period, charts))
+
+
+@register.inclusion_tag("time/picker.html", takes_context=True)
+def period_picker(context: template.RequestContext, period: Period) -> dict[str, Picker]:
+    """Render the time picker for a list of events."""
+    return _share_with_base_template(context, Picker(context.request, period))
+
+
+def _share_with_base_template(context: template.RequestContext, picker: Picker) -> dict[str, Picker]:
+    # base.html renders the popover after <main>, where a live update can't close it or reset its fields.
+    context.dicts[0]["page_time_picker"] = picker
+    return {"picker": picker}

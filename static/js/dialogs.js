@@ -2,6 +2,7 @@
 // the dialog submit in place. A link with `data-dialog="inside"` does so only from within a dialog.
 // A redirect means success and ends the dialog. See dashboard/in_place.py.
 
+import { carryRange } from "./carried_range.js";
 import { getDialog, showError, showPage } from "./dialog_view.js";
 
 const UNCERTAIN = "The change may have been applied. Check the audit log before you try again.";
@@ -30,7 +31,7 @@ function isPage(url, other) {
 function finish(url) {
   const cancel = [...(getDialog()?.querySelectorAll("a.btn[href]") ?? [])].find(isCancel);
   const stays = isPage(url, location.href) || (cancel && url.href === cancel.href);
-  if (!stays) location.assign(url);
+  if (!stays) location.assign(carryRange(url.href));
   // Reloading keeps the scroll position, but would repeat a POST.
   else if ("reloadable" in document.body.dataset) location.reload();
   else location.replace(location.pathname + location.search);

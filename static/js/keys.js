@@ -36,7 +36,9 @@ function moveRowFocus(step) {
   if (!rows.length) return false;
   const index = rows.indexOf(document.activeElement?.closest("tr"));
   const next = index < 0 ? (step > 0 ? 0 : rows.length - 1) : Math.min(Math.max(index + step, 0), rows.length - 1);
-  const target = rows[next].querySelector("a[href], button, input, [tabindex]");
+  // Prefer the link to the checkbox before it, so that Enter opens the row.
+  const findVisible = (selector) => [...rows[next].querySelectorAll(selector)].find((node) => node.offsetParent);
+  const target = findVisible("a[href]") ?? findVisible("button, input, [tabindex]");
   if (!target) return false;
   // Show the focus ring, as Tab does.
   target.focus({ focusVisible: true });
@@ -50,11 +52,19 @@ function toggleRowSelection() {
   return Boolean(checkbox);
 }
 
+function openTimePicker() {
+  const button = document.querySelector("[popovertarget=time-popover]");
+  button?.focus();
+  button?.click();
+  return Boolean(button);
+}
+
 const KEYS = {
   "/": openPalette,
   "?": showHelp,
   j: () => moveRowFocus(1),
   k: () => moveRowFocus(-1),
+  r: openTimePicker,
   x: toggleRowSelection,
   t: () => {
     toggleTheme();

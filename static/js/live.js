@@ -85,9 +85,9 @@ export function resubscribe(name, params) {
 /** Match the subscriptions to the page's `data-topic` elements. Runs on load and after every htmx swap. */
 function syncSubscriptions() {
   const found = new Map();
-  // The stale data banner (#late) needs no connection if nothing else on the page is live.
-  const live = [...document.querySelectorAll("[data-topic]")];
-  for (const element of live.some(({ id }) => id !== "late") ? live : []) {
+  // If nothing else on the page is live, the stale data banner (#late) needs a connection only once it is shown.
+  const isLive = document.querySelector("[data-topic]:not(#late), [data-late]") || subscriptions.has("late");
+  for (const element of isLive ? document.querySelectorAll("[data-topic]") : []) {
     found.set(element.id === "main" || !element.id ? "page" : element.id, element);
   }
   for (const [name, subscription] of subscriptions) {

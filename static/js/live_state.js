@@ -57,7 +57,7 @@ export function showNoWebsocket(seconds) {
 }
 
 function formatTime(ms) {
-  return new Date(ms).toLocaleTimeString("en-GB");
+  return new Date(ms).toLocaleTimeString("en-GB", { timeZone: document.body.dataset.zone });
 }
 
 function createLink({ text, address }) {

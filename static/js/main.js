@@ -14,6 +14,7 @@ import "./reading.js";
 import "./scope.js";
 import "./tabs.js";
 import "./theme.js";
+import "./time_picker.js";
 import "./tips.js";
 import "./toasts.js";
 import "./zone.js";

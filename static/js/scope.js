@@ -1,13 +1,12 @@
 // Remembers the scope for pages whose URL has none, and keeps a list's filters when the scope changes.
 
-import { basePath } from "./base_path.js";
+import { setCookie } from "./cookies.js";
 
 const scope = document.querySelector("[data-scope]");
 
 // The active tab rewrites the cookie, so that each tab keeps its own scope.
 function saveScope() {
-  const secure = location.protocol === "https:" ? "; secure" : "";
-  document.cookie = `warren_scope=${scope.dataset.scope}; path=${basePath || "/"}; samesite=lax${secure}`;
+  setCookie("warren_scope", scope.dataset.scope);
 }
 
 function keepFilters(event) {

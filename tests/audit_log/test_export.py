@@ -35,7 +35,7 @@ def test_page_can_be_filtered_by_local_date_and_object(client: Any) -> None:
     assert list_visible_actions(client, admin, "?object=orders") == ["bulk", "evening"]
     exported = client.get(client.get("/settings/audit?start=2026-03-02&end=2026-03-02").context["csv_url"])
     assert [row["action"] for row in read_csv(exported)] == ["next-day"]
-    assert "before the start date" in client.get("/settings/audit?start=2026-03-02&end=2026-03-01").text
+    assert "ends before it starts" in client.get("/settings/audit?start=2026-03-02&end=2026-03-01").text
     assert "between 1970 and 2199" in client.get("/settings/audit?end=9999-12-31").text
 
 

@@ -13,18 +13,15 @@ from brokers.access import history
 from brokers.access.models import AccessChange, AccessSeen
 from brokers.access.records import Change
 from brokers.registry.models import Broker
-from brokers.units.times import parse_time
 from dashboard import formats
+from dashboard.charts.period import Period
 from dashboard.queries.access_edits.descriptions import ChangeDescription, describe_change
 
 A_PAGE: Final = 100
 MOST_DIFFERENCES: Final = 500
 OUTSIDE: Final = "Outside Warren"
-_SPANS: Final = (("Last 24 hours", 1), ("Last 7 days", 7), ("Last 30 days", 30))
-_LOCAL: Final = "%Y-%m-%dT%H:%M"
 # Permissions are read once a minute, or every ten minutes on a large broker.
 _SELDOM_MS: Final = 900_000
-_EPOCH: Final = dt.datetime.fromtimestamp(0, dt.UTC)
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,15 +33,6 @@ class HistoryEntry:
     at: dt.datetime
     since: dt.datetime
     plan_id: int | None
-
-
-@dataclass(frozen=True, slots=True)
-class ComparisonLink:
-    """A link that compares the current permissions with the permissions a certain number of days ago."""
-
-    word: str
-    start: str
-    current: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,47 +48,39 @@ class HistoryPage:
     first: dt.datetime | None
     read: dt.datetime | None
     problem: str
-    start: str
-    end: str
-    spans: tuple[ComparisonLink, ...]
     changes: tuple[HistoryEntry, ...] = ()
     older: int | None = None
     difference: tuple[ChangeDescription, ...] | None = None
     # The number of differences not shown.
     more: int = 0
-    error: str = ""
     # Warnings about gaps in the history.
     unsure: tuple[str, ...] = ()
 
 
-def build_history_page(broker: Broker, params: Mapping[str, str], zone: dt.tzinfo, now: dt.datetime) -> HistoryPage:
+def build_history_page(broker: Broker, params: Mapping[str, str], period: Period, now_ms: int) -> HistoryPage:
     """Return the data for the permission history page.
+
+    If `period` is limited, the page compares its start with its end instead of listing each change.
 
     `params` can contain:
 
-    - `from` and `to`: two times to compare, instead of listing each change. `to` defaults to now.
     - `before`: the ID of a change, to list only older ones.
     - `vhost`: the vhost to filter by.
     """
     vhost = params.get("vhost", "")
     reading = AccessSeen.objects.filter(broker=broker).first() or AccessSeen(broker=broker)
-    start, end = params.get("from", ""), params.get("to", "")
-    spans = tuple(_build_time_range_links(start, end, zone, now))
     page = HistoryPage(
         _ms_to_optional_datetime(reading.first_ms),
         _ms_to_optional_datetime(reading.at_ms),
         reading.problem,
-        start,
-        end,
-        spans,
     )
-    if start or end:
-        span, error = _parse_time_range(start, end, zone, now)
-        changes = history.list_net_changes(broker, *span) if not error else []
+    if period.is_limited:
+        span = period.start_ms or 0, now_ms if period.end_ms is None else period.end_ms
+        changes = history.list_net_changes(broker, *span)
         changes = [change for change in changes if vhost in {"", change.key.vhost}]
         first = tuple(map(describe_change, changes[:MOST_DIFFERENCES]))
-        unsure = () if error else tuple(_describe_history_gaps(reading, *span))
-        return replace(page, difference=first, more=len(changes) - len(first), error=error, unsure=unsure)
+        unsure = tuple(_describe_history_gaps(reading, *span))
+        return replace(page, difference=first, more=len(changes) - len(first), unsure=unsure)
     rows = AccessChange.objects.filter(Q(vhost=vhost.replace("\x00", "")) if vhost else Q(), broker=broker).order_by(
         "-id"
     )
@@ -116,24 +96,6 @@ def count_changes_made_outside_warren(broker: Broker, now: dt.datetime) -> int:
     """Count the permission changes made outside Warren in the last 7 days. The count is capped at 1,000."""
     since = int((now - dt.timedelta(days=7)).timestamp() * 1000)
     return AccessChange.objects.filter(broker=broker, by_whom="", at_ms__gte=since)[:1_000].count()
-
-
-def _build_time_range_links(start: str, end: str, zone: dt.tzinfo, now: dt.datetime) -> Iterator[ComparisonLink]:
-    for word, days in _SPANS:
-        began = (now - dt.timedelta(days=days)).astimezone(zone).strftime(_LOCAL)
-        yield ComparisonLink(word, began, began == start and not end)
-
-
-def _parse_time_range(start: str, end: str, zone: dt.tzinfo, now: dt.datetime) -> tuple[tuple[int, int], str]:
-    """Parse two local times and return ((start, end) in Unix milliseconds, error message)."""
-    try:
-        began = parse_time(start, zone) if start else _EPOCH
-        ended = parse_time(end, zone, latest=True) if end else now
-    except ValueError:
-        return (0, 0), "Enter a date and time such as 2026-12-24T18:00."
-    if began >= ended:
-        return (0, 0), "The start time must be before the end time."
-    return (int(began.timestamp() * 1000), int(ended.timestamp() * 1000)), ""
 
 
 def _describe_history_gaps(reading: AccessSeen, began_ms: int, ended_ms: int) -> Iterator[str]:

@@ -1,0 +1,77 @@
+"""Carries the time range from page to page.
+
+Each browser tab remembers its range and adds it to links and forms (static/js/carried_range.js). A script can't change
+a redirect, so the tab also puts its range in a short-lived cookie whenever the user follows a link or submits a form.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable
+from functools import cache
+from urllib.parse import parse_qsl, urlencode, urlsplit
+
+from asgiref.sync import iscoroutinefunction, markcoroutinefunction
+from django.http import HttpRequest
+from django.http.response import HttpResponseBase
+from django.urls import get_resolver, reverse
+
+from dashboard.charts.window import RANGE_PARAMS
+from dashboard.in_place import DIALOG_HEADER
+
+COOKIE = "warren_range"
+# The URL names of the pages that share the range. On other pages, `from` and `to` can mean something else, such as a
+# stream offset. The audit log and the access history are left out so that they always open with every entry.
+RANGE_PAGES = (
+    "fleet",
+    "broker",
+    "queue",
+    "queue_activity",
+    "cluster",
+    "charts",
+    "timeline",
+    "broker_timeline",
+)
+
+
+@cache
+def get_range_pages_pattern() -> str:
+    """Return a regular expression, valid in Python and JavaScript, for the paths of the pages that share the range."""
+    routes = get_resolver().namespace_dict["pages"][1].reverse_dict
+    paths = "|".join(route[1].removesuffix(r"\Z") for name in RANGE_PAGES for route in routes.getlist(name))
+    return f"^{re.escape(reverse('pages:fleet'))}({re.sub(r'[?]P<[a-z_]+>', '', paths)})$"
+
+
+class CarriedRangeMiddleware:
+    """Adds the tab's time range to a redirect that has none."""
+
+    sync_capable = True
+    async_capable = True
+
+    def __init__(self, get_response: Callable[[HttpRequest], HttpResponseBase | Awaitable[HttpResponseBase]]) -> None:
+        self.get_response = get_response
+        if iscoroutinefunction(get_response):
+            markcoroutinefunction(self)
+
+    def __call__(self, request: HttpRequest) -> HttpResponseBase | Awaitable[HttpResponseBase]:
+        response, cookie = self.get_response(request), request.COOKIES.get(COOKIE)
+        # dialogs.js follows redirects itself.
+        if not cookie or DIALOG_HEADER in request.headers:
+            return response
+        if isinstance(response, HttpResponseBase):
+            return _add_range(response, cookie)
+        return _add_range_async(response, cookie)
+
+
+async def _add_range_async(response: Awaitable[HttpResponseBase], cookie: str) -> HttpResponseBase:
+    return _add_range(await response, cookie)
+
+
+def _add_range(response: HttpResponseBase, cookie: str) -> HttpResponseBase:
+    carried = urlencode([(name, value) for name, value in parse_qsl(cookie) if name in RANGE_PARAMS])
+    for header in ("Location", "HX-Redirect"):
+        url = urlsplit(response.get(header, ""))
+        has_range = any(name in RANGE_PARAMS for name, _ in parse_qsl(url.query))
+        if carried and not has_range and not url.netloc and re.match(get_range_pages_pattern(), url.path):
+            response[header] = url._replace(query=f"{url.query}&{carried}".lstrip("&")).geturl()
+    return response
