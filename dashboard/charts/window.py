@@ -10,6 +10,8 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
+from django.utils import timezone
+
 from brokers.clock import DAY_MS, HOUR_MS
 from brokers.units.durations import format_rule_duration, parse_duration
 from brokers.units.times import parse_time_ms
@@ -88,7 +90,7 @@ def parse_window(params: Mapping[str, str], now_ms: int, oldest_ms: int | None, 
     - `least_ms`: the minimum interval between chart points.
     """
     if "from" in params or "to" in params:
-        start, end = _parse_timestamp(params.get("from", "")), _parse_timestamp(params.get("to", ""))
+        start, end = _parse_timestamp(params.get("from", "")), _parse_timestamp(params.get("to", ""), latest=True)
         problem = "Invalid time range in the URL. Showing the last hour."
         if start is not None and end is not None and end <= start:
             problem = "The time range ends before it starts. Showing the last hour."
@@ -172,8 +174,8 @@ def parse_url_time_ms(text: str, zone: dt.tzinfo | None = None, *, latest: bool 
     return parse_time_ms(text, zone, latest=latest)
 
 
-def _parse_timestamp(text: str) -> int | None:
+def _parse_timestamp(text: str, *, latest: bool = False) -> int | None:
     try:
-        return parse_url_time_ms(text)
+        return parse_url_time_ms(text, timezone.get_current_timezone(), latest=latest)
     except ValueError:
         return None

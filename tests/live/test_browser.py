@@ -250,8 +250,14 @@ def test_open_page_shows_broker_outage_and_recovery(
     expect(fleet.locator('[data-live="b.1.state"]')).to_have_text("Unreachable")
     expect(broker.locator("#late-causes")).to_contain_text("is not responding", timeout=SLOW_MS)
     expect(broker.locator("#live-state")).to_have_text("Data is stale", timeout=SLOW_MS)
+    # On this page, only the warning is live.
+    static = broker.context.new_page()
+    static.goto(watched.server.url + "/brokers/1/policies")
+    expect(static.locator("[data-topic]")).to_have_id("late")
+    expect(static.locator("[data-late]")).to_be_visible()
     for switch in watched.switches:
         switch.on()
+    expect(static.locator("[data-late]")).to_have_count(0, timeout=SLOW_MS)
     expect(fleet.locator("tr.is-stale")).to_have_count(0, timeout=SLOW_MS)
     expect(broker.locator("[data-late]")).to_have_count(0, timeout=SLOW_MS)
     expect(broker.locator("#live-state")).to_have_text("Live", timeout=SLOW_MS)
