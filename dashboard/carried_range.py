@@ -7,11 +7,10 @@ a redirect, so the tab also puts its range in a short-lived cookie whenever the 
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from functools import cache
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
-from asgiref.sync import iscoroutinefunction, markcoroutinefunction
 from django.http import HttpRequest
 from django.http.response import HttpResponseBase
 from django.urls import get_resolver, reverse
@@ -29,6 +28,7 @@ RANGE_PAGES = (
     "queue_activity",
     "cluster",
     "charts",
+    "dashboard",
     "timeline",
     "broker_timeline",
 )
@@ -45,26 +45,13 @@ def get_range_pages_pattern() -> str:
 class CarriedRangeMiddleware:
     """Adds the tab's time range to a redirect that has none."""
 
-    sync_capable = True
-    async_capable = True
-
-    def __init__(self, get_response: Callable[[HttpRequest], HttpResponseBase | Awaitable[HttpResponseBase]]) -> None:
+    def __init__(self, get_response: Callable[[HttpRequest], HttpResponseBase]) -> None:
         self.get_response = get_response
-        if iscoroutinefunction(get_response):
-            markcoroutinefunction(self)
 
-    def __call__(self, request: HttpRequest) -> HttpResponseBase | Awaitable[HttpResponseBase]:
+    def __call__(self, request: HttpRequest) -> HttpResponseBase:
         response, cookie = self.get_response(request), request.COOKIES.get(COOKIE)
         # dialogs.js follows redirects itself.
-        if not cookie or DIALOG_HEADER in request.headers:
-            return response
-        if isinstance(response, HttpResponseBase):
-            return _add_range(response, cookie)
-        return _add_range_async(response, cookie)
-
-
-async def _add_range_async(response: Awaitable[HttpResponseBase], cookie: str) -> HttpResponseBase:
-    return _add_range(await response, cookie)
+        return _add_range(response, cookie) if cookie and DIALOG_HEADER not in request.headers else response
 
 
 def _add_range(response: HttpResponseBase, cookie: str) -> HttpResponseBase:
