@@ -10,6 +10,7 @@ from importlib import import_module
 
 import django
 from django.db import connections
+from django.urls import reverse
 
 from brokers.decoders import warm_up_msgspec_decoders
 from dashboard.celery import app
@@ -18,5 +19,7 @@ django.setup()
 app.loader.import_default_modules()
 for _module in ("celery.bin.celery", "celery.apps.worker", "celery.worker.consumer", "dashboard.file_transport"):
     import_module(_module)
+# Problems and notifications link to pages, so each process would otherwise import all pages and the API by itself.
+reverse("pages:fleet")
 warm_up_msgspec_decoders()
 connections.close_all()
