@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cache
 from typing import NamedTuple
 
 from django.db import transaction
@@ -81,10 +82,12 @@ class ObjectIndex:
             rows = rows.filter(gone_ms=None)
         changed = False
         columns = rows.values_list("kind", "slot", "vhost", "name", "detail", "first_seen_ms", "gone_ms", "revision")
-        for kind, slot, vhost, name, detail, first_seen_ms, gone_ms, revision in columns.iterator(chunk_size=5000):
-            entry = KnownObject(slot, vhost, name, bytes(detail), first_seen_ms, gone_ms)
+        # Most objects have the same vhost, settings and time as many others. Sharing these halves the index's memory.
+        share = cache(lambda value: value)
+        for kind, slot, vhost, name, detail, first_seen_ms, gone_ms, revision in columns.iterator(chunk_size=BATCH):
+            entry = KnownObject(slot, share(vhost), name, share(bytes(detail)), share(first_seen_ms), gone_ms)
             self.by_slot.setdefault(kind, {})[slot] = entry
-            self.by_name.setdefault(kind, {})[ObjectName(vhost, name)] = slot
+            self.by_name.setdefault(kind, {})[ObjectName(entry.vhost, name)] = slot
             gone = self.gone.setdefault(kind, set())
             if gone_ms is None:
                 gone.discard(slot)

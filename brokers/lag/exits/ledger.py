@@ -98,13 +98,13 @@ def compute_increase(totals: Floats, start: Starts) -> Floats:
 def find_unbalanced_queues(readings: Sequence[Reading]) -> Flags:
     """Return a mask of the last reading's queues from which a message may have left without an ack.
 
-    This check covers all queues, so it goes through the readings without copying them.
+    This check covers all queues, so it goes through the readings one at a time.
     """
     slots = readings[-1].slots
     if not len(slots):
         return np.zeros(0, dtype=bool)
     low, high, least_step, previous = np.full((4, 2, len(slots)), np.nan)
-    for balances in align_queues(((one.slots, one.balances) for one in readings), slots):
+    for balances in align_queues(((one, one.balances) for one in readings), slots):
         np.fmin(low, balances, out=low)
         np.fmax(high, balances, out=high)
         np.fmin(least_step, balances - previous, out=least_step)

@@ -32,10 +32,15 @@ STEP_MS = 10_000
 
 @dataclass(frozen=True)
 class Reading:
-    """The queue metrics of one poll. `values` has a row per metric and a column per queue."""
+    """The queue metrics of one poll.
+
+    `values` has a row per metric, and `columns` has each queue's column in it. Queues with equal values share a column,
+    because most queues of a large broker are idle.
+    """
 
     at_ms: int
     slots: NDArray[np.uint32]
+    columns: NDArray[np.uint32]
     values: Floats
 
     @cached_property
@@ -55,7 +60,11 @@ def extract_reading(snapshot: Snapshot) -> Reading | None:
     table = snapshot.table(Kind.QUEUE)
     if any(name not in table.columns for name in COUNTERS):
         return None
-    return Reading(snapshot.at_ms, table.slots, np.stack([table.column(name) for name in _COLUMNS]))
+    by_queue = np.stack([table.column(name) for name in _COLUMNS], axis=1, dtype=np.float64)
+    # Compared as bytes, unknown values are equal.
+    as_bytes = by_queue.view(f"V{by_queue.itemsize * len(_COLUMNS)}").ravel()
+    _, distinct, columns = np.unique(as_bytes, return_index=True, return_inverse=True)
+    return Reading(snapshot.at_ms, table.slots, columns.astype(np.uint32), by_queue[distinct].T.copy())
 
 
 def is_reading_due(readings: Sequence[Reading], at_ms: int) -> bool:
@@ -89,22 +98,22 @@ def _load_reading(snapshot_id: int) -> Reading | None:
 def select_series(readings: Sequence[Reading], slots: NDArray[np.uint32]) -> dict[str, Floats]:
     """Return each metric and `total`, with a row per reading and a column per queue. Unknown values are NaN."""
     values = np.empty((len(_COLUMNS), len(readings), len(slots)))
-    for index, aligned in enumerate(align_queues(((one.slots, one.values) for one in readings), slots)):
+    for index, aligned in enumerate(align_queues(((one, one.values) for one in readings), slots)):
         values[:, index] = aligned
     return _name_metrics(values)
 
 
-def align_queues(tables: Iterable[tuple[NDArray[np.uint32], Floats]], slots: NDArray[np.uint32]) -> Iterator[Floats]:
-    """Given pairs of queue IDs and values, yield the values with one column for each of `slots`."""
+def align_queues(tables: Iterable[tuple[Reading, Floats]], slots: NDArray[np.uint32]) -> Iterator[Floats]:
+    """Given pairs of a reading and its values or balances, yield those with one column for each of `slots`."""
     previous = None
-    for own, values in tables:
-        if np.array_equal(own, slots):
-            yield values
+    for reading, values in tables:
+        if np.array_equal(reading.slots, slots):
+            yield values.take(reading.columns, axis=1)
             continue
-        if previous is None or not np.array_equal(own, previous):
-            previous, (columns, targets) = own, find_common_indexes(own, slots)
+        if previous is None or not np.array_equal(reading.slots, previous):
+            previous, (queues, targets) = reading.slots, find_common_indexes(reading.slots, slots)
         aligned = np.full((len(values), len(slots)), np.nan)
-        aligned[:, targets] = values.take(columns, axis=1)
+        aligned[:, targets] = values.take(reading.columns[queues], axis=1)
         yield aligned
 
 
