@@ -7,45 +7,34 @@ import os
 from importlib import import_module
 from typing import Any
 
+import django
 from channels.routing import ProtocolTypeRouter, URLRouter
 from channels.security.websocket import OriginValidator, WebsocketDenier
 from channels.sessions import CookieMiddleware
 from django.conf import settings
-from django.core.asgi import get_asgi_application
 from django.core.signals import request_finished
-from django.db import connections
 from django.urls import path, re_path
 
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "dashboard.settings")
 
-_pages = get_asgi_application()
+django.setup(set_prefix=False)
 
 from brokers.decoders import warm_up_msgspec_decoders  # noqa: E402 # models can be imported only now
 from dashboard.base_path import BASE_PATH, add_missing_base_path  # noqa: E402
+from dashboard.heap import release_unused_memory  # noqa: E402
 from dashboard.keys.processes import KeyReporter  # noqa: E402
 from dashboard.live.socket import serve_websocket  # noqa: E402
 from dashboard.open_files import raise_open_file_limit  # noqa: E402
+from dashboard.request_handler import RequestHandler  # noqa: E402
 
+_pages = RequestHandler()
 # Import all pages and the API now, so that the first request isn't slow.
 import_module(settings.ROOT_URLCONF)
 warm_up_msgspec_decoders()
 # Everything loaded so far is permanent. Scanning it in each full garbage collection would delay a page by 80 ms.
 gc.freeze()
 raise_open_file_limit()
-
-
-def _close_database_connections(**_: object) -> None:
-    """Close a request's database connections when the request finishes.
-
-    Each request runs in its own thread, so later requests can't reuse its connections. If left open until garbage
-    collection, they could exhaust PostgreSQL's connection limit.
-    """
-    for connection in connections.all(initialized_only=True):
-        if not connection.in_atomic_block:
-            connection.close()
-
-
-request_finished.connect(_close_database_connections, dispatch_uid="connections of a request")
+request_finished.connect(release_unused_memory)
 
 
 def list_allowed_websocket_origins() -> list[str]:

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from http import HTTPStatus
 from typing import Final
 
-from asgiref.sync import iscoroutinefunction, markcoroutinefunction
 from django.contrib.messages import get_messages
 from django.http import HttpRequest
 from django.http.response import HttpResponseBase, HttpResponseRedirectBase
@@ -46,30 +45,11 @@ class DialogRedirectMiddleware:
     redirect.
     """
 
-    sync_capable = True
-    async_capable = True
-
-    def __init__(self, get_response: Callable[[HttpRequest], HttpResponseBase | Awaitable[HttpResponseBase]]) -> None:
+    def __init__(self, get_response: Callable[[HttpRequest], HttpResponseBase]) -> None:
         self.get_response = get_response
-        if iscoroutinefunction(get_response):
-            markcoroutinefunction(self)
 
-    def __call__(self, request: HttpRequest) -> HttpResponseBase | Awaitable[HttpResponseBase]:
+    def __call__(self, request: HttpRequest) -> HttpResponseBase:
         response = self.get_response(request)
-        if DIALOG_HEADER not in request.headers:
-            return response
-        return (
-            _convert_redirect_to_204(response)
-            if isinstance(response, HttpResponseBase)
-            else _convert_redirect_to_204_async(response)
-        )
-
-
-async def _convert_redirect_to_204_async(response: Awaitable[HttpResponseBase]) -> HttpResponseBase:
-    return _convert_redirect_to_204(await response)
-
-
-def _convert_redirect_to_204(response: HttpResponseBase) -> HttpResponseBase:
-    if isinstance(response, HttpResponseRedirectBase):
-        response.status_code = HTTPStatus.NO_CONTENT
-    return response
+        if DIALOG_HEADER in request.headers and isinstance(response, HttpResponseRedirectBase):
+            response.status_code = HTTPStatus.NO_CONTENT
+        return response

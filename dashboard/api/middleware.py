@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from typing import cast
+from collections.abc import Callable
 
-from asgiref.sync import iscoroutinefunction, markcoroutinefunction, sync_to_async
 from django.http import HttpRequest
 from django.http.response import HttpResponseBase
 
@@ -18,28 +16,14 @@ _KEPT = ("Allow", "Retry-After", "WWW-Authenticate")
 class ApiMiddleware:
     """Routes API requests by their undecoded path, and replaces HTML error pages with RFC 9457 JSON."""
 
-    sync_capable = True
-    async_capable = True
-
-    def __init__(self, get_response: Callable[[HttpRequest], HttpResponseBase | Awaitable[HttpResponseBase]]) -> None:
+    def __init__(self, get_response: Callable[[HttpRequest], HttpResponseBase]) -> None:
         self.get_response = get_response
-        self.is_async = iscoroutinefunction(get_response)
-        if self.is_async:
-            markcoroutinefunction(self)
 
-    def __call__(self, request: HttpRequest) -> HttpResponseBase | Awaitable[HttpResponseBase]:
+    def __call__(self, request: HttpRequest) -> HttpResponseBase:
         if not is_api_path(request.path_info):
             return self.get_response(request)
-        if self.is_async:
-            return self._call_async(request)
         request.path_info = get_raw_api_path(request) or restore_percent_encoding(request.path_info)
-        return _finalize_response(cast("HttpResponseBase", self.get_response(request)))
-
-    async def _call_async(self, request: HttpRequest) -> HttpResponseBase:
-        request.path_info = get_raw_api_path(request) or await sync_to_async(restore_percent_encoding)(
-            request.path_info
-        )
-        return _finalize_response(await cast("Awaitable[HttpResponseBase]", self.get_response(request)))
+        return _finalize_response(self.get_response(request))
 
 
 def _finalize_response(answer: HttpResponseBase) -> HttpResponseBase:

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import sqlite3
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 from asgiref.testing import ApplicationCommunicator
+from django.db import connection
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 
 from dashboard.asgi import application
+from dashboard.sqlite3.base import MAX_IDLE, DatabaseWrapper
 from tests.support.builders import make_user
 
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -48,7 +51,7 @@ async def get(path: str) -> int:
     return int(status)
 
 
-def test_each_request_closes_its_database_connection(opened: list[BaseDatabaseWrapper]) -> None:
+def test_each_request_releases_its_database_connection(opened: list[BaseDatabaseWrapper]) -> None:
     make_user("mara")
     opened.clear()
 
@@ -58,3 +61,41 @@ def test_each_request_closes_its_database_connection(opened: list[BaseDatabaseWr
     assert asyncio.run(several()) == [200] * 8
     assert len(opened) == 8
     assert not [one for one in opened if one.connection is not None]
+
+
+@pytest.fixture
+def connect(tmp_path):
+    def open_connection():
+        options = {"init_command": "PRAGMA journal_mode=WAL"}
+        wrapper = DatabaseWrapper(connection.settings_dict | {"NAME": str(tmp_path / "db"), "OPTIONS": options})
+        wrapper.cursor().execute("CREATE TABLE IF NOT EXISTS numbers AS VALUES (1), (2), (3)")
+        return wrapper
+
+    yield open_connection
+    for _ in range(MAX_IDLE):
+        open_connection().close()
+
+
+def test_reused_sqlite_connection_sees_new_rows_after_an_unfinished_read(connect):
+    reader, writer = connect(), connect()
+    raw, unfinished = reader.connection, reader.cursor().execute("SELECT * FROM numbers")
+    assert unfinished.fetchone() == (1,)
+    reader.release()
+    writer.cursor().execute("INSERT INTO numbers VALUES (4)")
+    writer.close()
+    later = connect()
+    assert later.connection is raw
+    assert later.cursor().execute("SELECT count(*) FROM numbers").fetchone() == (4,)
+    later.close()
+
+
+def test_sqlite_connections_in_a_transaction_or_over_the_limit_are_closed(connect):
+    wrappers = [connect() for _ in range(MAX_IDLE + 2)]
+    in_transaction, *kept, extra = (wrapper.connection for wrapper in wrappers)
+    in_transaction.execute("BEGIN")
+    for wrapper in wrappers:
+        wrapper.release()
+    assert [raw.execute("SELECT 1").fetchone() for raw in kept] == [(1,)] * MAX_IDLE
+    for raw in (in_transaction, extra):
+        with pytest.raises(sqlite3.ProgrammingError, match="closed"):
+            raw.execute("SELECT 1")

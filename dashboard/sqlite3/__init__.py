@@ -1,0 +1,1 @@
+"""Warren's database backend for SQLite."""
