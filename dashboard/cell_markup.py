@@ -7,8 +7,8 @@ times slower, and a table can have thousands of values.
 from __future__ import annotations
 
 import datetime as dt
+import html
 from functools import lru_cache
-from html import escape
 
 from brokers import clock
 from dashboard import formats
@@ -64,11 +64,19 @@ _ARIA_LABELS = {
 }
 
 
+def escape(text: str) -> str:
+    """Escape text for HTML. Most text has nothing to escape, and checking is several times faster than replacing."""
+    return html.escape(text) if "&" in text or "<" in text or ">" in text or '"' in text or "'" in text else text
+
+
 def render_cell(key: str, cell: Cell | None) -> str:
     """Render a live-updating value as an HTML element. If `cell` is None, render "No data"."""
     if key.endswith(".spark") or (cell is not None and cell.spark is not None):
         return _render_sparkline(key, cell or Cell())
-    return _render_live_updating_cell(key, cell or MISSING)
+    cell = cell or MISSING
+    # An age depends on the clock and the time zone. Most other cells of a table repeat, such as zeros.
+    before, after = _render_cell_prefix_and_suffix(cell) if cell.since_ms is not None else _cached_around_key(cell)
+    return f'{before} data-live="{escape(key)}"{after}'
 
 
 def render_state_icon(name: str, tone: str, label: str = "") -> str:
@@ -80,12 +88,6 @@ def render_state_icon(name: str, tone: str, label: str = "") -> str:
     css = f"ic st__i st__i--{escape(tone)}" if tone else "ic st__i"
     spoken = f'role="img" aria-label="{escape(label)}"' if label else 'aria-hidden="true"'
     return f'<svg class="{css}" viewBox="0 0 16 16" {spoken}><use href="#i-s-{escape(name)}"></use></svg>'
-
-
-def _render_live_updating_cell(key: str, cell: Cell) -> str:
-    # An age depends on the clock and the time zone. Most other cells of a table repeat, such as zeros.
-    before, after = _render_cell_prefix_and_suffix(cell) if cell.since_ms is not None else _cached_around_key(cell)
-    return f'{before} data-live="{escape(key)}"{after}'
 
 
 def _render_cell_prefix_and_suffix(cell: Cell) -> tuple[str, str]:

@@ -18,7 +18,7 @@ from numpy.typing import NDArray
 _FEW_VALUES = 16
 
 
-class SparklinePaths(msgspec.Struct, frozen=True, omit_defaults=True):
+class SparklinePaths(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     """The SVG paths of a sparkline, in a 100 × 20 view box."""
 
     line: str = ""
@@ -28,7 +28,7 @@ class SparklinePaths(msgspec.Struct, frozen=True, omit_defaults=True):
     line2: str = ""
 
 
-class Cell(msgspec.Struct, frozen=True, omit_defaults=True):
+class Cell(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     """A value on a page that is updated live over the WebSocket. Empty fields are omitted from JSON."""
 
     # The formatted text. It includes the unit unless the column header shows it.

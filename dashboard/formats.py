@@ -204,7 +204,7 @@ def escape_bidi_controls(text: str) -> str:
 
     These characters can disguise a name, for example by making `gpj.exe` look like `exe.jpg`.
     """
-    return text.translate(_TURNERS)
+    return text if text.isascii() else text.translate(_TURNERS)
 
 
 def format_display_name(name: str) -> str:
@@ -217,7 +217,7 @@ def format_display_name(name: str) -> str:
 
 def isolate_bidi_text(name: str) -> str:
     """Wrap a right-to-left name in Unicode isolates, so that it can't reorder the surrounding sentence."""
-    turns = any(unicodedata.bidirectional(letter) in _TURNING for letter in name)
+    turns = not name.isascii() and any(unicodedata.bidirectional(letter) in _TURNING for letter in name)
     return f"\u2068{escape_bidi_controls(name)}\u2069" if turns else name
 
 

@@ -19,6 +19,7 @@ from brokers.series.metrics import Kind
 
 PACE = "pace"
 _TURNED = "turned"
+_STREAMS = "streams"
 
 
 def get_metric_column(present: LatestSnapshot, kind: Kind, name: str) -> NDArray[np.float64]:
@@ -111,5 +112,14 @@ def _compute_derived_column(present: LatestSnapshot, kind: Kind, derived: Metric
         values = np.where(served & ~np.isnan(values), 0.0, values)
     if kind is Kind.QUEUE and derived.span_s:
         # A stream has no backlog.
-        values = np.where([is_stream(queue.detail) for queue in table.objects], np.nan, values)
+        values = np.where(_flag_streams(present), np.nan, values)
     return values
+
+
+def _flag_streams(present: LatestSnapshot) -> NDArray[np.float64]:
+    flags = present.memo.get((Kind.QUEUE, _STREAMS))
+    if flags is None:
+        details = [queue.detail for queue in present.table(Kind.QUEUE).objects]
+        streams = set(filter(is_stream, set(details)))
+        flags = present.memo[Kind.QUEUE, _STREAMS] = np.fromiter(map(streams.__contains__, details), np.float64)
+    return flags

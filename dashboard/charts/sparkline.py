@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import lru_cache
 from math import isfinite
-from typing import cast
+from operator import itemgetter
 
 import numpy as np
 from numpy.typing import NDArray
@@ -22,6 +22,8 @@ HEADROOM = 1.5
 _NOTHING = 1e-9
 # Heights are rounded to a tenth of a unit, which is half a pixel at the largest size in use.
 _STEPS = round((HEIGHT - HEADROOM) * 10)
+# Marks an unknown value among scaled values.
+_GAP = 255
 _Y = tuple(f"{HEIGHT - step / 10:.1f}".removesuffix(".0") for step in range(_STEPS + 1))
 
 Values = Sequence[float | None]
@@ -53,17 +55,48 @@ def render_sparkline(
     return SparklinePaths(line=line, area=shape, dot=dot, line2=line2)
 
 
+def render_sparklines(
+    values: NDArray[np.float64], floors: Sequence[float], areas: Sequence[bool]
+) -> list[SparklinePaths]:
+    """Render each row of a matrix as `render_sparkline` does, with its own `floor` and `area`, but much faster."""
+    is_known = np.isfinite(values)
+    heights = np.where(is_known & (values > 0), values, 0)
+    top = np.maximum(heights.max(axis=1, initial=0), floors)[:, None]
+    steps = (heights * (_STEPS / np.where(top > _NOTHING, top, np.inf)) + 0.5).astype(np.uint8)
+    steps[~is_known] = _GAP
+    data, length = steps.tobytes(), values.shape[1]
+    return [_render_steps(data[row * length : (row + 1) * length], area) for row, area in enumerate(areas)]
+
+
+@lru_cache(maxsize=512)
+def _render_steps(steps: bytes, area: bool) -> SparklinePaths:
+    """Render scaled values. Results are cached, because most queues are idle and have the same flat line."""
+    steps = steps.lstrip(bytes([_GAP]))
+    if len(steps) < 2 or _GAP in steps:
+        return render_sparkline([None if step == _GAP else step for step in steps], floor=_STEPS, area=area)
+    parts = list(_build_path_template(len(steps)))
+    parts[1::2] = itemgetter(*steps)(_Y)
+    line = "".join(parts)
+    return SparklinePaths(line, f"{line}L{WIDTH} {HEIGHT}L0 {HEIGHT}Z" if area else "", f"M{WIDTH} {parts[-1]}h.01")
+
+
+@lru_cache(maxsize=64)
+def _build_path_template(number: int) -> tuple[str, ...]:
+    """Return the parts of a line's path, with an empty string in the place of each y coordinate."""
+    return ("M0 ", "", *(part for place in _compute_x_positions(number)[1:] for part in (f"L{place} ", "")))
+
+
 def resample_to_minutes(times_ms: NDArray[np.int64], values: NDArray[np.float64]) -> NDArray[np.float64]:
-    """Resample the last hour of a series to one value per minute.
+    """Resample the last hour of a series, or of each row of a matrix, to one value per minute.
 
     The last sample in each minute is used. A minute without samples is NaN. `times_ms` must be sorted.
     """
-    hour = np.full(HOUR_POINTS, np.nan)
+    hour = np.full((*values.shape[:-1], HOUR_POINTS), np.nan)
     if len(times_ms):
         minutes = times_ms // 60_000
         places = HOUR_POINTS - 1 - (minutes[-1] - minutes)
         inside = places >= 0
-        hour[places[inside]] = values[inside]
+        hour[..., places[inside]] = values[..., inside]
     return hour
 
 
@@ -81,11 +114,6 @@ def _count_leading_missing_values(values: Values) -> int:
 def _build_paths(values: Values, scale: float, *, area: bool) -> tuple[str, str]:
     """Return the SVG paths for a line and for the area below it. Unknown values leave gaps."""
     places = _compute_x_positions(len(values))
-    if len(values) > 1 and None not in values and isfinite(sum(numbers := cast("Sequence[float]", values))):
-        # Fast path for the common case of no gaps.
-        steps = [int(value * scale + 0.5) if value > 0 else 0 for value in numbers]
-        path = "M" + "L".join([f"{place} {_Y[step]}" for place, step in zip(places, steps, strict=True)])
-        return path, f"{path}L{places[-1]} {HEIGHT}L{places[0]} {HEIGHT}Z" if area else ""
     line: list[str] = []
     filled: list[str] = []
     run: list[str] = []

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Generic, TypeVar
 
+import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
@@ -19,8 +20,7 @@ R = TypeVar("R")
 L = TypeVar("L")
 
 
-@dataclass(frozen=True, slots=True)
-class Tag:
+class Tag(msgspec.Struct, frozen=True):
     """A small label shown beside a name or in a table cell. `tip` is its tooltip."""
 
     text: str
@@ -28,8 +28,7 @@ class Tag:
     css: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class StaticCell:
+class StaticCell(msgspec.Struct, frozen=True):
     """A table cell with text, a link or tags, which is not updated live.
 
     - `sub`: a second line of text.
@@ -53,6 +52,7 @@ class Column(Generic[R, L]):
     - `head` is the heading. A column without a heading appears only in the API and CSV.
     - `says` is the help text.
     - `cell` renders a cell that is updated live, and `plain` renders a static cell.
+    - `cells` replaces `cell` in a column that is faster to render for all rows at once.
     - `field` returns the name of the cell in live updates, which defaults to `key`.
     - `css` holds CSS classes, such as those that hide the column on narrow screens.
     - `under` is true if narrow screens show the value below the row's name.
@@ -74,6 +74,7 @@ class Column(Generic[R, L]):
     order: Callable[[R], Floats] | None = None
     falls: bool = False
     cell: Callable[[L], Cell] | None = None
+    cells: Callable[[Sequence[L]], list[Cell]] | None = None
     field: Callable[[L], str] | None = None
     plain: Callable[[L], StaticCell] | None = None
     value: Callable[[L], object] | None = None

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, Generic, Protocol, TypeVar
 
+import msgspec
 from django.urls import reverse
 
 from brokers.rabbitmq.operations.operation import Operation
@@ -68,8 +69,7 @@ class SizedRows(Protocol):
     def __len__(self) -> int: ...
 
 
-@dataclass(frozen=True, slots=True)
-class RowCell:
+class RowCell(msgspec.Struct, frozen=True):
     """A table cell. A static cell holds its content, and a live cell holds the key used to update it."""
 
     css: str

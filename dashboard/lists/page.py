@@ -281,8 +281,9 @@ def build_list_page(
     empty = () if cols else run_query_once_per_batch(("empty columns", scope), lambda: listing.list_empty_columns(rows))
     columns = tuple(column for column in columns if column.key not in empty)
     total = listing.count_rows(rows, query.vhost)
+    first_page = replace(query, page=1)
     selection = run_query_once_per_batch(
-        ("selection", scope, replace(query, page=1)), lambda: listing.filter_and_sort_rows(rows, query)
+        ("selection", scope, first_page), lambda: listing.filter_and_sort_rows(rows, query)
     )
     page, pages = compute_page_number_and_count(len(selection.ordered), query)
     chosen = selection.ordered[(page - 1) * query.page_size : page * query.page_size]
@@ -291,7 +292,9 @@ def build_list_page(
     beside, cells = listing.get_extra_page_context(rights, all_facts, broker, now_ms, query)
     cells = {
         **cells,
-        **listing.build_summary_cells(rows, selection, query, broker),
+        **run_query_once_per_batch(
+            ("summary", scope, first_page), lambda: listing.build_summary_cells(rows, selection, query, broker)
+        ),
         **{
             f"page.{name}": Cell(
                 text=formats.UNKNOWN if why_unknown and not len(rows) else formats.format_count(number)
@@ -306,21 +309,29 @@ def build_list_page(
     offers = _list_permitted_operations(listing.operations, rights, all_facts, query.vhost)
     row_operation = next((operation for operation in offers if operation.name == listing.row_operation), None)
 
-    def render_row(line: L) -> tuple[Row, Cells]:
-        row, own = listing.build_row(line, several=several), Cells()
-        below = [_add_live_cell(row.key, line, column, own) for column in under]
-        if live:
-            for column in columns[1:]:
-                _add_live_cell(row.key, line, column, own)
-            return row, own
-        has_action = row_operation is not None and can_run_operation(rights, row_operation, line.broker_id, row.vhost)
-        row_cells, mark = _render_row_cells(row.key, line, columns, own), marks.get(line.broker_id)
-        return replace(row, cells=row_cells, under="".join(below), broker_mark=mark, has_action=has_action), own
+    def add_static_content(row: Row, line: L) -> Row:
+        return replace(
+            row,
+            cells=tuple(
+                RowCell(
+                    column.css, _build_cell_key(row.key, line, column), column.plain(line) if column.plain else None
+                )
+                for column in columns[1:]
+            ),
+            under="".join(_build_cell_key(row.key, line, column) for column in under),
+            broker_mark=marks.get(line.broker_id),
+            has_action=row_operation is not None
+            and can_run_operation(rights, row_operation, line.broker_id, row.vhost),
+        )
 
     by_index = get_batch_cache(("drawn rows", scope, tuple(column.key for column in columns)))
     missing = chosen[[index not in by_index for index in chosen.tolist()]]
-    lines = listing.add_sparklines(rows, listing.get_row_data(rows, missing), live=live)
-    by_index.update(zip(missing.tolist(), map(render_row, lines), strict=True))
+    if len(missing):
+        lines = listing.add_sparklines(rows, listing.get_row_data(rows, missing), live=live)
+        built = [listing.build_row(line, several=several) for line in lines]
+        live_cells = _build_live_cells(built, lines, [*under, *(column for column in columns[1:] if not column.under)])
+        built = built if live else list(map(add_static_content, built, lines))
+        by_index.update(zip(missing.tolist(), zip(built, live_cells, strict=True), strict=True))
     drawn = []
     for row, own in map(by_index.__getitem__, chosen.tolist()):
         drawn.append(row)
@@ -367,28 +378,19 @@ def _list_permitted_operations(
     )
 
 
-def _render_row_cells(key: str, line: L, columns: Sequence[Column[R, L]], cells: Cells) -> tuple[RowCell, ...]:
-    """Render all of a row's table cells except the first, which holds the name.
+def _build_live_cells(rows: Sequence[Row], lines: Sequence[L], columns: Sequence[Column[R, L]]) -> list[Cells]:
+    """Return the values of each row that are updated live."""
+    by_row: list[Cells] = [{} for _ in rows]
+    for column in columns:
+        cells = column.cells(lines) if column.cells else map(column.cell, lines) if column.cell else ()
+        for own, row, line, cell in zip(by_row, rows, lines, cells, strict=False):
+            own[_build_cell_key(row.key, line, column)] = cell
+    return by_row
 
-    Values that are updated live are also added to `cells`.
-    """
-    return tuple(
-        RowCell(column.css, _add_live_cell(key, line, column, cells), column.plain(line) if column.plain else None)
-        for column in columns[1:]
-    )
 
-
-def _add_live_cell(key: str, line: L, column: Column[R, L], cells: Cells) -> str:
-    """Render a cell that is updated live, store it in `cells`, and return its key.
-
-    For a static column, do nothing and return "".
-    """
-    if column.cell is None:
-        return ""
-    field = f"{key}.{column.field(line) if column.field else column.key}"
-    if field not in cells:
-        cells[field] = column.cell(line)
-    return field
+def _build_cell_key(row_key: str, line: L, column: Column[R, L]) -> str:
+    """Return a cell's key in live updates, or "" for a static column."""
+    return f"{row_key}.{column.field(line) if column.field else column.key}" if column.cells or column.cell else ""
 
 
 def _format_row_range(page: int, size: int, matches: int) -> str:

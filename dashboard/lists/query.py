@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, fields, replace
 from enum import StrEnum
+from functools import cache
 from typing import Any, TypeVar
 from urllib.parse import urlencode
 
@@ -148,7 +149,8 @@ class ListQuery:
         return params
 
 
-def get_filters(query: type[ListQuery]) -> dict[str, Filter]:
+@cache
+def get_filters(query: type[ListQuery]) -> Mapping[str, Filter]:
     """Return a list's filters by their names in URLs."""
     return {param.name: param.metadata[_FILTER] for param in fields(query) if _FILTER in param.metadata}
 
@@ -162,8 +164,9 @@ def parse_list_query(query: type[Q], data: Mapping[str, Any], columns: Iterable[
     lists = {name: _to_strings(value) for name, value in data.items() if isinstance(name, str)}
     last = {name: values[-1] for name, values in lists.items() if values}
     parsed: dict[str, Any] = {}
+    defaults = query()
     for name, spec in get_filters(query).items():
-        value, usual = last.get(name, ""), getattr(query(), name)
+        value, usual = last.get(name, ""), getattr(defaults, name)
         if isinstance(usual, bool):
             parsed[name] = value.lower() in _YES
         elif spec.options is None:

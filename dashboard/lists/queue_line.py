@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
-from functools import cached_property
+from collections.abc import Callable, Hashable, Sequence
+from dataclasses import dataclass
 
 import numpy as np
 from numpy.typing import NDArray
@@ -15,12 +14,14 @@ from brokers.registry.details import QueueDetail
 from brokers.registry.slots import KnownObject
 from brokers.series.metrics import Kind
 from dashboard.cells import Cell
+from dashboard.lists.cell_cache import CellCache
 from dashboard.lists.columns import Column, Floats, Indices
 from dashboard.queries.metrics import cell_builders
+from dashboard.queries.metrics.cell_keys import build_queue_key
 from dashboard.queries.metrics.metric_cells import explain_why_metric_is_unknown
 from dashboard.queries.metrics.read_time import add_read_time_to_tooltip
 from dashboard.queries.queues.arrays import BrokerQueues, QueueRows, decode_queue_detail
-from dashboard.queries.queues.badges import get_row_badges
+from dashboard.queries.queues.badges import list_row_badges
 from dashboard.queries.queues.states import Badge, State, get_state_by_rank, get_state_ranks
 from dashboard.queries.queues.unknown_metrics import explain_why_queue_metric_is_unknown
 
@@ -29,12 +30,13 @@ _STOCKS = frozenset({Form.GAUGE, Form.COUNTER})
 _NO_PAST = np.full(1, np.nan)
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class QueueRowData:
     """The data for one row of a queue list.
 
     - `row`: the index of this queue in `rows`.
     - `part`: all queues on this queue's broker.
+    - `badges`: the queue's badges, worst first.
     - `past`: the values for this queue's sparkline.
     """
 
@@ -43,12 +45,14 @@ class QueueRowData:
     part: BrokerQueues
     queue: KnownObject
     detail: QueueDetail
+    state: State
+    badges: tuple[Badge, ...]
     past: Floats
 
     @property
     def key(self) -> str:
         """A unique row ID, used to address the row in live updates."""
-        return self.rows.get_live_update_key(self.row)
+        return build_queue_key(self.part.broker_id, self.queue.slot)
 
     @property
     def broker_id(self) -> int:
@@ -62,15 +66,6 @@ class QueueRowData:
     def at_ms(self) -> int | None:
         """When the metrics were collected, in Unix milliseconds."""
         return self.part.snapshot.at_ms if self.part.snapshot else None
-
-    @cached_property
-    def badges(self) -> tuple[Badge, ...]:
-        """The queue's badges, worst first."""
-        return get_row_badges(self.rows, self.row)
-
-    @cached_property
-    def state(self) -> State:
-        return get_state_by_rank(int(get_state_ranks(self.rows)[self.row]))
 
     def get_metric(self, name: str) -> float:
         """Return a metric for display. If the broker's data is out of date, gauges keep their last known value."""
@@ -106,22 +101,25 @@ QueueColumn = Column[QueueRows, QueueRowData]
 
 def build_queue_row_data(rows: QueueRows, chosen: Indices) -> list[QueueRowData]:
     """Return the row data for the given indices, without sparkline history."""
-    lines = []
-    for row in chosen.tolist():
-        part = rows.parts[int(rows.part[row])]
-        queue = part.table.objects[int(rows.local[row])]
-        lines.append(QueueRowData(rows, row, part, queue, decode_queue_detail(queue.detail), _NO_PAST))
-    return lines
+    parts = [rows.parts[number] for number in rows.part[chosen].tolist()]
+    queues = [part.table.objects[index] for part, index in zip(parts, rows.local[chosen].tolist(), strict=True)]
+    details = {raw: decode_queue_detail(raw) for raw in {queue.detail for queue in queues}}
+    states = map(get_state_by_rank, get_state_ranks(rows)[chosen].astype(int).tolist())
+    return [
+        QueueRowData(rows, row, part, queue, details[queue.detail], state, badges, _NO_PAST)
+        for row, part, queue, state, badges in zip(
+            chosen.tolist(), parts, queues, states, list_row_badges(rows, chosen), strict=True
+        )
+    ]
 
 
 def add_sparkline_values(
     rows: QueueRows, lines: Sequence[QueueRowData], read: Callable[[BrokerQueues, NDArray[np.uint32], Indices], Floats]
-) -> list[QueueRowData]:
-    """Return copies of the rows that include their sparkline values.
+) -> Sequence[QueueRowData]:
+    """Set the sparkline values of the rows, and return the rows.
 
     The `read` callback loads the values. It is called once per broker.
     """
-    completed = list(lines)
     places = np.array([line.row for line in lines], dtype=np.intp)
     for number in np.unique(rows.part[places]).tolist():
         part = rows.parts[number]
@@ -130,8 +128,8 @@ def add_sparkline_values(
         of_broker = np.flatnonzero(rows.part[places] == number)
         pasts = read(part, part.table.slots[rows.local[places[of_broker]]], places[of_broker])
         for place, past in zip(of_broker.tolist(), pasts, strict=True):
-            completed[place] = replace(completed[place], past=past)
-    return completed
+            lines[place].past = past
+    return lines
 
 
 def build_text_sort_function(name: str) -> Callable[[QueueRows], Floats]:
@@ -152,16 +150,28 @@ def build_metric_column(
     *,
     measure: str = "",
     css: str = "",
+    depends_on: Callable[[QueueRowData], Hashable] | None = None,
     **more: object,
 ) -> QueueColumn:
     """Build a table column for a queue metric.
 
-    If a value is out of date, its tooltip shows when it was collected.
+    If a value is out of date, its tooltip shows when it was collected. The cells of known values are cached, so
+    `depends_on` must return anything other than the value that `draw` uses for them.
     """
     name = measure or key
 
     def render_cell(line: QueueRowData) -> Cell:
         return add_read_time_to_tooltip(draw(line), line.part.get_measurement_time_ms(name))
+
+    def list_inputs(lines: Sequence[QueueRowData]) -> list[Hashable]:
+        values = lines[0].rows.get_metric(name)[[line.row for line in lines]].tolist()
+        # The explanation of an unknown value can contain a broker's name and a local time.
+        return [
+            None
+            if math.isnan(value)
+            else (value, line.part.get_measurement_time_ms(name), depends_on and depends_on(line))
+            for line, value in zip(lines, values, strict=True)
+        ]
 
     return Column(
         key=key,
@@ -169,7 +179,7 @@ def build_metric_column(
         says=says,
         order=build_metric_sort_function(name),
         falls=True,
-        cell=render_cell,
+        cells=CellCache(render_cell, list_inputs),
         measure=name,
         css=f"num {css}".strip(),
         **more,  # type: ignore[arg-type]

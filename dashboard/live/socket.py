@@ -195,7 +195,8 @@ class LiveSocket:
         while True:
             # Avoid wait_for, which can swallow this task's cancellation on Python 3.11.
             with suppress(TimeoutError):
-                async with asyncio.timeout(LOOK_AGAIN_S):
+                # Recheck the session when it is due. Otherwise, many sockets would do so just as a poll arrives.
+                async with asyncio.timeout(self._looked + LOOK_AGAIN_S - clock.monotonic()):
                     await self._news.wait()
             self._news.clear()
             if self._lost:
@@ -211,7 +212,7 @@ class LiveSocket:
                 return TRY_AGAIN_LATER
 
     def _should_reload_permissions(self) -> bool:
-        return self._newest_epoch > self._epoch or clock.monotonic() - self._looked > LOOK_AGAIN_S
+        return self._newest_epoch > self._epoch or clock.monotonic() - self._looked >= LOOK_AGAIN_S
 
     async def _send_pending_updates(self) -> None:
         while self._sentences and not self._subscriptions.hidden:

@@ -1,4 +1,4 @@
-"""The `row_cells` tag, which renders all cells of a table row except the name column.
+"""The `row_name_cell` and `row_cells` tags, which render the cells of a table row.
 
 The HTML is built in Python for speed. A page can have 700 cells, and looping over them in a template would take a third
 of the render time.
@@ -7,14 +7,13 @@ of the render time.
 from __future__ import annotations
 
 from functools import lru_cache
-from html import escape
 from types import SimpleNamespace
 
 from django import template
 from django.template.loader import render_to_string
 from django.utils.safestring import SafeString
 
-from dashboard.cell_markup import render_cell
+from dashboard.cell_markup import escape, render_cell
 from dashboard.cells import Cells
 from dashboard.lists.columns import StaticCell
 from dashboard.lists.listing import Row
@@ -25,8 +24,26 @@ register = template.Library()
 
 
 @register.simple_tag
+def row_name_cell(row: Row, live: Cells) -> SafeString:
+    """Render the `<td>` with a row's name, and the details that narrow screens show below the name."""
+    tip = f' data-tip="{escape(row.name)}"' if row.needs_tooltip else ""
+    tags = "".join(
+        f'<span class="tag {escape(tag.css)}" data-tip="{escape(tag.tip)}" tabindex="0">{escape(tag.text)}</span>'
+        for tag in row.tags
+    )
+    note = f'<span class="sub">{escape(row.note)}</span>' if row.note else ""
+    under = f"{render_cell(row.under, live.get(row.under))} · " if row.under else ""
+    broker = f" · {broker_label(row.broker_mark)}" if row.broker else ""
+    return SafeString(
+        '<td class="cell-main"><span class="cellname">'
+        f'<a href="{escape(row.url)}"{tip}><bdi>{escape(row.display_name)}</bdi></a>{tags}</span>{note}'
+        f'<span class="sub m1">{under}<bdi>{escape(row.vhost)}</bdi>{broker}</span></td>'
+    )
+
+
+@register.simple_tag
 def row_cells(row: Row, live: Cells) -> SafeString:
-    """Render a table row's `<td>` elements. Cells that receive live updates take their initial values from `live`."""
+    """Render a row's other `<td>` elements. Cells that receive live updates take their initial values from `live`."""
     drawn = []
     for cell in row.cells:
         plain = cell.plain or StaticCell()
@@ -37,11 +54,11 @@ def row_cells(row: Row, live: Cells) -> SafeString:
     return SafeString("".join(drawn))
 
 
-@lru_cache(maxsize=1024)
 def _render_team_badge(name: str) -> str:
     return render_to_string("teams/badge.html", {"team": name and {"name": name}})
 
 
+@lru_cache(maxsize=1024)
 def _render_static_cell(plain: StaticCell) -> str:
     if plain.team is not None:
         return _render_team_badge(plain.team)

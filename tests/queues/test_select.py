@@ -9,6 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from dashboard.lists.query import PAGE_SIZES
+from dashboard.lists.queue_line import build_queue_row_data
 from dashboard.lists.queues.columns import COLUMNS
 from dashboard.lists.queues.listing import QUEUES
 from dashboard.lists.queues.query import QueuesQuery
@@ -157,7 +158,7 @@ def test_sorting_works_across_brokers() -> None:
     rows = QueueRows([one, two])
     assert names(rows, QueuesQuery(sort="-ready")) == ["a", "b", "c", "d", "d"]
     assert [
-        rows.get_live_update_key(row) for row in filter_and_sort_queues(rows, QueuesQuery(sort="name")).ordered.tolist()
+        line.key for line in build_queue_row_data(rows, filter_and_sort_queues(rows, QueuesQuery(sort="name")).ordered)
     ][-2:] == [
         build_queue_key(1, 1),
         build_queue_key(2, 2),

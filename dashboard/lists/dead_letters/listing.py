@@ -204,7 +204,13 @@ COLUMNS: tuple[QueueColumn, ...] = (
         kind=list[LetterFault],
     ),
     build_metric_column(
-        "oldest", "Oldest", "Age of the oldest message", _render_oldest_message_age_cell, measure="time_lag", css="p2"
+        "oldest",
+        "Oldest",
+        "Age of the oldest message",
+        _render_oldest_message_age_cell,
+        measure="time_lag",
+        css="p2",
+        depends_on=lambda line: (line.get_metric("lag_source"), line.get_metric("total") > 0),
     ),
     QueueColumn(key="lag_source", says="How the age of the oldest message was determined.", measure="lag_source"),
     QueueColumn(

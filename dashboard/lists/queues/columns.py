@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from functools import partial
 from typing import Any
 
@@ -11,6 +11,8 @@ import numpy as np
 from brokers.health.queue_capacity import find_reached_length_limit
 from brokers.lag.consumer_evidence import ConsumerStateMetrics
 from dashboard.cells import Cell
+from dashboard.charts.sparkline import render_sparklines
+from dashboard.lists.cell_cache import CellCache
 from dashboard.lists.columns import StaticCell, Tag
 from dashboard.lists.queue_line import (
     QueueColumn,
@@ -37,6 +39,23 @@ _FEATURES = {
 }
 
 
+def _list_state_inputs(lines: Sequence[QueueRowData]) -> list[Hashable]:
+    """Return what each row's state cell depends on. Failures and message loss also depend on other queues."""
+    rows, chosen = lines[0].rows, np.array([line.row for line in lines])
+    metrics = np.array([rows.get_metric(name)[chosen] for name in (*_EVIDENCE, "consumer_state", "message_bytes")]).T
+    return [
+        None
+        if line.state in FAILURE_STATES or line.state is State.LOSING
+        else (own.tobytes(), line.state, line.badges, line.queue.detail)
+        for line, own in zip(lines, metrics, strict=True)
+    ]
+
+
+def _render_sparkline_cells(lines: Sequence[QueueRowData]) -> list[Cell]:
+    values = np.array([line.past for line in lines])
+    return [Cell(spark=paths) for paths in render_sparklines(values, [50] * len(lines), [True] * len(lines))]
+
+
 def _render_state_cell(line: QueueRowData) -> Cell:
     worst, *others = line.badges
     if worst is DELETED:
@@ -54,7 +73,7 @@ def _render_state_cell(line: QueueRowData) -> Cell:
 
 def _explain_consumer_state(line: QueueRowData) -> str:
     """Explain which metrics led to the queue's consumer state."""
-    signs = ConsumerStateMetrics(**{name: line.get_metric(name) for name in _EVIDENCE})
+    signs = ConsumerStateMetrics(*map(line.get_metric, _EVIDENCE))
     lost = line.part.message_loss_rates.get(line.queue.slot, 0.0)
     no_more = describe_full_queue(
         find_reached_length_limit(line.detail, signs.ready, line.get_metric("message_bytes"), loses=lost > 0), lost
@@ -119,7 +138,18 @@ def _build_rate_column(key: str, head: str, says: str, css: str, *, usual: bool 
             line.get_metric(name), line.explain_why_metric_is_unknown(name), unit=False
         )
 
-    return build_metric_column(key, head, says, render_cell, measure=name, api=name, unit="/s", css=css, usual=usual)
+    return build_metric_column(
+        key,
+        head,
+        says,
+        render_cell,
+        measure=name,
+        api=name,
+        unit="/s",
+        css=css,
+        usual=usual,
+        depends_on=lambda line: bool(line.detail.dead_letters_of),
+    )
 
 
 def _build_text_column(key: str, head: str, says: str, css: str, **more: Any) -> QueueColumn:
@@ -194,7 +224,7 @@ _ALL: tuple[QueueColumn, ...] = (
         says="The queue’s most serious condition",
         order=compute_urgency_sort_keys,
         falls=True,
-        cell=_render_state_cell,
+        cells=CellCache(_render_state_cell, _list_state_inputs),
         under=True,
         value=lambda line: line.state,
         kind=State,
@@ -205,13 +235,18 @@ _ALL: tuple[QueueColumn, ...] = (
         key="spark",
         head="Ready, 1 h",
         says="Ready messages over the last hour",
-        cell=lambda line: cell_builders.build_sparkline_cell(line.past, floor=50),
+        cells=_render_sparkline_cells,
         field=lambda line: "dead.spark" if line.detail.is_dead_letter_queue else "ready.spark",
         css="m0",
     ),
     # These two matter most after the backlog, so they stay visible on narrow screens.
     build_metric_column(
-        "time_lag", "Lag", "Consumer lag: the age of the oldest ready or unacked message", _render_lag_cell, css="p2"
+        "time_lag",
+        "Lag",
+        "Consumer lag: the age of the oldest ready or unacked message",
+        _render_lag_cell,
+        css="p2",
+        depends_on=lambda line: line.get_metric("lag_source"),
     ),
     QueueColumn(key="lag_source", measure="lag_source"),
     _build_simple_column("consumers", "Consumers", "Number of consumers", render_count_cell, "p2"),

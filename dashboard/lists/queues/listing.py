@@ -93,7 +93,7 @@ class Queues(Listing[QueuesQuery, QueueRows, QueueRowData]):
         states = {state.value: STATE_BADGES[state].word for state in State}
         # The State column refines this state by the backlog.
         states[State.OK.value] = "Keeping up, catching up or lagging"
-        options = {"type": {value: value for value in _list_distinct_values(rows, "type")}, "state": states}
+        options = {"type": {value: value for value in rows.get_text_column("type").list_used_values()}, "state": states}
         if teams := list_owner_names(rows):
             options["owner"] = {**{name: name for name in teams}, NO_TEAM: "No owner"}
         return options
@@ -135,11 +135,6 @@ def _build_polling_status_context(broker: VisibleBrokerState, now_ms: int) -> tu
         return {}, {}
     keys = {"often_key": f"b.{broker.id}.poll.often", "share_key": f"b.{broker.id}.poll.share"}
     return {"polled": keys}, build_polling_summary(poll, now_ms, broker.snapshot).cells
-
-
-def _list_distinct_values(rows: QueueRows, name: str) -> list[str]:
-    column = rows.get_text_column(name)
-    return [column.values[code] for code in np.unique(column.codes).tolist() if code >= 0]
 
 
 def _build_dlq_tags(line: QueueRowData) -> tuple[Tag, ...]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-from functools import lru_cache
 
 import msgspec
 import numpy as np
@@ -12,7 +11,7 @@ from numpy.typing import NDArray
 from brokers.collect.state import Condition
 from dashboard import formats
 from dashboard.cells import Cell
-from dashboard.charts.sparkline import render_sparkline, resample_to_minutes
+from dashboard.charts.sparkline import render_sparkline, render_sparklines, resample_to_minutes
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.metrics.metric_cells import explain_why_metric_is_unknown
 from dashboard.queries.metrics.read_time import add_read_time_to_tooltip, get_metric_last_read_time_ms
@@ -106,20 +105,9 @@ def build_sparkline_cell(
     if times_ms is not None:
         values = resample_to_minutes(times_ms, values)
         second = None if second is None else resample_to_minutes(times_ms, second)
-    return _build_cached_sparkline(
-        _pack_floats(values), None if second is None else _pack_floats(second), floor, area=area
-    )
-
-
-def _pack_floats(values: NDArray[np.float64]) -> bytes:
-    return np.asarray(values, np.float64).tobytes()
-
-
-@lru_cache(maxsize=256)
-def _build_cached_sparkline(values: bytes, second: bytes | None, floor: float, *, area: bool) -> Cell:
-    """Build a sparkline. Results are cached, because most queues are idle and have the same flat line."""
-    other = None if second is None else np.frombuffer(second).tolist()
-    return Cell(spark=render_sparkline(np.frombuffer(values).tolist(), second=other, floor=floor, area=area))
+    if second is None:
+        return Cell(spark=render_sparklines(values[None], [floor], [area])[0])
+    return Cell(spark=render_sparkline(values.tolist(), second=second.tolist(), floor=floor, area=area))
 
 
 def explain_why_total_is_unknown(facts: VisibleBrokerState, name: str) -> str:

@@ -10,7 +10,6 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
-from operator import is_
 from typing import NamedTuple, TypeVar
 
 import msgspec
@@ -26,7 +25,6 @@ from brokers.registry.slots import KnownObject
 from brokers.series.current import compute_total_messages
 from brokers.series.latest_snapshot import LatestMetrics, LatestSnapshot
 from brokers.series.metrics import STOCKS, Kind
-from dashboard.queries.metrics.cell_keys import build_queue_key
 from dashboard.queries.metrics.read_time import get_metric_last_read_time_ms
 
 Floats = NDArray[np.float64]
@@ -62,7 +60,11 @@ class TextColumn:
         Each distinct value is tested once. Unknown values never match.
         """
         passed = np.array([*(test(value) for value in self.values), False], dtype=np.bool_)
-        return passed[self.codes]
+        return passed.take(self.codes) if passed.any() else np.zeros(len(self.codes), np.bool_)
+
+    def list_used_values(self) -> list[str]:
+        """Return the distinct strings that at least one row has."""
+        return [self.values[code] for code in np.flatnonzero(np.bincount(self.codes + 1)[1:]).tolist()]
 
     def select_rows(self, rows: Indices) -> TextColumn:
         """Return a column that contains only the given rows."""
@@ -191,7 +193,7 @@ def get_queue_attribute_columns(broker_id: int, table: LatestMetrics) -> QueueAt
     The result is cached until a queue's definition changes.
     """
     cached = _traits.get(broker_id)
-    if cached is None or len(cached.objects) != len(table.objects) or not all(map(is_, cached.objects, table.objects)):
+    if cached is None or cached.objects != table.objects:
         cached = _traits[broker_id] = build_queue_attribute_columns(table.objects, cached)
     return cached
 
@@ -357,11 +359,6 @@ class QueueRows:
             return np.array([part.fresh for part in self.parts], dtype=np.bool_)[self.part]
         flags: list[Flags] = [getattr(part.traits, name)[part.visible] for part in self.parts]
         return _concatenate_arrays(flags, np.bool_)
-
-    def get_live_update_key(self, row: int) -> str:
-        """Return the prefix that identifies a row's cells in live updates."""
-        part = self.parts[self.part[row]]
-        return build_queue_key(part.broker_id, int(part.table.slots[self.local[row]]))
 
 
 def _get_visible_metric_values(part: BrokerQueues, name: str) -> Floats:

@@ -9,6 +9,7 @@ import math
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from enum import IntEnum
+from functools import lru_cache
 
 import numpy as np
 
@@ -16,7 +17,7 @@ from brokers.alerts.models import Alert, AlertPhase
 from brokers.health.analysis import analyze_snapshot
 from brokers.health.filling import CRITICAL_S
 from brokers.series.metrics import Kind
-from dashboard.queries.queues.arrays import BrokerQueues, Flags, Floats, QueueRows
+from dashboard.queries.queues.arrays import BrokerQueues, Flags, Floats, Indices, QueueRows
 from dashboard.queries.queues.recent_steps import find_recent_actions
 from dashboard.queries.queues.states import (
     FAILURE_STATES,
@@ -130,24 +131,37 @@ def select_badges(state: State, concerns: BadgeInputs) -> tuple[Badge, ...]:
     return tuple(sorted(ordered, key=lambda badge: -get_severity_weight(badge.edge or badge.tone)))
 
 
-def get_row_badges(rows: QueueRows, row: int) -> tuple[Badge, ...]:
-    """Return the badges of one queue in a list."""
-    if math.isnan(rows.get_metric("ready")[row]) and _flag_deleted_queues(rows)[row] == 1:
-        return (DELETED,)
-    stuck, alert = (
-        _get_badge_input_column(rows, "stuck").item(row),
-        _get_badge_input_column(rows, "alerts").item(row),
+def list_row_badges(rows: QueueRows, chosen: Indices) -> list[tuple[Badge, ...]]:
+    """Return the badges of the given queues in a list."""
+    columns = (
+        get_state_ranks(rows),
+        _flag_lagging_queues(rows),
+        rows.get_metric("growth") <= -1,
+        _get_consumer_presence(rows),
+        *(_get_badge_input_column(rows, name) for name in ("filling", "stuck", "alerts", "critical_failures")),
     )
+    inputs = np.array([column[chosen] for column in columns]).T
+    is_unknown = np.isnan(rows.get_metric("ready")[chosen]).tolist()
+    return [
+        (DELETED,) if unknown and _flag_deleted_queues(rows)[row] == 1 else _select_row_badges(own.tobytes())
+        for row, own, unknown in zip(chosen.tolist(), inputs, is_unknown, strict=True)
+    ]
+
+
+@lru_cache(maxsize=256)
+def _select_row_badges(inputs: bytes) -> tuple[Badge, ...]:
+    """The inputs are packed as bytes, because NaN doesn't equal itself and so can't be part of a cache key."""
+    rank, is_behind, is_shrinking, presence, full_in_s, stuck, alert, critical = np.frombuffer(inputs).tolist()
     concerns = BadgeInputs(
-        is_behind=bool(_flag_lagging_queues(rows)[row]),
-        growth=float(rows.get_metric("growth")[row]),
-        full_in_s=float(_get_badge_input_column(rows, "filling")[row]),
+        is_behind=bool(is_behind),
+        growth=-is_shrinking,
+        full_in_s=full_in_s,
         stuck=0 if math.isnan(stuck) else int(stuck),
         alert=0 if math.isnan(alert) else int(alert),
-        is_failure_critical=_get_badge_input_column(rows, "critical_failures").item(row) == 1,
-        attendance=ConsumerPresence(int(_get_consumer_presence(rows)[row])),
+        is_failure_critical=critical == 1,
+        attendance=ConsumerPresence(int(presence)),
     )
-    return select_badges(get_state_by_rank(int(get_state_ranks(rows)[row])), concerns)
+    return select_badges(get_state_by_rank(int(rank)), concerns)
 
 
 def compute_urgency_sort_keys(rows: QueueRows) -> Floats:
@@ -228,6 +242,8 @@ def _get_badge_input_column(rows: QueueRows, name: str) -> Floats:
 
 
 def _arrange_values_in_queue_order(part: BrokerQueues, by_slot: Mapping[int, float]) -> Floats:
+    if not by_slot:
+        return np.full(len(part.visible), np.nan)
     column = np.full(len(part.table.slots), np.nan)
     for slot, value in by_slot.items():
         if (row := part.table.find_row(slot)) is not None:

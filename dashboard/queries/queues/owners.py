@@ -22,8 +22,7 @@ def get_owner_column(rows: QueueRows) -> TextColumn:
 
 def list_owner_names(rows: QueueRows) -> list[str]:
     """Return the names of the teams that own any of the rows."""
-    column = get_owner_column(rows)
-    return [column.values[code] for code in np.unique(column.codes).tolist() if code >= 0]
+    return get_owner_column(rows).list_used_values()
 
 
 def _build_owner_column(rows: QueueRows) -> TextColumn:

@@ -5,9 +5,11 @@ The computation uses arrays to handle all queues at once.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
+from functools import lru_cache
 
 import numpy as np
 
@@ -229,36 +231,35 @@ def compute_state_ranks(facts: StateInputs) -> Floats:
 
 def determine_queue_state(detail: QueueDetail, figures: Mapping[str, float], *, losing: bool = False) -> State:
     """Return one queue's state from its metrics, using the same rules as the queue list."""
-
-    def make_metric_column(name: str) -> Floats:
-        return np.array([figures.get(name, np.nan)])
-
-    def make_boolean_column(value: bool) -> Flags:
-        return np.array([value])
-
     flows = [figures.get(name, np.nan) for name in _FLOWS]
-    [rank] = compute_state_ranks(
-        StateInputs(
-            ready=make_metric_column("ready"),
-            unacked=make_metric_column("unacked"),
-            held_back=make_metric_column("held_back"),
-            consumers=make_metric_column("consumers"),
-            named=make_metric_column("consumer_state"),
-            still=make_boolean_column(any(flow == 0 for flow in flows) and not any(flow > 0 for flow in flows)),
-            uncounted=make_metric_column("uncounted") >= MissedTraffic.LEAVING,
-            defined=make_boolean_column(detail.type is not None and not detail.role_unknown),
-            letters=make_boolean_column(detail.is_dead_letter_queue),
-            waits=make_boolean_column(detail.waits),
-            stream=make_boolean_column(detail.type == "stream"),
-            flow=make_boolean_column(detail.state == "flow"),
-            paused=make_boolean_column(detail.state == "paused"),
-            failure=make_metric_column("failure_state"),
-            losing=make_boolean_column(losing),
-            minority=make_boolean_column(detail.state == "minority"),
-            down=make_boolean_column(detail.state in DOWN),
-            fresh=make_boolean_column(True),
-        )
+    # The rules compare counts only with zero, so few combinations remain, and their results can be cached.
+    counts = {name: figures.get(name, np.nan) for name in ("ready", "unacked", "held_back", "consumers")}
+    numbers = {
+        **{name: 1.0 if count > 0 else count for name, count in counts.items()},
+        "named": figures.get("consumer_state", np.nan),
+        "failure": figures.get("failure_state", np.nan),
+    }
+    return _determine_state(
+        # NaN matches in a cache key only if it is the same object.
+        **{name: np.nan if math.isnan(number) else number for name, number in numbers.items()},
+        still=0 in flows and not any(flow > 0 for flow in flows),
+        uncounted=figures.get("uncounted", np.nan) >= MissedTraffic.LEAVING,
+        defined=detail.type is not None and not detail.role_unknown,
+        letters=detail.is_dead_letter_queue,
+        waits=detail.waits,
+        stream=detail.type == "stream",
+        flow=detail.state == "flow",
+        paused=detail.state == "paused",
+        losing=losing,
+        minority=detail.state == "minority",
+        down=detail.state in DOWN,
+        fresh=True,
     )
+
+
+@lru_cache(maxsize=256)
+def _determine_state(**inputs: float) -> State:
+    [rank] = compute_state_ranks(StateInputs(**{name: np.array([value]) for name, value in inputs.items()}))
     return get_state_by_rank(int(rank))
 
 

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
+from functools import lru_cache
 from urllib.parse import quote_plus, urlencode
 
-from django.urls import reverse
+from django.urls import get_script_prefix, reverse
 
-from dashboard.queries.batch import run_query_once_per_batch
+_UNRESERVED = re.compile(r"[A-Za-z0-9_.~-]*")
 
 
 def build_queue_list_url(broker_id: int | None = None, **filters: str) -> str:
@@ -19,8 +21,16 @@ def build_queue_list_url(broker_id: int | None = None, **filters: str) -> str:
 
 
 def build_queue_url(broker_id: int, vhost: str, name: str) -> str:
-    broker_url = run_query_once_per_batch(("broker URL", broker_id), lambda: reverse("pages:broker", args=[broker_id]))
-    return f"{broker_url}/queue?vhost={quote_plus(vhost)}&name={quote_plus(name)}"
+    return f"{_build_broker_url(broker_id, get_script_prefix())}/queue?vhost={_quote(vhost)}&name={_quote(name)}"
+
+
+@lru_cache(maxsize=256)
+def _build_broker_url(broker_id: int, _script_prefix: str) -> str:
+    return reverse("pages:broker", args=[broker_id])
+
+
+def _quote(text: str) -> str:
+    return text if _UNRESERVED.fullmatch(text) else quote_plus(text)
 
 
 def build_dead_letters_url(broker_id: int, vhost: str, name: str) -> str:

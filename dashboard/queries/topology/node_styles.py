@@ -6,6 +6,7 @@ import math
 from collections.abc import Iterable, Mapping
 from urllib.parse import urlencode
 
+import numpy as np
 from django.urls import reverse
 
 from brokers.metrics.current_values import get_metric_column
@@ -18,7 +19,7 @@ from brokers.topology.reading import Topology
 from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.queries.metrics.facts import VisibleBrokerState
-from dashboard.queries.queues.badges import get_row_badges
+from dashboard.queries.queues.badges import list_row_badges
 from dashboard.queries.queues.states import STATE_BADGES, get_state_by_rank, get_state_ranks
 from dashboard.queries.queues.urls import build_exchange_url, build_queue_list_url, build_queue_url
 from dashboard.queries.queues.visible_queues import build_visible_queue_rows
@@ -105,7 +106,7 @@ class NodeStyler:
         if name not in self._queues:
             return NodeStyle("waiting for data", build_queue_url(self._id, self._vhost, name))
         has, readers, _ = self._queues[name]
-        saying = get_row_badges(self._rows, self._row_of[name])[0]
+        saying = list_row_badges(self._rows, np.array([self._row_of[name]]))[0][0]
         detail = f"{formats.format_count(has)} ready"
         if saying.edge:
             detail += f", {saying.word.lower()}"
