@@ -160,7 +160,7 @@ def _diff_chart_points(before: ChartPoints, after: ChartPoints) -> ChartFrame | 
     old, new = before.times_ms, after.times_ms
     if before.columns.keys() != after.columns.keys():
         return _build_full_chart_frame(after)
-    skip = bisect_left(old, new[0]) if len(new) else 0
+    skip = bisect_left(old.data, int(new[0])) if len(new) else 0
     same = _get_common_prefix_length(old, new, skip, min(len(old) - skip, len(new)))
     for name, column in after.columns.items():
         same = _get_common_prefix_length(before.columns[name], column, skip, same)
@@ -175,8 +175,11 @@ def _diff_chart_points(before: ChartPoints, after: ChartPoints) -> ChartFrame | 
 
 def _get_common_prefix_length(before: NDArray[Any], after: NDArray[Any], skip: int, max_length: int) -> int:
     """Return the length of the common prefix of `before[skip:]` and `after`. The result is capped at `max_length`."""
+    # Usually, nothing or only the last point has changed.
     old, new = before[skip : skip + max_length], after[:max_length]
     if old.tobytes() == new.tobytes():
         return max_length
+    if old[:-1].tobytes() == new[:-1].tobytes():
+        return max_length - 1
     changed = np.flatnonzero((old != new) & ~(np.isnan(old) & np.isnan(new)))
     return int(changed[0]) if len(changed) else max_length

@@ -1,7 +1,7 @@
 """Polls the database for changes and notifies the open WebSockets, so no channel layer is needed.
 
 While any socket is open, one task per web process checks four times a second for new snapshots, events, poll results
-and permission changes.
+and permission changes. While a poll is running, the task also checks for its snapshot every 25 ms.
 
 Each check also recomputes the status of every broker, because a broker that is down produces no new snapshot that would
 trigger an update.
@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Hashable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Protocol
 from weakref import WeakKeyDictionary
@@ -26,6 +27,7 @@ from brokers.collect.state import build_poll_status_inputs, determine_broker_sta
 from brokers.jobs.models import LIVE, Job
 from brokers.registry.models import Broker, ObjectRevision
 from brokers.series.models import Snapshot
+from brokers.series.sql import fetch_highest_snapshot_id
 from dashboard.accounts.rights import get_rights_epoch
 from dashboard.dashboards.models import Dashboard
 from dashboard.live.threads import run_in_thread
@@ -33,6 +35,7 @@ from dashboard.live.threads import run_in_thread
 logger = logging.getLogger(__name__)
 
 INTERVAL_S = 0.25
+_POLLING_INTERVAL_S = 0.025
 # Check less often while the database is unavailable.
 _FAILED_INTERVAL_S = 2.0
 # Recheck IDs below the highest one seen, because transactions can commit out of ID order.
@@ -62,6 +65,7 @@ class DatabaseState:
     jobs: Hashable = ()  # unfinished jobs and their progress
     alert_change: int = 0
     dashboards: Hashable = ()
+    is_poll_running: bool = False
 
 
 def read_database_state(before: DatabaseState, now_ms: int) -> DatabaseState:
@@ -76,10 +80,8 @@ def read_database_state(before: DatabaseState, now_ms: int) -> DatabaseState:
     for broker_id, newest in newest_by_broker.items():
         snapshots[broker_id] = max(newest, snapshots.get(broker_id, 0))
     revisions = dict(ObjectRevision.objects.values_list("broker_id", "value"))
-    brokers = {
-        broker.id: _compute_broker_fingerprint(broker, revisions.get(broker.id, 0), now_ms)
-        for broker in Broker.objects.select_related("poll_state").defer(*_LARGE)
-    }
+    rows = list(Broker.objects.select_related("poll_state").defer(*_LARGE))
+    brokers = {broker.id: _compute_broker_fingerprint(broker, revisions.get(broker.id, 0), now_ms) for broker in rows}
     return DatabaseState(
         snapshots=snapshots,
         highest=max(since, *newest_by_broker.values()) if newest_by_broker else since,
@@ -92,7 +94,24 @@ def read_database_state(before: DatabaseState, now_ms: int) -> DatabaseState:
         ),
         alert_change=Change.objects.aggregate(newest=Max("id"))["newest"] or 0,
         dashboards=tuple(Dashboard.objects.aggregate(Max("changed_at"), Count("id")).values()),
+        is_poll_running=any(_is_poll_running(broker, now_ms) for broker in rows),
     )
+
+
+def _is_poll_running(broker: Broker, now_ms: int) -> bool:
+    poll = getattr(broker, "poll_state", None)
+    return poll is not None and not poll.failures and poll.claimed_until_ms > now_ms
+
+
+async def wait_for_snapshot(highest: int, seconds: float) -> None:
+    """Wait until a snapshot with an ID above `highest` is stored, at most for `seconds`."""
+    # The full check that follows reports database errors.
+    with suppress(DatabaseError, TimeoutError):
+        async with asyncio.timeout(seconds):
+            while True:
+                await asyncio.sleep(_POLLING_INTERVAL_S)
+                if await run_in_thread(fetch_highest_snapshot_id) > highest:
+                    return
 
 
 def _compute_broker_fingerprint(broker: Broker, revision: int, now_ms: int) -> Hashable:
@@ -164,9 +183,13 @@ class SnapshotWatcher:
         last: DatabaseState | None = None
         while True:
             began = clock.monotonic()
-            last = await self._check_for_changes(last)
+            before, last = last, await self._check_for_changes(last)
             pause = _FAILED_INTERVAL_S if self._failed else max(0.05, INTERVAL_S - (clock.monotonic() - began))
-            await asyncio.sleep(pause)
+            # Right after a snapshot, wait the full interval, so that many brokers don't cause more updates.
+            if before and last and last.is_poll_running and last.highest == before.highest and not self._failed:
+                await wait_for_snapshot(last.highest, pause)
+            else:
+                await asyncio.sleep(pause)
 
     async def _check_for_changes(self, last: DatabaseState | None) -> DatabaseState | None:
         now_ms = clock.now_ms()

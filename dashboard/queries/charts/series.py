@@ -11,18 +11,20 @@ from __future__ import annotations
 
 import threading
 from collections import OrderedDict
-from collections.abc import Sequence
+from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 
 import numpy as np
 
 from brokers import clock
-from brokers.metrics.read import Series, SeriesByObject, read_metrics, read_metrics_by_object
+from brokers.metrics.read import Series, read_metrics, read_metrics_by_object
 from brokers.series.metrics import Kind
 from dashboard.charts.window import Window
-from dashboard.queries.batch import is_large_batch, run_query_once_per_batch
+from dashboard.queries.batch import get_batch_cache, is_large_batch, run_query_once_per_batch
+from dashboard.queries.charts.packed_series import PackedSeries, pack_series
 
-# A series of 720 points and 7 metrics takes 45 kB. Series that open pages use are cached up to the higher limit.
+# A series of 720 points and 7 metrics takes 45 to 125 kB. Series in use are cached up to the higher limit.
 _MOST_CACHED, _MOST_IN_USE = 128, 4_096
 # A series is in use if it was requested within two of the longest default poll intervals.
 _IN_USE_MS = 120_000
@@ -47,7 +49,7 @@ class _CachedSeries:
     """The cached series of a live chart. `used_ms` is when it was last requested."""
 
     window: Window
-    series: Series
+    series: PackedSeries
     used_ms: int
 
 
@@ -59,42 +61,9 @@ _lock = threading.Lock()
 
 def read_chart_series(subject: ChartTarget, window: Window) -> Series:
     """Return a chart's series for a time window, reading only the part that is not cached."""
-    if window.is_rolling and len(subject.slots) == 1 and is_large_batch():
-        group = subject.broker_id, subject.kind, subject.metrics, window
-        run_query_once_per_batch(("series", group), lambda: _refresh_similar_cached_series(subject, window))
-        entry = _get_cache_entry((subject, window.step_ms, window.shift_ms))
-        if entry is not None and entry.window == window:
-            entry.used_ms = clock.now_ms()
-            return entry.series
-    start_ms, cached = _get_read_start_and_cached_series(subject, window)
-    end_ms = window.end_ms + _CLOCKS_MS
-    series = read_metrics(
-        subject.broker_id, subject.kind, subject.slots, subject.metrics, start_ms, end_ms, step_ms=window.step_ms
-    )
-    return _extend_cached_series(subject, window, cached, series)
-
-
-def _refresh_similar_cached_series(subject: ChartTarget, window: Window) -> None:
-    """Refresh the cached series of other objects that were recently charted with the same metrics and interval.
-
-    Reading these series together is faster than reading each one when it is requested.
-    """
-    used_since_ms = clock.now_ms() - _IN_USE_MS
-    with _lock:
-        similar = {
-            other: entry.used_ms
-            for (other, step_ms, shift_ms), entry in _cache.items()
-            if (step_ms, shift_ms, other.metrics) == (window.step_ms, window.shift_ms, subject.metrics)
-            and (other.broker_id, other.kind, len(other.slots)) == (subject.broker_id, subject.kind, 1)
-            and entry.used_ms >= used_since_ms
-            and entry.window.end_ms < window.end_ms
-            and _is_window_start_cached(entry, window)
-        }
-    read_many_series(list(similar), window)
-    # Otherwise a series would stay in use for as long as any similar one does.
-    for other, used_ms in similar.items():
-        if entry := _get_cache_entry((other, window.step_ms, window.shift_ms)):
-            entry.used_ms = used_ms
+    if not window.is_rolling:
+        return _read_sum(subject, window.start_ms, window)
+    return read_many_series([subject], window)[0]
 
 
 def read_series_with_rounded_timestamps(subject: ChartTarget, window: Window) -> Series:
@@ -103,15 +72,13 @@ def read_series_with_rounded_timestamps(subject: ChartTarget, window: Window) ->
     A larger step is used if the history for that window is only stored at a lower resolution.
     """
     series = read_chart_series(subject, window.rounded_window)
-    if not window.is_rolling and series.resolution_ms > window.step_ms:
+    if window.is_rolling:
+        return series
+    if series.resolution_ms > window.step_ms:
         return read_series_with_rounded_timestamps(subject, replace(window, step_ms=series.resolution_ms))
     drawn = round_timestamps_down(series, window.step_ms)
     # The read extends slightly past the end of the window.
-    return (
-        drawn
-        if window.is_rolling
-        else drawn.select_points(slice(int(np.searchsorted(drawn.times_ms, window.end_ms, "right"))))
-    )
+    return drawn.select_points(slice(int(np.searchsorted(drawn.times_ms, window.end_ms, "right"))))
 
 
 def read_many_series(subjects: Sequence[ChartTarget], window: Window) -> list[Series]:
@@ -119,27 +86,86 @@ def read_many_series(subjects: Sequence[ChartTarget], window: Window) -> list[Se
 
     Objects of the same broker and type are read together.
     """
-    starts = {subject: _get_read_start_and_cached_series(subject, window) for subject in subjects}
-    groups: dict[tuple[int, Kind, int], list[ChartTarget]] = {}
-    by_subject: dict[ChartTarget, Series] = {}
-    for subject, (start_ms, _) in starts.items():
+    current: dict[Hashable, _CachedSeries] = get_batch_cache(("series", window))
+    if missing := [subject for subject in subjects if subject not in current]:
+        if window.is_rolling and is_large_batch():
+            for broker_id in {subject.broker_id for subject in missing}:
+                run_query_once_per_batch(
+                    ("series in use", broker_id, window), partial(_extend_series_in_use, broker_id, window, current)
+                )
+        current.update(_read_new_points([subject for subject in missing if subject not in current], window))
+    now_ms, result = clock.now_ms(), []
+    for subject in subjects:
+        entry = current[subject]
+        if window.is_rolling:
+            entry.used_ms = now_ms
+            _store_cache_entry((subject, window.step_ms, window.shift_ms), entry)
+        result.append(entry.series.unpack(subject.metrics))
+    return result
+
+
+def _extend_series_in_use(broker_id: int, window: Window, current: dict[Hashable, _CachedSeries]) -> None:
+    """Add to `current` the series of all objects that were recently charted with the same range.
+
+    Reading these series together is faster than reading each one when it is requested.
+    """
+    used_since_ms = clock.now_ms() - _IN_USE_MS
+    with _lock:
+        subjects = [
+            subject
+            for (subject, step_ms, shift_ms), entry in _cache.items()
+            if (step_ms, shift_ms, subject.broker_id, len(subject.slots))
+            == (window.step_ms, window.shift_ms, broker_id, 1)
+            and entry.used_ms >= used_since_ms
+            and entry.window.range == window.range
+            and _is_window_start_cached(entry, window)
+        ]
+    for subject, entry in _read_new_points(subjects, window):
+        current[subject] = entry
+        with _lock:
+            # Keep the time of last use. Otherwise a series would stay in use for as long as any other does.
+            if old := _cache.get(key := (subject, window.step_ms, window.shift_ms)):
+                entry.used_ms, _cache[key] = old.used_ms, entry
+
+
+def _read_new_points(subjects: Sequence[ChartTarget], window: Window) -> Iterator[tuple[ChartTarget, _CachedSeries]]:
+    """Yield each subject's whole series, reading only the part that is not cached."""
+    round_ms = window.step_ms if window.is_rolling else 1
+
+    def extend(cached: PackedSeries | None, new: PackedSeries) -> _CachedSeries:
+        return _CachedSeries(window, cached.join(new, window.start_ms) if cached else new, 0)
+
+    groups: dict[tuple[int, Kind, int], dict[ChartTarget, PackedSeries | None]] = {}
+    for subject in subjects:
+        start_ms, cached = _get_read_start_and_cached_series(subject, window)
         if len(subject.slots) == 1:
-            groups.setdefault((subject.broker_id, subject.kind, start_ms), []).append(subject)
+            groups.setdefault((subject.broker_id, subject.kind, start_ms), {})[subject] = cached
         else:
-            by_subject[subject] = read_chart_series(subject, window)
+            yield (
+                subject,
+                extend(cached, pack_series(_read_sum(subject, start_ms, window), subject.metrics, round_ms)[0]),
+            )
     for (broker_id, kind, start_ms), group in groups.items():
         slots = sorted({subject.slots[0] for subject in group})
-        names = list(dict.fromkeys(name for subject in group for name in subject.metrics))
+        selections = {subject.metrics for subject in group}
+        names = sorted({name for metrics in selections for name in metrics})
         end_ms = window.end_ms + _CLOCKS_MS
         many = read_metrics_by_object(broker_id, kind, slots, names, start_ms, end_ms, step_ms=window.step_ms)
-        rows = {slot: row for row, slot in enumerate(slots)}
-        for subject in group:
-            series = _extract_series_for_object(many, rows[subject.slots[0]], subject.metrics)
-            by_subject[subject] = _extend_cached_series(subject, window, starts[subject][1], series)
-    return [by_subject[subject] for subject in subjects]
+        packed = {
+            metrics: dict(zip(slots, pack_series(many, metrics, round_ms), strict=True)) for metrics in selections
+        }
+        for subject, cached in group.items():
+            yield subject, extend(cached, packed[subject.metrics][subject.slots[0]])
 
 
-def _get_read_start_and_cached_series(subject: ChartTarget, window: Window) -> tuple[int, Series | None]:
+def _read_sum(subject: ChartTarget, start_ms: int, window: Window) -> Series:
+    end_ms = window.end_ms + _CLOCKS_MS
+    return read_metrics(
+        subject.broker_id, subject.kind, subject.slots, subject.metrics, start_ms, end_ms, step_ms=window.step_ms
+    )
+
+
+def _get_read_start_and_cached_series(subject: ChartTarget, window: Window) -> tuple[int, PackedSeries | None]:
     """Return the time from which to read new data, and the cached series if there is one."""
     cached = _get_cache_entry((subject, window.step_ms, window.shift_ms)) if window.is_rolling else None
     if cached is None or not _is_window_start_cached(cached, window):
@@ -149,60 +175,12 @@ def _get_read_start_and_cached_series(subject: ChartTarget, window: Window) -> t
     return max(again, window.start_ms), cached.series
 
 
-def _extend_cached_series(subject: ChartTarget, window: Window, cached: Series | None, new: Series) -> Series:
-    """Append new data to a cached series, store the result in the cache and return it.
-
-    If the chart shows a fixed time window, return the new data without caching it.
-    """
-    if not window.is_rolling:
-        return new
-    series = round_timestamps_down(new, window.step_ms)
-    if cached is not None:
-        series = concatenate_series(drop_points_before_time(cached, window.start_ms), series)
-    _store_cache_entry((subject, window.step_ms, window.shift_ms), _CachedSeries(window, series, clock.now_ms()))
-    return series
-
-
-def _extract_series_for_object(many: SeriesByObject, row: int, names: Sequence[str]) -> Series:
-    return Series(
-        many.times_ms,
-        {name: many.values[name][row] for name in names},
-        many.step_ms,
-        {name: many.low[name][row] for name in names},
-        {name: many.high[name][row] for name in names},
-        many.resolution_ms,
-    )
-
-
 def is_series_cheap_to_read(subject: ChartTarget, window: Window) -> bool:
     """Return whether a chart's data can be read without slowing down the page request."""
     if (window.end_ms - window.start_ms) <= AT_ONCE * max(window.step_ms, 5_000):
         return True
     _, cached = _get_read_start_and_cached_series(subject, window)
     return cached is not None
-
-
-def drop_points_before_time(series: Series, start_ms: int) -> Series:
-    """Return the series without the points before `start_ms`."""
-    first = int(np.searchsorted(series.times_ms, start_ms))
-    if first == 0:
-        return series
-    return series.select_points(slice(first, None))
-
-
-def concatenate_series(older: Series, newer: Series) -> Series:
-    """Join two series that have the same metrics. If they overlap in time, the points from `newer` are used."""
-    if not len(newer.times_ms):
-        return older
-    keep = int(np.searchsorted(older.times_ms, newer.times_ms[0]))
-    return Series(
-        np.concatenate((older.times_ms[:keep], newer.times_ms)),
-        {name: np.concatenate((values[:keep], newer.values[name])) for name, values in older.values.items()},
-        newer.step_ms,
-        {name: np.concatenate((values[:keep], newer.low[name])) for name, values in older.low.items()},
-        {name: np.concatenate((values[:keep], newer.high[name])) for name, values in older.high.items()},
-        max(older.resolution_ms, newer.resolution_ms),
-    )
 
 
 def clear_series_cache() -> None:
@@ -225,8 +203,6 @@ def round_timestamps_down(series: Series, step_ms: int) -> Series:
 
 def _get_cache_entry(key: _Key) -> _CachedSeries | None:
     with _lock:
-        if key in _cache:
-            _cache.move_to_end(key)
         return _cache.get(key)
 
 
