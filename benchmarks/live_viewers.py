@@ -1,10 +1,11 @@
 """Live updates and memory with many viewers.
 
-Warren polls a simulated broker with 10,000 queues, every 10 s. A quarter of the viewers are on the home page, a quarter
-on the queue list with different sorts and pages, and half on the pages of different busy queues. Each viewer subscribes
-to what its page's HTML names and acknowledges every frame, as a browser does. An update's age is the time from the
-snapshot's timestamp to the arrival of its frame, so it includes the poll. A skipped snapshot arrives with the
-viewer's next update. The version of --against runs afterward, on the same broker.
+Warren polls a real or a simulated broker with 10,000 queues. A quarter of the viewers are on the home page, a quarter
+on the queue list with different sorts and pages, and half on the pages of different queues, busy ones first. The real
+broker has 40 busy queues, and the simulated one 1,000. Each viewer subscribes to what its version's HTML names and
+acknowledges every frame, as a browser does. An update's age is the time from the snapshot's timestamp to the arrival of
+its frame, so it includes processing the poll. A skipped snapshot arrives with the viewer's next update. The version of
+--against runs afterward, on the same broker.
 """
 
 from __future__ import annotations
@@ -16,9 +17,9 @@ import json
 import re
 import sys
 import time
-from contextlib import ExitStack
+from collections.abc import Generator
+from contextlib import closing
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
@@ -31,14 +32,20 @@ from websockets.exceptions import WebSocketException
 from benchmarks import cpu
 from benchmarks.apart import working_folder
 from benchmarks.baseline import add_against_argument, list_checkouts
+from benchmarks.load import fetch_queue_names
+from benchmarks.side_by_side import run_side_by_side
 from benchmarks.simulated_brokers import get_queue_identity, simulated_brokers, wait_for_brokers
 from dashboard.open_files import raise_open_file_limit
 from tests.support.dashboard_server import DashboardServer, sign_in, start_dashboard
 
+_VIEWERS = {"real": 200, "simulated": 1_000}
 _SORTS = ("name", "-ready", "-unacked", "-total", "consumers", "-publish", "-deliver", "-ack", "vhost", "state")
 _SUBSCRIPTION = re.compile(r'data-topic="([^"]+)" data-params="([^"]*)"')
 
 Subscriptions = list[tuple[str, dict[str, Any]]]
+Queues = list[tuple[str, str]]
+# Each version's label and server, while only that version is polling, and the queues to view.
+Versions = Generator[tuple[str, DashboardServer, Queues], None, None]
 
 
 class _LiveMessage(msgspec.Struct):
@@ -86,6 +93,7 @@ class Viewer:
 class Measurement:
     """The result for one number of viewers. `missed` counts the snapshots that a viewer never received."""
 
+    lowest_s: float
     median_s: float
     p99_s: float
     web_share: float
@@ -96,7 +104,10 @@ class Measurement:
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_against_argument(parser)
-    parser.add_argument("--viewers", type=int, nargs="+", default=[1, 200, 1_000])
+    parser.add_argument("--broker", nargs="+", choices=_VIEWERS, default=list(_VIEWERS))
+    parser.add_argument(
+        "--viewers", type=int, nargs="+", help="default: 200 on the real broker, 1,000 on the simulated one"
+    )
     parser.add_argument("--queues", type=int, default=10_000)
     parser.add_argument("--minutes", type=float, default=2, help="for each number of viewers")
     parser.add_argument("--warm-up", type=float, default=3, help="minutes of polling before the first viewer")
@@ -104,34 +115,70 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> None:
     raise_open_file_limit()
+    for kind in options.broker:
+        counts = options.viewers or [_VIEWERS[kind]]
+        start = _start_on_real_broker if kind == "real" else _start_on_simulated_broker
+        with closing(start(options)) as versions:
+            ours, *others = [_benchmark_version(*version, counts, options) for version in versions]
+        for baseline in others:
+            for count, own, other in zip(counts, ours, baseline, strict=True):
+                print(
+                    f"p99 with {count:,} viewers, {kind} broker: {own.p99_s:.2f} s; "
+                    f"{options.against}: {other.p99_s:.2f} s; ratio {own.p99_s / other.p99_s:.2f}"
+                )
+
+
+def _start_on_simulated_broker(options: argparse.Namespace) -> Versions:
+    queues = [get_queue_identity(index) for index in range(0, options.queues, 10)]
     with working_folder("warren-viewers-") as folder, simulated_brokers(1, options.queues) as brokers:
         for number, (label, root) in enumerate(list_checkouts(options.against, folder).items()):
-            _benchmark_version(label, folder / f"data-{number}", root, brokers, options)
+            server = start_dashboard(folder / f"data-{number}", brokers=brokers, root=root, wait=False)
+            try:
+                server.wait_for(seconds=900)
+                wait_for_brokers(server, 1, options.queues)
+                yield f"{label}, simulated broker", server, queues
+            finally:
+                server.stop()
+
+
+def _start_on_real_broker(options: argparse.Namespace) -> Versions:
+    with run_side_by_side(options.queues, options.against) as (broker, servers):
+        # The traffic is on the first queues of this vhost.
+        [vhost] = [one["name"] for one in broker.api("GET", "vhosts") if "bench0" in one["name"]]
+        queues = [(vhost, name) for name in fetch_queue_names(broker, vhost, 500)]
+        for server in servers:
+            _change_polling(server, "pause")
+        for label, server in zip(("this version", options.against), servers, strict=False):
+            _change_polling(server, "resume")
+            yield f"{label}, RabbitMQ {broker.version}", server, queues
+            _change_polling(server, "pause")
+
+
+def _change_polling(server: DashboardServer, action: str) -> None:
+    server.api(server.token()).post(f"{server.url}/api/v1/brokers/1/{action}", timeout=60).raise_for_status()
 
 
 def _benchmark_version(
-    name: str, data: Path, root: Path, brokers: tuple[str, ...], options: argparse.Namespace
-) -> None:
-    with ExitStack() as stack:
-        server = start_dashboard(data, brokers=brokers, root=root, wait=False)
-        stack.callback(server.stop)
-        server.wait_for(seconds=900)
-        wait_for_brokers(server, 1, options.queues)
-        time.sleep(options.warm_up * 60)
-        session = sign_in(server)
-        pages = read_pages(server.url, session)
-        print(name)
-        _report_memory(server, "without viewers")
-        for count in options.viewers:
-            viewers = [Viewer(build_subscriptions(number, pages, options.queues)) for number in range(count)]
-            cookie, web = f"sessionid={session.cookies['sessionid']}", server.child_pids()["web"]
-            result = asyncio.run(measure_updates(viewers, server.url, cookie, web, options.minutes * 60))
-            print(
-                f"  viewers: {count:,}; age: median {result.median_s:.2f} s, p99 {result.p99_s:.2f} s; "
-                f"web process: {result.web_share:.0%} of a core; updates: {result.updates:,} received, "
-                f"{result.missed:,} missed; dropped viewers: {result.dropped}"
-            )
-            _report_memory(server, "afterward")
+    name: str, server: DashboardServer, queues: Queues, counts: list[int], options: argparse.Namespace
+) -> list[Measurement]:
+    time.sleep(options.warm_up * 60)
+    session, results = sign_in(server), []
+    pages = read_pages(server.url, session, *queues[0])
+    print(name)
+    print("  subscriptions:", "; ".join(f"{topic} {json.dumps(params)}" for (topic, params), *_ in pages))
+    _report_memory(server, "without viewers")
+    for count in counts:
+        viewers = [Viewer(build_subscriptions(number, pages, queues)) for number in range(count)]
+        cookie, web = f"sessionid={session.cookies['sessionid']}", server.child_pids()["web"]
+        result = asyncio.run(measure_updates(viewers, server.url, cookie, web, options.minutes * 60))
+        print(
+            f"  viewers: {count:,}; age: lowest {result.lowest_s:.2f} s, median {result.median_s:.2f} s, "
+            f"p99 {result.p99_s:.2f} s; web process: {result.web_share:.0%} of a core; "
+            f"updates: {result.updates:,} received, {result.missed:,} missed; dropped viewers: {result.dropped}"
+        )
+        _report_memory(server, "afterward")
+        results.append(result)
+    return results
 
 
 def _report_memory(server: DashboardServer, when: str) -> None:
@@ -141,9 +188,8 @@ def _report_memory(server: DashboardServer, when: str) -> None:
     print(f"  memory (PSS) {when}: {sum(memory.values()):.0f} MB ({parts})", flush=True)
 
 
-def read_pages(url: str, session: requests.Session) -> list[Subscriptions]:
+def read_pages(url: str, session: requests.Session, vhost: str, name: str) -> list[Subscriptions]:
     """Return the subscriptions of the home page, the queue list and a queue's page."""
-    vhost, name = get_queue_identity(0)
     pages = []
     for path in ("/", "/brokers/1/queues", f"/brokers/1/queue?{urlencode({'vhost': vhost, 'name': name})}"):
         # The page's own subscription comes first, before the one for the stale data warning.
@@ -155,7 +201,7 @@ def read_pages(url: str, session: requests.Session) -> list[Subscriptions]:
     return pages
 
 
-def build_subscriptions(number: int, pages: list[Subscriptions], queues: int) -> Subscriptions:
+def build_subscriptions(number: int, pages: list[Subscriptions], queues: Queues) -> Subscriptions:
     """Return a viewer's subscriptions. No two viewers have the same list page or the same queue."""
     home, queue_list, queue = pages
     if number % 4 == 0:
@@ -164,7 +210,7 @@ def build_subscriptions(number: int, pages: list[Subscriptions], queues: int) ->
         page, sort = divmod(number // 4, len(_SORTS))
         ((topic, params), *others), own = queue_list, {"sort": _SORTS[sort], "page": str(page + 1)}
     else:
-        vhost, name = get_queue_identity((number // 4 * 2 + number % 2) * 10 % queues)
+        vhost, name = queues[(number // 4 * 2 + number % 2) % len(queues)]
         ((topic, params), *others), own = queue, {"vhost": vhost, "name": name}
     return [(topic, params | own), *others]
 
@@ -190,7 +236,7 @@ async def measure_updates(viewers: list[Viewer], url: str, cookie: str, web_pid:
     updates = [update for viewer in viewers for update in viewer.updates if start_s <= update[0] / 1000 < end_s]
     snapshots, stopped_ms = {at_ms for at_ms, _ in updates}, time.time() * 1000
     ages_s = [viewer.compute_age_ms(at_ms, stopped_ms) / 1000 for viewer in viewers for at_ms in snapshots]
-    median_s, p99_s = np.percentile(ages_s or [np.inf], [50, 99])
+    lowest_s, median_s, p99_s = np.percentile(ages_s or [np.inf], [0, 50, 99])
     missed = len(ages_s) - len(updates)
     dropped = sum(viewer.is_dropped or not viewer.is_subscribed for viewer in viewers)
-    return Measurement(median_s, p99_s, share, len(updates), missed, dropped)
+    return Measurement(lowest_s, median_s, p99_s, share, len(updates), missed, dropped)
