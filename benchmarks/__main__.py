@@ -29,6 +29,7 @@ NAMES = (
     "live_viewers",
     "load_pace",
     "many_connections",
+    "memory",
     "poll_cost",
     "poll_cpu",
     "probe_agreement",
