@@ -25,7 +25,7 @@ SLOW_MS = 150_000
 DRAWN = """([key, name]) => {
   const element = document.querySelector(`[data-chart="${key}"]`);
   const trace = element.data?.find((one) => one.name === name);
-  const range = element.layout.xaxis.range.map((at) => Date.parse(`${at}Z`));
+  const range = element.layout.xaxis.range;
   return trace ? { y: [...trace.y], color: trace.line.color, range } : null;
 }"""
 LAST_IS = """([key, name, value]) => {
@@ -69,13 +69,13 @@ def get_trace(page: Page, key: str = "waiting", name: str = "ready") -> Any:
 
 
 def read_hover_time(page: Page) -> str:
-    """Hover over the newest points and return the tooltip's time. A new queue has no older points."""
+    """Hover over the newest points and return the cursor's time. A new queue has no older points."""
     for _ in range(SLOW_MS // 500):
         box = page.locator("[data-chart=waiting] .nsewdrag").bounding_box()
         assert box is not None
         page.mouse.move(box["x"] + box["width"] - 40, box["y"] + box["height"] / 2)
         page.mouse.move(box["x"] + box["width"] - 2, box["y"] + box["height"] / 2, steps=5)
-        if told := page.locator("[data-chart=waiting] .hoverlayer .legendtitletext").all_text_contents():
+        if told := page.locator(".plot-cursor:visible").all_text_contents():
             return told[0]
         page.wait_for_timeout(500)
     raise AssertionError("Nothing is told under the pointer.")
@@ -100,7 +100,7 @@ def test_page_works_before_plotly_loads(page: Page, server: DashboardServer, vho
     with page.expect_request("**/plotly.min*.js"), page.expect_response(re.compile("/queue/asked")):
         page.reload()
     expect(page.locator("#live-state")).to_have_attribute("data-state", re.compile("live|late"), timeout=SLOW_MS)
-    expect(page.locator("[data-chart-table=waiting] [data-chart-last=ready]")).to_have_text("1", timeout=SLOW_MS)
+    expect(page.locator("[data-chart-legend=waiting] [data-chart-last=ready]")).to_have_text("1", timeout=SLOW_MS)
     assert page.evaluate("globalThis.Plotly") is None
     held.pop().continue_()
     page.wait_for_function(LAST_IS, arg=["waiting", "ready", 1], timeout=SLOW_MS)
@@ -110,7 +110,7 @@ def test_page_works_before_plotly_loads(page: Page, server: DashboardServer, vho
     page.wait_for_function(LAST_IS, arg=["waiting", "ready", 42], timeout=SLOW_MS)
     moved = f"([one, end]) => ({DRAWN})(one).range[1] > end"
     page.wait_for_function(moved, arg=[["waiting", "ready"], before[1]], timeout=SLOW_MS)
-    expect(page.locator("[data-chart-table=waiting] [data-chart-last=ready]")).to_have_text("42")
+    expect(page.locator("[data-chart-legend=waiting] [data-chart-last=ready]")).to_have_text("42")
 
 
 def test_dragging_zooms_the_chart(page: Page, server: DashboardServer, vhost: str, channel: Any) -> None:
@@ -225,8 +225,6 @@ def test_charts_fit_phones_and_resized_windows(
     page.set_viewport_size({"width": 360, "height": 740})
     page.goto(f"{server.url}/brokers/1/cluster")
     page.wait_for_selector("[data-chart=flow] .main-svg")
-    # Each chart's table for screen readers is wider than a phone.
-    page.wait_for_selector(".plot__t tbody tr", state="attached")
     assert page.evaluate(wide)
 
 

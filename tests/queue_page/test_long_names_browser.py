@@ -64,7 +64,7 @@ def test_long_names_do_not_overflow_their_cells(
     for address, wanted in (
         (queue, ".consumers"),
         (queue.replace("?", "/routing?"), ".tbl"),
-        (charts, "[data-chart-table] a"),
+        (charts, "[data-chart-legend] a"),
     ):
         open_when_ready(page, server, address, wanted)
         for width in (1440, 360):
