@@ -21,6 +21,13 @@ def build_time_grid(start_ms: int, end_ms: int, step_ms: int) -> NDArray[np.int6
     return np.arange(start_ms // step_ms * step_ms, end_ms + 1, step_ms, dtype=np.int64)
 
 
+def select_polled_times(
+    at_ms: NDArray[np.int64], samples_ms: Sequence[NDArray[np.int64]], step_ms: int
+) -> NDArray[np.int64]:
+    """Keep the timestamps at which some series has a sample. A late poll would otherwise look like a plateau."""
+    return at_ms[np.isin(at_ms // step_ms, np.concatenate(samples_ms) // step_ms)] if samples_ms else at_ms
+
+
 @dataclass(frozen=True, slots=True)
 class GridAlignment:
     """Records which sample of a series to show at each timestamp of a chart.

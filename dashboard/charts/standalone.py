@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from django.utils import timezone
 
+from brokers.series.rates import LATE_POLL_MS
 from dashboard.cells import ChartPoints
 from dashboard.charts.figures import ChartDefinition
 
@@ -46,6 +47,7 @@ class StandaloneChart:
             "points": {"times": self.points.times, "values": self.points.values},
             "period": {"start": self.start_ms, "end": max(self.end_ms, self.start_ms + 1000)},
             "zone": timezone.get_current_timezone_name(),
+            "gap": 0 if self.elapsed else LATE_POLL_MS,
             "marks": self.marks,
             "threshold": self.threshold and {"value": self.threshold.value, "text": self.threshold.text},
             "bounds": self.bounds,

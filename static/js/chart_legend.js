@@ -1,5 +1,6 @@
 // A chart's legend (templates/charts/legend.html). A series' color key hides it, and its name isolates it.
 
+import { formatChartTime } from "./chart_time.js";
 import { findExtremes, getColumn, getLastValue, hasValue, listShownTraces } from "./chart_values.js";
 import { formatter } from "./chart_words.js";
 
@@ -55,12 +56,21 @@ export function updateLegend(chart, index, nearest) {
       const columns = ["", "low", "high", "latest"].map((part) => getColumn(chart, trace, part));
       Object.assign(values, findExtremes(chart, columns));
     }
+    // A standalone chart isn't live, so its last value has a time.
+    const time = row.querySelector("[data-chart-at]");
+    if (time) time.textContent = index === null && hasValue(values.last) ? describeLastTime(chart, trace) : "";
     const format = formatter(trace.right ? chart.figure.right : chart.figure.axis);
     for (const [part, value] of Object.entries(values)) {
       const cell = row.querySelector(`[data-chart-${part}]`);
       if (cell) setValue(cell, hasValue(value) ? format(value) : null, trace);
     }
   });
+}
+
+function describeLastTime(chart, trace) {
+  const column = getColumn(chart, trace);
+  const time = chart.points.times.findLast((at, i) => at <= chart.range.end && hasValue(column[i]));
+  return `at ${formatChartTime(chart, time)}`;
 }
 
 // An unknown value is a dash with the reason as its tooltip, like in the rest of the UI.

@@ -50,7 +50,9 @@ export function drawMarks(chart) {
     const space = (flags[index + 1]?.x ?? width + 24) - x;
     button.style.left = `${(100 * x) / width}%`;
     button.style.maxWidth = `${space}px`;
-    button.lastElementChild.hidden = plot.width < LABELED_CHART_PX || space < LABEL_PX;
+    // The label of a gap must not reach below the data that follows it.
+    const gapWidth = shared[0].kind === "gap" ? (toPercent(range, shared[0].end) / 100) * width - x : Infinity;
+    button.lastElementChild.hidden = plot.width < LABELED_CHART_PX || Math.min(space, gapWidth) < LABEL_PX;
     fillFlag(button, shared);
     drawSpans(lines, shared.slice(0, MAX_LISTED), range);
   });

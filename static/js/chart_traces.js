@@ -16,12 +16,14 @@ export function buildTraces(chart, { bands }) {
   const shown = listShownTraces(chart);
   const having = (part) => shown.filter((trace) => getColumn(chart, trace, part));
   const highlighted = shown.find((trace) => trace.name === chart.highlighted);
+  // A stacked line with the value 0 must not cover the line below it.
+  const lines = [...shown].sort((a, b) => Boolean(b.stacked) - Boolean(a.stacked));
   return [
     ...having("usual-low").map((trace) => buildUsualBand(chart, trace)),
     ...shown.filter((trace) => trace.area).map((trace) => buildFill(chart, trace)),
     ...(bands ? having("low").map((trace) => buildBand(chart, trace)) : []),
     ...having("then").map((trace) => buildComparisonLine(chart, trace)),
-    ...shown.map((trace) => ({ ...buildLine(chart, trace), opacity: highlighted && trace !== highlighted ? 0.2 : 1 })),
+    ...lines.map((trace) => ({ ...buildLine(chart, trace), opacity: highlighted && trace !== highlighted ? 0.2 : 1 })),
     ...shown.flatMap((trace) => buildDots(chart, trace)),
   ];
 }

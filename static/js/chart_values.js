@@ -31,7 +31,7 @@ export function getHeights(chart, trace) {
 // The longest time without a point that isn't a gap.
 function getGapLimit({ period, points: { times }, gap, resolution }) {
   if (!period) return Math.max(gap + resolution.step, 2 * resolution.step);
-  return times.length > 1 ? (2 * (times.at(-1) - times[0])) / (times.length - 1) : Infinity;
+  return times.length > 1 ? Math.max(gap, (2 * (times.at(-1) - times[0])) / (times.length - 1)) : Infinity;
 }
 
 /** Return the periods of the time range in which no line has data. */

@@ -116,12 +116,12 @@ def test_page_works_before_plotly_loads(page: Page, server: DashboardServer, vho
 def test_dragging_zooms_the_chart(page: Page, server: DashboardServer, vhost: str, channel: Any) -> None:
     open_queue_page(page, server, vhost, range="5m")
     page.wait_for_function(LAST_IS, arg=["waiting", "ready", 1], timeout=SLOW_MS)
-    follow = page.locator("[data-chart-follow]")
-    expect(follow).to_have_attribute("aria-pressed", "true")
+    follow = page.locator("[data-time-action=toggle]")
+    expect(follow).to_have_accessible_name(re.compile("Pause"))
     wide = get_trace(page)["range"]
     with page.expect_response(lambda answer: "/queue/points" in answer.url and "from=" in answer.url) as asked:
         drag(page, 0.5, 0.9)
-    expect(follow).to_have_attribute("aria-pressed", "false")
+    expect(follow).to_have_accessible_name("Back to live")
     query = parse_qs(urlsplit(page.url).query)
     assert "range" not in query
     told = asked.value.json()["window"]
@@ -129,7 +129,7 @@ def test_dragging_zooms_the_chart(page: Page, server: DashboardServer, vhost: st
     assert abs((told["end"] - told["start"]) - 0.4 * (wide[1] - wide[0])) < 0.05 * (wide[1] - wide[0])
     # The other charts keep the window, and new points don't move it.
     fixed = get_trace(page)["range"]
-    expect(page.get_by_role("link", name="Rates")).to_have_attribute("href", re.compile(f"from={query['from'][0]}"))
+    assert get_trace(page, "flow", "publish")["range"] == fixed
     channel.basic_publish("", "orders", b"x")
     expect(page.locator('[data-live$=".ready"]').first).to_have_text("2", timeout=SLOW_MS)
     assert get_trace(page)["range"] == fixed
@@ -139,12 +139,12 @@ def test_dragging_zooms_the_chart(page: Page, server: DashboardServer, vhost: st
     assert get_trace(page)["range"] == fixed
     page.go_back()
     # Going back reloads the page.
-    expect(follow).to_have_attribute("aria-pressed", "true", timeout=SLOW_MS)
+    expect(follow).to_have_accessible_name(re.compile("Pause"), timeout=SLOW_MS)
     page.wait_for_selector("[data-chart=waiting] .main-svg")
     drag(page, 0.4, 0.8)
-    expect(follow).to_have_attribute("aria-pressed", "false")
+    expect(follow).to_have_accessible_name("Back to live")
     page.locator("[data-chart=waiting] .nsewdrag").dblclick()
-    expect(follow).to_have_attribute("aria-pressed", "true")
+    expect(follow).to_have_accessible_name(re.compile("Pause"))
     assert parse_qs(urlsplit(page.url).query)["range"] == ["5m"]
     page.wait_for_function(LAST_IS, arg=["waiting", "ready", 2], timeout=SLOW_MS)
 
@@ -164,22 +164,23 @@ def test_hover_and_zoom_respect_the_time_zone(
     assert at[:5] in minutes
     before = time.time() * 1000
     drag(page, 0.2, 0.9)
-    expect(page.locator("[data-chart-follow]")).to_have_attribute("aria-pressed", "false")
+    expect(page.locator("[data-time-action=toggle]")).to_have_accessible_name("Back to live")
     query = parse_qs(urlsplit(page.url).query)
     assert before - 600_000 < int(query["from"][0]) < int(query["to"][0]) < before + 60_000
 
 
 def test_follow_button_toggles_live_updates(page: Page, server: DashboardServer, vhost: str, channel: Any) -> None:
     open_queue_page(page, server, vhost, range="15m")
-    follow = page.locator("[data-chart-follow]")
+    follow = page.locator("[data-time-action=toggle]")
     follow.focus()
     page.keyboard.press("Enter")
-    expect(follow).to_have_attribute("aria-pressed", "false")
+    expect(follow).to_have_accessible_name("Back to live")
     assert "from=" in page.url
     page.keyboard.press("Enter")
-    expect(follow).to_have_attribute("aria-pressed", "true")
+    expect(follow).to_have_accessible_name(re.compile("Pause"))
     assert "range=15m" in page.url
-    page.get_by_role("link", name="1 h", exact=True).click()
+    page.locator("[data-time-label]").click()
+    page.get_by_role("link", name="Last hour", exact=True).click()
     page.wait_for_url("**range=1h**")
     page.wait_for_selector("[data-chart=waiting] .main-svg")
 

@@ -6,7 +6,7 @@ import numpy as np
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from dashboard.charts.grid import align_to_grid, build_time_grid, get_length_without_trailing_nans
+from dashboard.charts.grid import align_to_grid, build_time_grid, get_length_without_trailing_nans, select_polled_times
 
 STEP = 5_000
 
@@ -23,6 +23,11 @@ def test_resampling_keeps_the_last_sample_of_each_interval() -> None:
 def test_delayed_sample_does_not_create_a_gap() -> None:
     # The third poll slipped into the next step.
     assert on([0, 5_100, 15_001, 20_000], [1, 2, 3, 4], 20_000) == [1, 2, 2, 3, 4]
+
+
+def test_steps_without_any_poll_are_left_out() -> None:
+    samples = [np.array([100, 41_000]), np.array([6_000])]
+    assert select_polled_times(build_time_grid(0, 60_000, STEP), samples, STEP).tolist() == [0, 5_000, 40_000]
 
 
 def test_resampling_preserves_gaps() -> None:

@@ -110,7 +110,10 @@ def build_object_chart(
 
 def _measure_known_time_ms(times_ms: NDArray[np.int64], values: NDArray[np.float64], end_ms: int) -> float:
     spans = np.diff(times_ms, append=end_ms)
-    return float(min(np.isfinite(values).sum() * np.median(spans), spans.sum()))
+    known = np.isfinite(values)
+    # The time until a late poll counts in full, like on the chart.
+    lasts = np.where(np.append(known[1:], False), np.maximum(spans, np.median(spans)), np.median(spans))
+    return float(min(lasts[known].sum(), spans.sum()))
 
 
 def _read_rule_metric_history(
