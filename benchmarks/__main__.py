@@ -20,6 +20,7 @@ NAMES = (
     *DEFAULT_PARTS,
     "access_audit",
     "alert_rules",
+    "chart_panels",
     "definitions_import",
     "first_bytes",
     "gateway_pace",
