@@ -41,6 +41,7 @@ nav:
       - problems.md
       - detection.md
       - work-patterns.md
+      - charts.md
       - timeline.md
       - usual-range.md
       - alerts.md

@@ -77,6 +77,16 @@ def get_all_chartable_metrics() -> dict[str, MetricStyle]:
     return measures
 
 
+@cache
+def group_metrics_by_kind() -> list[tuple[str, list[MetricStyle]]]:
+    """Return the metrics grouped by the object types that have them, with queue metrics first."""
+    groups: dict[str, list[MetricStyle]] = {}
+    for metric in get_all_chartable_metrics().values():
+        kinds = ", ".join(f"{kind.value}s" for kind in list_object_kinds_with_metric(metric.name))
+        groups.setdefault(kinds.capitalize(), []).append(metric)
+    return list(groups.items())
+
+
 def _build_metric_style(measure: MetricDefinition) -> MetricStyle:
     axis, words = _CODES.get(measure.name) or _AXES.get(measure.unit, (Axis.STOCK, measure.unit))
     steps = measure.form is Form.STATE or measure.unit in {"flag", "count"}

@@ -149,10 +149,6 @@ class ChartUrl:
         """Return a copy of the URL that also charts a top-N ranking."""
         return self if top in self.tops else replace(self, tops=(*self.tops, top))
 
-    def with_error(self, problem: str) -> ChartUrl:
-        """Return a copy with an error message appended."""
-        return replace(self, problems=(*self.problems, problem))
-
     def without_top_ranking(self, top: TopRanking) -> ChartUrl:
         """Return a copy of the URL without the given top-N ranking."""
         return replace(self, tops=tuple(other for other in self.tops if other != top))
@@ -165,7 +161,7 @@ def parse_chart_url(params: Mapping[str, Sequence[str]], zone: dt.tzinfo = dt.UT
     """
     problems: list[str] = []
     sources = _parse_repeated_param(params.get("s", ()), _parse_series, problems)
-    tops = _parse_repeated_param(params.get("top", ()), _parse_top_ranking, problems)
+    tops = _parse_repeated_param(params.get("top", ()), parse_top_ranking, problems)
     if len(sources) > MOST_SERIES:
         problems.append(
             f"A chart can have at most {MOST_SERIES} series. The last {len(sources) - MOST_SERIES} are not shown."
@@ -190,21 +186,6 @@ def parse_chart_url(params: Mapping[str, Sequence[str]], zone: dt.tzinfo = dt.UT
     return ChartUrl(
         tuple(sources[:MOST_SERIES]), tuple(tops[:MOST_TOPS]), compare, window, step, tuple(problems), panel
     )
-
-
-def parse_top_ranking_form(fields: Mapping[str, str]) -> tuple[TopRanking | None, str]:
-    """Parse the form that adds a top-N ranking to a chart.
-
-    Return (ranking, "") if the form is valid, (None, error message) if it is invalid, and (None, "") if it is empty.
-    """
-    if not fields.get("top_of"):
-        return None, ""
-    kind, _, place = fields["top_of"].partition(":")
-    parts = [fields.get("top_n", ""), fields.get("top_measure", ""), fields.get("top_by", ""), kind, *place.split(":")]
-    try:
-        return _parse_top_ranking(parts), ""
-    except ValueError as error:
-        return None, str(error)
 
 
 def normalize_timestamp(text: str, zone: dt.tzinfo, *, latest: bool = False) -> str:
@@ -256,7 +237,8 @@ def _parse_series(parts: list[str]) -> ChartSeries:
     return source
 
 
-def _parse_top_ranking(parts: list[str]) -> TopRanking:
+def parse_top_ranking(parts: list[str]) -> TopRanking:
+    """Parse the colon-separated parts of a `top` parameter. Raises ValueError with a message for the user."""
     filters = dict(part.split("=", 1) for part in parts[5:] if part.startswith(("name=", "team=")))
     parts = parts[:5] + [part for part in parts[5:] if not part.startswith(("name=", "team="))]
     if len(parts) not in {5, 6}:

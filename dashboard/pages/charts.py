@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import datetime as dt
-from dataclasses import replace
 from typing import Any
 
 from django.http import HttpRequest, HttpResponse, JsonResponse
@@ -15,19 +14,27 @@ from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers import clock
-from dashboard import formats
+from brokers.series.metrics import Kind
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.rights import get_request_rights
 from dashboard.charts.chart_axes import KEY
-from dashboard.charts.chart_url import BYS, COMPARES, ChartUrl, parse_chart_url, parse_top_ranking_form
+from dashboard.charts.chart_metrics import group_metrics_by_kind
+from dashboard.charts.chart_url import (
+    COMPARES,
+    MOST_SERIES,
+    ChartUrl,
+    TopRanking,
+    parse_chart_url,
+)
 from dashboard.charts.series_csv import generate_series_csv
+from dashboard.forms.chart_list import ListForm
 from dashboard.forms.chart_note import NoteForm
 from dashboard.pages import chart_notes
 from dashboard.pages.responses import CSV, build_download_response
 from dashboard.queries.alerts.rule_access import may_create_rules
+from dashboard.queries.charts.cards import append_query_params
 from dashboard.queries.charts.object_picker import (
-    group_metrics_by_kind,
-    list_metrics_for_top_n_charts,
+    PickerResult,
     search_objects_to_add_to_chart,
 )
 from dashboard.queries.charts.page import (
@@ -39,13 +46,13 @@ from dashboard.queries.charts.page import (
     read_columns_for_export,
 )
 from dashboard.queries.charts.series_list import (
-    build_default_top_n_lists,
-    build_series_rows,
-    format_top_n_title,
+    build_default_list,
+    build_editor_rows,
     list_suggested_charts,
-    list_top_n_scope_choices,
 )
-from dashboard.queries.metrics.facts import list_broker_states
+from dashboard.queries.metrics.facts import VisibleBrokerState, list_broker_states
+from dashboard.queries.teams.directory import VisibleTeams
+from dashboard.shell.scope import parse_scope_from_url
 
 
 @never_cache
@@ -57,48 +64,46 @@ def charts_view(request: HttpRequest) -> HttpResponse:
     """
     rights, now_ms, zone = get_request_rights(request), clock.now_ms(), timezone.get_current_timezone()
     address = _parse_chart_query(request)
-    added, problem = parse_top_ranking_form(request.GET)
-    if added is not None:
-        return redirect(build_chart_page_url(address.with_top_ranking(added)))
+    brokers = list_broker_states(rights, now_ms)
+    list_form = _build_list_form(request, address, brokers)
+    if list_form is not None and list_form.is_valid():
+        return redirect(build_chart_page_url(list_form.build_chart_url()))
+    broker, vhost = request.GET.get("broker", ""), request.GET.get("vhost", "")
+    if (broker or vhost) and not address.sources and not address.tops:
+        default = build_default_list(brokers, broker, vhost)
+        if default is None:
+            return redirect(build_chart_page_url(address))
+        address = address.with_top_ranking(default)
     if request.method != "POST" and any(request.GET.get(name) != text for name, text in address.window_params.items()):
         # Replace local times by timestamps, so that the URL works in every time zone.
         return redirect(build_chart_page_url(address))
-    broker, vhost = request.GET.get("broker", ""), request.GET.get("vhost", "")
-    if request.method != "POST" and (broker or vhost) and not address.sources and not address.tops:
-        return redirect(
-            build_chart_page_url(
-                replace(address, tops=build_default_top_n_lists(list_broker_states(rights, now_ms), broker, vhost))
-            )
-        )
-    if problem:
-        address = address.with_error(problem)
-    chart = build_chart_page(rights, address, zone, now_ms)
-    facts = {broker.id: broker for broker in list_broker_states(rights, now_ms)}
-    charted = {broker.id for broker in chart.brokers}
-    initial = {"scope": str(charted.pop())} if len(charted) == 1 else {}
-    form = NoteForm(rights, facts.values(), request.POST if request.method == "POST" else None, initial=initial)
+    chart = build_chart_page(rights, address, zone, now_ms, brokers=brokers)
+    initial = {"scope": str(chart.brokers[0].id)} if len(chart.brokers) == 1 else {}
+    form = NoteForm(rights, brokers, request.POST if request.method == "POST" else None, initial=initial)
     if form.is_valid() and form.save(get_request_actor(request)):
         return redirect(chart_notes.build_chart_url(request.GET))
+    is_blank, chart_url = not address.sources and not address.tops, build_chart_page_url(address)
     context: dict[str, Any] = {
         "form": form,
         "address": request.GET.urlencode(),
         "shown": chart,
+        "is_blank": is_blank,
+        # A blank chart has no time picker to report an invalid range.
+        "problems": [*chart.problems, *([chart.window.problem] if is_blank and chart.window.problem else [])],
         "charts": build_charts_for_page(chart, timezone.get_current_timezone_name()),
-        "rows": build_series_rows(chart),
+        "rows": build_editor_rows(rights, chart),
         "params": {"address": address.query(chart.window.query)},
+        "export_query": chart.url_params_with_top_n_expanded.query(chart.window.query),
         "rights": rights,
         "may_create_rules": may_create_rules(rights),
-        "brokers": list(facts.values()),
-        "picked": search_objects_to_add_to_chart(
-            rights, facts, address, request.GET.get("measure", ""), request.GET.get("q", "")
-        ),
+        "brokers": brokers,
+        "tab": "series" if list_form is None else "list",
+        "chart_url": chart_url,
+        "list_url": append_query_params(chart_url, {"list": request.GET.get("list", "new")}),
+        "list_form": list_form,
+        "picked": _search_objects(request, address, brokers) if list_form is None else None,
         "measures": group_metrics_by_kind(),
-        "ranked": list_metrics_for_top_n_charts(),
-        "places": list_top_n_scope_choices(list(facts.values())),
-        "tops": _list_top_n_titles_and_remove_urls(chart),
-        "ranked_at": formats.to_datetime(now_ms, zone),
-        "bys": BYS,
-        "starters": list_suggested_charts(list(facts.values()), address) if not address.sources else [],
+        "starters": list_suggested_charts(brokers, address) if is_blank else [],
         "compares": _build_period_comparison_links(address),
         "then": COMPARES[address.compare][0] if address.compare else "",
         "hidden": [*address.params, *address.window_params.items()],
@@ -110,10 +115,8 @@ def charts_view(request: HttpRequest) -> HttpResponse:
 @require_safe
 def search_chart_series(request: HttpRequest) -> HttpResponse:
     """Render the series that match the search text and can be added to the chart."""
-    rights = get_request_rights(request)
-    facts = {broker.id: broker for broker in list_broker_states(rights, clock.now_ms())}
-    name, text = request.GET.get("measure", ""), request.GET.get("q", "")
-    picked = search_objects_to_add_to_chart(rights, facts, _parse_chart_query(request), name, text)
+    brokers = list_broker_states(get_request_rights(request), clock.now_ms())
+    picked = _search_objects(request, _parse_chart_query(request), brokers)
     return render(request, "pages/charts_picked.html", {"picked": picked})
 
 
@@ -165,17 +168,21 @@ def _build_period_comparison_links(address: ChartUrl) -> list[dict[str, object]]
     ]
 
 
-def _list_top_n_titles_and_remove_urls(chart: ChartPage) -> list[tuple[str, str]]:
-    """Return a (title, removal URL) pair for each top-N ranking on the chart, such as the longest queues."""
-    brokers = {broker.id: broker for broker in chart.brokers}
-    return [
-        (
-            format_top_n_title(top, broker.name, chart.window, sees_all_vhosts=broker.sees_all_vhosts),
-            build_chart_page_url(chart.address.without_top_ranking(top)),
-        )
-        for top in chart.address.tops
-        if (broker := brokers.get(top.broker_id or 0)) is not None
-    ]
+def _search_objects(request: HttpRequest, address: ChartUrl, brokers: list[VisibleBrokerState]) -> PickerResult:
+    metric, text = request.GET.get("measure", ""), request.GET.get("q", "")
+    return search_objects_to_add_to_chart(get_request_rights(request), brokers, address, metric, text)
+
+
+def _build_list_form(request: HttpRequest, address: ChartUrl, brokers: list[VisibleBrokerState]) -> ListForm | None:
+    """Return the list form if it is open or submitted. The parameter `list` is `new`, or the edited list's position."""
+    data = request.GET if request.GET.get("top_of") else None
+    if data is None and "list" not in request.GET:
+        return None
+    edited = {str(position): top for position, top in enumerate(address.tops)}.get(request.GET.get("list", ""))
+    scope = parse_scope_from_url(request)
+    start = edited or TopRanking(MOST_SERIES, "ready", "max", Kind.QUEUE, scope.broker_id, scope.vhost or None)
+    teams = VisibleTeams(get_request_rights(request)).teams
+    return ListForm(data, address, start, brokers, teams, is_edit=edited is not None)
 
 
 urlpatterns: list[URLPattern] = [

@@ -255,7 +255,7 @@ SECTIONS = (
         "chart",
         "h",
         (Page("Charts", "charts", scope_in_query=True),),
-        manual="guides/queues.html#compare-queues-over-time",
+        manual="charts.html",
     ),
     Section(
         "Cluster",

@@ -62,6 +62,8 @@ def _get_chart_scope(request: HttpRequest) -> Scope:
     address = parse_chart_url(dict(request.GET.lists()))
     places: list[tuple[int | None, str]] = [(source.broker_id, source.vhost) for source in address.sources]
     places += [(top.broker_id, top.vhost or "") for top in address.tops]
+    if not places:
+        return Scope(parse_id(request.GET.get("broker", "")) or None, request.GET.get("vhost", "")[:_LONGEST_VHOST])
     broker_ids, vhosts = {broker_id for broker_id, _ in places}, {vhost for _, vhost in places}
     return Scope(broker_ids.pop() if len(broker_ids) == 1 else None, vhosts.pop() if len(vhosts) == 1 else "")
 

@@ -1,9 +1,9 @@
-// The chart explorer: copies a permalink, keeps fields and links in sync with the time range, and exports a PNG.
+// The Charts page: copies a permalink, exports the displayed range, and prefills the time of a note.
 
 import { renderChartImage } from "./chart_image.js";
 import { chartsByKey } from "./charts.js";
 import { copyText } from "./copy.js";
-import { getTimeRange } from "./time_range.js";
+import { buildRangeUrl, getTimeRange } from "./time_range.js";
 import { showToast } from "./toasts.js";
 
 const RESET_LABEL_MS = 2500;
@@ -16,18 +16,11 @@ function getRangeParams() {
   return { from: String(Math.round(start)), to: String(Math.round(end)) };
 }
 
-function buildRangeUrl(link) {
-  const url = new URL(link.href);
-  for (const name of ["range", "from", "to"]) url.searchParams.delete(name);
-  for (const [name, value] of Object.entries(getRangeParams())) url.searchParams.set(name, value);
-  return url.href;
-}
+const buildPermalink = (link) => buildRangeUrl(getRangeParams(), link.href).href;
 
-async function copyLink(event) {
-  event.preventDefault();
-  const link = event.currentTarget;
+async function copyLink(link) {
   const label = link.querySelector("span");
-  label.textContent = (await copyText(buildRangeUrl(link), link)) ? "Copied" : "Copy failed";
+  label.textContent = (await copyText(buildPermalink(link), link)) ? "Copied" : "Copy failed";
   setTimeout(() => {
     label.textContent = "Copy link";
   }, RESET_LABEL_MS);
@@ -61,13 +54,13 @@ function formatTitle() {
     second: "2-digit",
     hourCycle: "h23",
   });
-  return `${formatter.format(start)} to ${formatter.format(end)} (${zone})`;
+  return `${getChart().figure.title}, ${formatter.format(start)} to ${formatter.format(end)} (${zone})`;
 }
 
 // Format a timestamp for a datetime-local input, in the page's time zone.
 function formatInputTime(time) {
   const formatter = new Intl.DateTimeFormat("sv-SE", {
-    timeZone: getChart().zone,
+    timeZone: document.body.dataset.zone,
     dateStyle: "short",
     timeStyle: "medium",
   });
@@ -77,7 +70,7 @@ function formatInputTime(time) {
 // A note defaults to the selected range, or to now if the chart is live. A deploy has no end time.
 function prefillNoteTime() {
   const form = document.querySelector(".explore-note");
-  if (!getChart() || !form) return;
+  if (!form) return;
   const { range } = getTimeRange();
   const { from, to } = getRangeParams();
   prefill(form.elements.at, range ? "" : formatInputTime(from));
@@ -91,46 +84,21 @@ function prefill(field, value) {
   prefilled.set(field, value);
 }
 
-// Links and forms that return to this chart, such as to add a series or a note, preserve the time range.
-function propagateRange() {
-  const { range } = getTimeRange();
-  const params = range ? { range } : getRangeParams();
-  const addRange = (href) => {
-    const url = new URL(href, location.href);
-    for (const name of ["range", "from", "to"]) url.searchParams.delete(name);
-    for (const [name, value] of Object.entries(params)) url.searchParams.set(name, value);
-    return `${url.pathname}${url.search}${url.hash}`;
-  };
-  for (const part of document.querySelectorAll("[data-keeps-window]")) {
-    for (const link of part.querySelectorAll("a[href]")) {
-      if (new URL(link.href).pathname === location.pathname) link.setAttribute("href", addRange(link.href));
-    }
-    for (const form of part.querySelectorAll("form")) {
-      if (form.method === "post") form.setAttribute("action", addRange(form.action));
-      else setHiddenRangeFields(form, params);
-    }
+// The controls of an empty list appear later, with its first series.
+document.addEventListener("click", (event) => {
+  const control = event.target.closest("[data-copy-link], [data-chart-png], [data-chart-csv]");
+  if (!control) return;
+  if (control.matches("[data-chart-csv]")) control.href = buildPermalink(control);
+  else if (control.matches("[data-chart-png]")) downloadImage(control);
+  else {
+    event.preventDefault();
+    copyLink(control);
   }
-}
-
-function setHiddenRangeFields(form, params) {
-  for (const name of ["range", "from", "to"]) form.querySelector(`input[type=hidden][name=${name}]`)?.remove();
-  for (const [name, value] of Object.entries(params)) {
-    const field = document.createElement("input");
-    Object.assign(field, { type: "hidden", name, value });
-    form.append(field);
-  }
-}
-
-document.querySelector("[data-copy-link]")?.addEventListener("click", copyLink);
-document.querySelector("[data-chart-png]")?.addEventListener("click", (event) => downloadImage(event.currentTarget));
-document.querySelector("[data-chart-csv]")?.addEventListener("click", (event) => {
-  event.currentTarget.href = buildRangeUrl(event.currentTarget);
 });
-document.querySelector(".explore-note")?.elements.kind.addEventListener("change", prefillNoteTime);
-for (const event of ["warren:window", "htmx:afterSettle"]) {
-  document.addEventListener(event, () => {
-    propagateRange();
-    prefillNoteTime();
-  });
-}
+document.addEventListener("change", ({ target }) => {
+  if (target.matches(".explore-note [name=kind]")) prefillNoteTime();
+});
+document.addEventListener("warren:window", prefillNoteTime);
 prefillNoteTime();
+// After a series is added, typing replaces the search that was kept.
+document.querySelector("#add-form [autofocus]")?.select();

@@ -6,7 +6,6 @@ import csv
 import html
 import re
 import time
-import urllib.parse
 from typing import Any
 from urllib.parse import urlencode
 
@@ -121,7 +120,7 @@ def test_chart_compares_with_the_same_time_yesterday(viewer: Client) -> None:
     assert drop_nulls(told["values"]["s0"])[-1] == 16
     assert drop_nulls(told["values"]["s0:then"])[-1] == 511
     shown = fetch_page(viewer, series, range="5m", compare="day")
-    assert "Same time yesterday" in shown
+    assert "same time yesterday" in shown
 
 
 def test_chart_is_limited_to_two_units(viewer: Client) -> None:
@@ -130,7 +129,8 @@ def test_chart_is_limited_to_two_units(viewer: Client) -> None:
     series = [format_series(measure, *queue) for measure in ("ready", "memory", "publish_rate", "unacked")]
     shown = fetch_page(viewer, *series, range="5m")
     assert "1 series (messages per second) is not shown, because both axes are in use (messages and bytes)" in shown
-    assert set(fetch_points(viewer, *series, range="5m")["values"]) == {"s0", "s1", "s3"}
+    assert {key.partition(":")[0] for key in fetch_points(viewer, *series, range="5m")["values"]} == {"s0", "s1", "s3"}
+    assert "Remove Published: orders" in shown
 
 
 def test_series_without_data_shows_the_reason(viewer: Client) -> None:
@@ -138,7 +138,7 @@ def test_series_without_data_shows_the_reason(viewer: Client) -> None:
     PollState.objects.filter(broker=broker).update(unknown={"queue.memory": "The broker tells no memory."})
     shown = [format_series(name, "queue", broker, "mine", "orders") for name in ("memory", "ready")]
     page = viewer.get(build_chart_url("", *shown)).content.decode()
-    assert re.findall(r'data-chart-last="\w+" data-why="([^"]*)"', page) == [
+    assert re.findall(r'"why": "([^"]*)"', page) == [
         "The broker tells no memory.",
         "No data for this time range.",
     ]
@@ -199,7 +199,7 @@ def test_hidden_and_missing_queues_get_identical_responses() -> None:
     hidden = fetch_page(client, format_series("ready", "queue", broker, "theirs", "secret"))
     absent = fetch_page(client, format_series("ready", "queue", broker, "theirs", "secreT"))
     assert "has no queue “secret” in vhost “theirs” that you have access to." in hidden
-    plain = re.compile(r'csrf\w*" value="[^"]+"|X-CSRFToken": "[^"]+"|data-now="\d+"')
+    plain = re.compile(r'csrf\w*" value="[^"]+"|X-CSRFToken": "[^"]+"|data-now="\d+"|"now": \d+')
     assert plain.sub("", hidden).replace("secret", "secreT") == plain.sub("", absent)
 
 
@@ -225,19 +225,17 @@ def test_invalid_parameters_show_an_error(viewer: Client, params: dict[str, str]
 def test_ranking_produces_a_chart_of_the_top_queues(viewer: Client) -> None:
     broker = make_polled_broker()
     shown = fetch_page(viewer, top=f"2:ready:mean:queue:{broker.pk}", range="5m")
-    assert "Top 2 queues on shop by Ready (average over 5 min)" in shown
-    assert shown.index(">secret<") < shown.index(">orders<")
-    assert "data-ranked" in shown
-    # The ranking is fixed at page load. The page shows its time and a link to update it.
-    assert re.search(r"ranked at \d\d:\d\d:\d\d", shown)
-    again = urlencode({"top": f"2:ready:mean:queue:{broker.pk}", "range": "5m"}, safe=":")
-    assert f'href="?{again}">Update ranking</a>' in urllib.parse.unquote(shown)
+    assert "Top 2 by Ready (average)" in shown
+    assert "Ready by queue: secret, orders" in shown
+    assert "2 of 3 queues" in shown
+    assert '"reloads": true' in shown
     client = signed_in(make_user("v", (Role.VIEWER, broker, "mine")))
     limited = fetch_page(client, top=f"5:ready:max:queue:{broker.pk}", range="5m")
     assert "secret" not in limited
-    assert limited.index(">orders<") < limited.index(f">{HOSTILE}<")
+    assert f"Ready by queue: orders, {HOSTILE}" in limited
     hidden = fetch_page(client, top=f"5:ready:max:queue:{broker.pk}:theirs", range="5m")
     assert "secret" not in hidden
+    assert "No queues match." in hidden
 
 
 def test_ranking_form_redirects_to_the_chart(viewer: Client) -> None:
@@ -345,7 +343,7 @@ def test_picker_searches_objects_by_name(viewer: Client) -> None:
     drawn = format_series("ready", "queue", broker, "mine", "orders")
     picked = html.unescape(viewer.get(build_chart_url("/pick", drawn, q="ORD", measure="memory")).content.decode())
     both = urlencode([("s", drawn), ("s", format_series("memory", "queue", broker, "mine", "orders"))])
-    assert f'href="/charts?{both}"' in picked
+    assert f'href="/charts?{both}&measure=memory&q=ORD"' in picked
     again = html.unescape(viewer.get(build_chart_url("/pick", drawn, q="orders", measure="ready")).content.decode())
     assert "already added" in again
     every = html.unescape(viewer.get("/charts/pick?measure=ready").content.decode())
@@ -363,7 +361,7 @@ def test_queue_charts_have_a_link_to_the_charts_page(viewer: Client) -> None:
     broker = make_polled_broker()
     shown = viewer.get(f"/brokers/{broker.pk}/queue?{urlencode({'vhost': 'mine', 'name': 'orders', 'range': '15m'})}")
     links = [html.unescape(link) for link in re.findall(r'href="([^"]+)" data-tip="Explore"', shown.content.decode())]
-    assert len(links) == 5
+    assert len(links) == 4
     explored = html.unescape(viewer.get(links[0]).content.decode())
     assert ">Ready<" in explored
     assert ">Unacked<" in explored
@@ -396,6 +394,7 @@ def test_pages_offer_to_add_a_broker_if_there_is_none() -> None:
 def test_selecting_a_vhost_shows_its_longest_queues(viewer: Client) -> None:
     broker = make_polled_broker()
     answer = viewer.get(f"/charts?broker={broker.pk}&vhost=mine&range=5m", follow=True)
-    assert "Top 5 queues in mine on shop by Ready" in answer.content.decode()
+    assert f"Ready by queue: orders, {HOSTILE}" in html.unescape(answer.content.decode())
+    assert answer.context["nav"].scope.vhost == "mine"
     for unknown in ("broker=x", "vhost=missing"):
         assert viewer.get(f"/charts?{unknown}").headers["Location"] == "/charts"

@@ -14,7 +14,7 @@ from dashboard.charts.figures import Trace
 from dashboard.queries.charts.chart_series import ReadableSeries
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.metrics.metric_cells import explain_why_metric_is_unknown
-from dashboard.queries.queues.urls import build_queue_list_url, build_queue_url
+from dashboard.queries.queues.urls import build_exchange_url, build_queue_list_url, build_queue_url
 
 _NOTHING = "No data for this time range."
 _NEVER = "No data for this time range, or the backlog was not shrinking."
@@ -45,6 +45,8 @@ def add_legend_details(trace: Trace, series: ReadableSeries, facts: Mapping[int,
 def _get_object_url(source: ChartSeries) -> str:
     if source.kind is Kind.QUEUE:
         return build_queue_url(source.broker_id, source.vhost, source.name)
+    if source.kind is Kind.EXCHANGE:
+        return build_exchange_url(source.broker_id, source.vhost, source.name)
     if source.kind is Kind.VHOST:
         return build_queue_list_url(source.broker_id, vhost=source.vhost)
     return reverse("pages:broker", args=[source.broker_id])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, cached_property
 
 import numpy as np
 from django.db.models import Q
@@ -20,7 +20,7 @@ from brokers.teams.ownership import Owners, load_owners
 from brokers.units.patterns import filter_names
 from dashboard.accounts.rights import Rights
 from dashboard.charts.chart_metrics import get_chartable_metrics
-from dashboard.charts.chart_url import TopRanking
+from dashboard.charts.chart_url import ChartSeries, TopRanking
 from dashboard.queries.batch import run_query_once_per_batch
 from dashboard.queries.metrics.facts import VisibleBrokerState
 
@@ -29,13 +29,18 @@ _DEPTH_METRICS = frozenset({"ready", "total"})
 _MOST_MASKS = 128
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class _Catalog:
     """A broker's objects of one kind, sorted by ID. Filter results are cached until an object changes."""
 
     objects: list[KnownObject]
     slots: NDArray[np.uint32]
     masks: dict[Hashable, NDArray[np.bool_]] = field(default_factory=dict)
+
+    @cached_property
+    def rows_by_name(self) -> NDArray[np.intp]:
+        names = [one.name.casefold() for one in self.objects]
+        return np.array(sorted(range(len(names)), key=names.__getitem__), np.intp)
 
     def get_mask(self, key: Hashable, test: Callable[[list[KnownObject]], Iterable[bool]]) -> NDArray[np.bool_]:
         mask = self.masks.get(key)
@@ -53,6 +58,11 @@ class Candidates:
     broker: VisibleBrokerState
     slots: NDArray[np.uint32]
     catalog: _Catalog
+    mask: NDArray[np.bool_]
+
+    def list_by_name(self, limit: int | None = None) -> list[KnownObject]:
+        rows = self.catalog.rows_by_name
+        return [self.catalog.objects[row] for row in rows[self.mask[rows]][:limit].tolist()]
 
     def get_object(self, slot: int) -> KnownObject:
         return self.catalog.objects[int(self.catalog.slots.searchsorted(slot))]
@@ -72,11 +82,11 @@ def find_candidates(
     mask = np.full(len(catalog.slots), can_see_metric(broker, top.kind, top.measure))
     if not broker.sees_all_vhosts and top.kind is not Kind.BROKER:
         sees = cache(rights.build_vhost_predicate_for_role(broker.id))
-        mask &= catalog.get_mask(
-            rights.scopes, lambda objects: (sees(one.name if top.kind is Kind.VHOST else one.vhost) for one in objects)
-        )
+        mask &= catalog.get_mask(rights.scopes, lambda objects: (sees(get_vhost(top.kind, one)) for one in objects))
     if top.vhost is not None:
-        mask &= catalog.get_mask(("vhost", top.vhost), lambda objects: (one.vhost == top.vhost for one in objects))
+        mask &= catalog.get_mask(
+            ("vhost", top.vhost), lambda objects: (get_vhost(top.kind, one) == top.vhost for one in objects)
+        )
     if top.pattern:
         mask &= catalog.get_mask(("pattern", top.pattern), lambda objects: _match_pattern(objects, top.pattern))
     elif top.kind is Kind.QUEUE:
@@ -88,7 +98,7 @@ def find_candidates(
         mask &= catalog.get_mask(
             ("team", top.team, owners.version, broker.name), lambda objects: _match_team(objects, owners, broker, top)
         )
-    return Candidates(broker, catalog.slots[mask], catalog)
+    return Candidates(broker, catalog.slots[mask], catalog, mask)
 
 
 def can_see_metric(broker: VisibleBrokerState, kind: Kind, metric: str) -> bool:
@@ -96,6 +106,15 @@ def can_see_metric(broker: VisibleBrokerState, kind: Kind, metric: str) -> bool:
     if kind is Kind.BROKER:
         return broker.sees_all_vhosts or metric in get_chartable_metrics(Kind.VHOST)
     return broker.sees_all_vhosts or kind is not Kind.NODE
+
+
+def build_series(top: TopRanking, broker_id: int, member: KnownObject) -> ChartSeries:
+    vhost, name = {Kind.BROKER: ("", ""), Kind.VHOST: (member.name, "")}.get(top.kind, (member.vhost, member.name))
+    return ChartSeries(top.measure, top.kind, broker_id, vhost, name)
+
+
+def get_vhost(kind: Kind, known: KnownObject) -> str:
+    return known.name if kind is Kind.VHOST else known.vhost
 
 
 def _match_pattern(objects: list[KnownObject], pattern: str) -> Iterable[bool]:

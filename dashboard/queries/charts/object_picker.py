@@ -2,27 +2,33 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
-from functools import cache
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
 from heapq import nsmallest
+from operator import itemgetter
 
+from brokers.registry.slots import KnownObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
 from dashboard.charts.chart_metrics import (
     MetricStyle,
     get_all_chartable_metrics,
-    get_chartable_metrics,
     list_object_kinds_with_metric,
 )
-from dashboard.charts.chart_url import RANKED, ChartSeries, ChartUrl
+from dashboard.charts.chart_url import MOST_SERIES, ChartSeries, ChartUrl, TopRanking
 from dashboard.formats import format_display_name
+from dashboard.queries.charts.cards import append_query_params
+from dashboard.queries.charts.chart_series import get_object_name
+from dashboard.queries.charts.list_candidates import Candidates, build_series, find_candidates, get_vhost
 from dashboard.queries.charts.page import build_chart_page_url
-from dashboard.queries.find.name_match import LONGEST, MatchQuality, compute_match_quality_with_location
+from dashboard.queries.find.name_match import compute_match_quality_with_location, sanitize_search_text
 from dashboard.queries.metrics.facts import VisibleBrokerState
 
-SHOWN = 12
+SHOWN = 10
 USUAL_MEASURE = "ready"
+_SIZES = (Kind.BROKER, Kind.VHOST, Kind.NODE, Kind.EXCHANGE, Kind.QUEUE)
+# The sort key, the series and its broker.
+_Match = tuple[tuple[object, ...], ChartSeries, VisibleBrokerState]
 _ICONS = {
     Kind.BROKER: "broker",
     Kind.NODE: "pulse",
@@ -34,16 +40,14 @@ _ICONS = {
 
 @dataclass(frozen=True, slots=True)
 class PickerOption:
-    """An object that can be added to the chart.
-
-    `url` is the chart's URL with the object added, or empty if the object is already on the chart.
-    """
+    """An object that can be added to the chart. `url` is the page with the object added and the search kept."""
 
     word: str
     kind: str
     icon: str
     where: str
     url: str
+    is_added: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +58,7 @@ class PickerResult:
     measure: MetricStyle
     picks: tuple[PickerOption, ...]
     total: int
+    is_chart_full: bool
 
     @property
     def omitted_count(self) -> int:
@@ -66,98 +71,71 @@ def get_metric_or_default(name: str) -> MetricStyle:
     return measures.get(name) or measures[USUAL_MEASURE]
 
 
-def group_metrics_by_kind() -> list[tuple[str, list[MetricStyle]]]:
-    """Return the metrics that can be charted, grouped by object type, with queue metrics first."""
-    groups: list[tuple[str, list[MetricStyle]]] = []
-    listed: set[str] = set()
-    for kind in (Kind.QUEUE, Kind.VHOST, Kind.EXCHANGE, Kind.BROKER, Kind.NODE):
-        unlisted = [measure for name, measure in get_chartable_metrics(kind).items() if name not in listed]
-        listed |= {measure.name for measure in unlisted}
-        by_kinds: dict[str, list[MetricStyle]] = {}
-        for measure in unlisted:
-            by_kinds.setdefault(
-                ", ".join(f"{owner.value}s" for owner in list_object_kinds_with_metric(measure.name)), []
-            ).append(measure)
-        groups += [(words.capitalize(), measures) for words, measures in by_kinds.items()]
-    return groups
-
-
-def list_metrics_for_top_n_charts() -> list[MetricStyle]:
-    """Return the metrics that objects can be ranked by in a top-N chart."""
-    return [
-        measure
-        for measure in get_all_chartable_metrics().values()
-        if any(kind in RANKED for kind in list_object_kinds_with_metric(measure.name))
-    ]
-
-
 def search_objects_to_add_to_chart(
-    rights: Rights, facts: Mapping[int, VisibleBrokerState], address: ChartUrl, name: str, text: str
+    rights: Rights, brokers: Sequence[VisibleBrokerState], address: ChartUrl, name: str, text: str
 ) -> PickerResult:
-    """Search for objects to add to a chart.
+    """Search for objects that have the metric `name`. Those in the chart's brokers and vhosts come first.
 
-    An object is included if its name matches `text` and it has the metric called `name`. If `text` is empty, all names
-    match, and the results are ordered by type, from brokers to queues.
+    If `text` is empty, all names match, and the results are ordered by type, from brokers to queues.
     """
-    measure = get_metric_or_default(name)
-    text = text[:LONGEST].encode("utf-8", "replace").decode().strip()
-    kinds = list_object_kinds_with_metric(measure.name)
-    candidates = list(_iter_matching_objects(rights, facts, kinds, measure.name, text))
-    best = nsmallest(SHOWN, candidates, key=_relevance_sort_key if text else _kind_sort_key)
+    measure, text = get_metric_or_default(name), sanitize_search_text(text)
+    scopes = {(top.broker_id, top.vhost) for top in address.tops}
+    scopes |= {(source.broker_id, source.vhost or None) for source in address.sources}
+    matches: list[_Match] = []
+    total = 0
+    for broker in brokers:
+        vhosts = {vhost for broker_id, vhost in scopes if broker_id in {None, broker.id}}
+        for kind in list_object_kinds_with_metric(measure.name):
+            everything = TopRanking(SHOWN, measure.name, "last", kind, broker.id, pattern="*")
+            candidates = find_candidates(rights, broker, everything)
+            if text:
+                found = list(_iter_name_matches(candidates, text))
+            else:
+                # Only the first few names of each part can be among the results.
+                parts = [find_candidates(rights, broker, replace(everything, vhost=vhost)) for vhost in vhosts if vhost]
+                first = {one.slot: one for part in (candidates, *parts) for one in part.list_by_name(SHOWN)}
+                found = [((_SIZES.index(kind), 0), one) for one in first.values()]
+            total += len(found) if text else len(candidates.slots)
+            keyed = (
+                ((not _is_in_scope(kind, one, vhosts), relevance, one.name.casefold(), one.vhost), one)
+                for relevance, one in found
+            )
+            matches += [
+                (key, build_series(everything, broker.id, one), broker)
+                for key, one in nsmallest(SHOWN, keyed, key=itemgetter(0))
+            ]
+    search = {"measure": measure.name, "q": text}
     picks = tuple(
         PickerOption(
-            format_display_name(word),
+            get_object_name(source, broker.name),
             source.kind.value,
             _ICONS[source.kind],
-            where,
-            "" if source in address.sources else build_chart_page_url(address.with_series(source)),
+            _describe_location(source, broker),
+            append_query_params(build_chart_page_url(address.with_series(source)), search),
+            source in address.sources,
         )
-        for _, source, word, where in best
+        for _, source, broker in nsmallest(SHOWN, matches, key=itemgetter(0))
     )
-    return PickerResult(text, measure, picks, len(candidates))
+    return PickerResult(text, measure, picks, total, len(address.sources) >= MOST_SERIES)
 
 
-_Candidate = tuple[MatchQuality, ChartSeries, str, str]
-_SIZES = (Kind.BROKER, Kind.VHOST, Kind.NODE, Kind.EXCHANGE, Kind.QUEUE)
+def _iter_name_matches(candidates: Candidates, text: str) -> Iterator[tuple[tuple[int, int], KnownObject]]:
+    """Yield each match after its sort key, which puts better matches and shorter names first."""
+    for one in candidates.list_by_name():
+        quality = compute_match_quality_with_location(one.name, (one.vhost, candidates.broker.name), text)
+        if quality is not None:
+            yield (quality, len(one.name)), one
 
 
-def _relevance_sort_key(candidate: _Candidate) -> tuple[object, ...]:
-    near, _, word, where = candidate
-    return near, len(word), word.casefold(), where
+def _is_in_scope(kind: Kind, known: KnownObject, vhosts: set[str | None]) -> bool:
+    """`vhosts` holds the charted vhosts of the object's broker, and None if the whole broker is charted."""
+    if kind in {Kind.BROKER, Kind.NODE}:
+        return bool(vhosts)
+    return None in vhosts or get_vhost(kind, known) in vhosts
 
 
-def _kind_sort_key(candidate: _Candidate) -> tuple[object, ...]:
-    _, source, word, where = candidate
-    return _SIZES.index(source.kind), word.casefold(), where
-
-
-def _iter_matching_objects(
-    rights: Rights, facts: Mapping[int, VisibleBrokerState], kinds: tuple[Kind, ...], measure: str, text: str
-) -> Iterator[_Candidate]:
-    for broker in facts.values():
-        for kind, vhost, name in _iter_visible_objects(rights, broker, kinds):
-            word = broker.name if kind is Kind.BROKER else vhost if kind is Kind.VHOST else name
-            near = compute_match_quality_with_location(word, (vhost, broker.name), text) if text else MatchQuality.EXACT
-            if near is None:
-                continue
-            where = (
-                f"{format_display_name(vhost)} · {broker.name}" if kind in {Kind.QUEUE, Kind.EXCHANGE} else broker.name
-            )
-            if kind is Kind.BROKER:
-                where = "whole broker" if broker.sees_all_vhosts else "total of your vhosts"
-            yield near, ChartSeries(measure, kind, broker.id, vhost, name), word, where
-
-
-def _iter_visible_objects(
-    rights: Rights, broker: VisibleBrokerState, kinds: tuple[Kind, ...]
-) -> Iterator[tuple[Kind, str, str]]:
-    if Kind.BROKER in kinds and (broker.sees_all_vhosts or Kind.VHOST in kinds):
-        yield Kind.BROKER, "", ""
-    if Kind.VHOST in kinds:
-        yield from ((Kind.VHOST, vhost.name, "") for vhost in broker.vhosts)
-    if Kind.NODE in kinds:
-        yield from ((Kind.NODE, "", node.name) for node in broker.nodes)
-    sees = cache(rights.build_vhost_predicate_for_role(broker.id))
-    for kind in {Kind.QUEUE, Kind.EXCHANGE} & set(kinds) if broker.snapshot else ():
-        objects = broker.snapshot.table(kind).objects if broker.snapshot else []
-        yield from ((kind, entry.vhost, entry.name) for entry in objects if sees(entry.vhost))
+def _describe_location(source: ChartSeries, broker: VisibleBrokerState) -> str:
+    if source.kind is Kind.BROKER:
+        return "whole broker" if broker.sees_all_vhosts else "total of your vhosts"
+    in_vhost = source.kind in {Kind.QUEUE, Kind.EXCHANGE}
+    return f"{format_display_name(source.vhost)} · {broker.name}" if in_vhost else broker.name

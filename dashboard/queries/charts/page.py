@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 
 from dashboard import formats
 from dashboard.accounts.rights import Rights
-from dashboard.cells import ChartPoints, View, hash_static_content, to_json_values
+from dashboard.cells import Cell, ChartPoints, View, hash_static_content
 from dashboard.charts.chart_axes import KEY, ChartLine, build_chart_definition, describe_omitted_series
 from dashboard.charts.chart_metrics import NEVER
 from dashboard.charts.chart_url import COMPARES, MOST_SERIES, ChartSeries, ChartUrl
@@ -32,6 +32,7 @@ from dashboard.queries.charts.chart_series import (
     resolve_requested_series,
 )
 from dashboard.queries.charts.labels import add_legend_details, format_chart_title
+from dashboard.queries.charts.latest_values import add_latest_line_values
 from dashboard.queries.charts.series import is_series_cheap_to_read, read_many_series
 from dashboard.queries.charts.top_lists import ListMembers, find_list_members
 from dashboard.queries.charts.window_start import get_earliest_chart_time_ms
@@ -72,6 +73,15 @@ class ChartPage:
         return ", ".join(dict.fromkeys(members.count_text for members in self.lists if members.is_truncated))
 
     @property
+    def count_key(self) -> str:
+        return f"{self.figure.key}.count"
+
+    @property
+    def cells(self) -> dict[str, Cell]:
+        """The count as a live value. Otherwise, every temporary queue would cause the page to be rendered again."""
+        return {self.count_key: Cell(self.count_note)} if self.count_note else {}
+
+    @property
     def empty_note(self) -> str:
         """Why the chart's lists have no members, or "" if the chart has a series."""
         if self.series or not self.lists:
@@ -99,7 +109,7 @@ class ChartPage:
         brokers = [(facts.id, facts.condition, facts.reason_sentence) for facts in self.brokers]
         # Sorted, because members that only swap ranks need no new page.
         lines = sorted((line.key, line.name) for line in self.lines)
-        return hash_static_content(lines, self.count_note, self.problems, self.marks, brokers)
+        return hash_static_content(lines, bool(self.count_note), self.problems, self.marks, brokers)
 
 
 def build_chart_page(
@@ -144,7 +154,6 @@ def build_chart_page(
     )
     sentences = (
         *address.problems,
-        window.problem,
         _build_step_too_small_warning(address, window),
         *(
             describe_missing_broker(broker_id)
@@ -229,10 +238,8 @@ def read_chart_points(chart: ChartPage) -> Points:
             columns[f"{line.key}:then"] = where.resample(series.values[readable.source.measure])
     # A live chart ends at its newest point, unless a comparison series may extend beyond that point.
     upto = get_length_without_trailing_nans(lines) if window.is_rolling and not chart.shift_ms else len(at_ms)
-    points = ChartPoints(
-        [int(at) for at in at_ms[:upto].tolist()],
-        {key: to_json_values(column[:upto]) for key, column in columns.items()},
-    )
+    points = ChartPoints(at_ms[:upto], {key: column[:upto] for key, column in columns.items()})
+    points = add_latest_line_values(points, {line.key: series.subject for line, series in drawn}, window)
     return Points(points, window.step_ms, resolution_ms)
 
 
@@ -268,7 +275,16 @@ def _build_points_url(chart: ChartPage) -> str:
 
 
 def build_charts_for_page(chart: ChartPage, zone: str) -> Charts:
-    card = build_chart_card(chart, zone)
+    """Build the Charts page's card, whose legend can remove series."""
+    traces = tuple(
+        trace
+        if series.is_listed
+        else msgspec.structs.replace(
+            trace, remove_url=build_chart_page_url(chart.address.without_series(series.source))
+        )
+        for trace, (_, series) in zip(chart.figure.traces, chart.line_and_series_pairs, strict=True)
+    )
+    card = build_chart_card(replace(chart, figure=msgspec.structs.replace(chart.figure, traces=traces)), zone)
     return Charts(
         cards={KEY: card},
         window=chart.window,
@@ -316,7 +332,7 @@ def _format_column_name(series: ReadableSeries) -> str:
 def build_live_update_for_chart(chart: ChartPage) -> View:
     """Return the data for a chart's live update. It has no points if the chart shows a fixed time window."""
     at_ms = max((facts.at_ms or 0 for facts in chart.brokers), default=0)
-    return View(cells={}, charts=read_live_points(chart), at_ms=at_ms, shape=chart.content_hash)
+    return View(cells=chart.cells, charts=read_live_points(chart), at_ms=at_ms, shape=chart.content_hash)
 
 
 def read_live_points(chart: ChartPage) -> dict[str, ChartPoints]:
@@ -333,14 +349,14 @@ def build_chart_page_url(address: ChartUrl, window: Mapping[str, str] | None = N
 
 def _describe_resolution(chart: ChartPage, points: Points) -> str:
     lines = {line.key for line, _ in chart.line_and_series_pairs}
-    if all(value is None for key, values in points.points.values.items() if key in lines for value in values):
+    if all(np.isnan(points.points.columns[key]).all() for key in lines):
         never = any(line.measure.missing == NEVER for line, _ in chart.line_and_series_pairs)
         return (
             "no data for this time range, or the backlog was not shrinking" if never else "no data for this time range"
         )
     words = describe_resolution(chart.window.step_ms, points.resolution_ms, chart.cadence_ms)
-    before = [values for key, values in points.points.values.items() if key.endswith(":then")]
-    if before and all(value is None for values in before for value in values):
+    before = [values for key, values in points.points.columns.items() if key.endswith(":then")]
+    if before and np.isnan(before).all():
         words += f"; no data for {COMPARES[chart.address.compare][0]}"
     return words
 

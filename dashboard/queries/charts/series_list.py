@@ -1,52 +1,36 @@
-"""Builds the series list on the Charts page, and the suggestions shown for an empty chart."""
+"""Describes a chart's lists for the Charts page, and builds the default and suggested charts."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
-from urllib.parse import quote
-
-from django.urls import reverse
+from dataclasses import dataclass, replace
 
 from brokers.series.metrics import Kind
-from dashboard import formats
-from dashboard.charts.chart_metrics import NEVER, get_chartable_metrics
-from dashboard.charts.chart_url import BYS, MOST_SERIES, MOST_TOPS, ChartSeries, ChartUrl, TopRanking
-from dashboard.charts.window import Window, get_range
+from brokers.units.patterns import explain_pattern_mistake
+from dashboard.accounts.rights import Rights
+from dashboard.charts.chart_metrics import get_chartable_metrics
+from dashboard.charts.chart_url import BYS, MOST_SERIES, ChartSeries, ChartUrl, TopRanking
 from dashboard.formats import format_display_name
-from dashboard.queries.charts.chart_series import ReadableSeries
+from dashboard.queries.charts.cards import append_query_params
+from dashboard.queries.charts.chart_series import get_object_name
 from dashboard.queries.charts.page import ChartPage, build_chart_page_url
 from dashboard.queries.metrics.facts import VisibleBrokerState
-from dashboard.queries.metrics.metric_cells import explain_why_metric_is_unknown
-from dashboard.queries.queues.urls import build_queue_list_url, build_queue_url
+from dashboard.queries.teams.directory import VisibleTeams
 
-_NOTHING = "No data for this time range."
-_NEVER = "No data for this time range, or the backlog was not shrinking."
 # Charts are suggested for at most this many brokers.
 _STARTERS = 6
-# The top list form offers at most this many vhosts per broker.
-_PLACES = 200
+_DEFAULT_QUEUES = 5
 
 
 @dataclass(frozen=True, slots=True)
-class SeriesRow:
-    """A row in the series list below the chart.
+class EditorRow:
+    """A part of the chart that the legend can't remove: a list, or a series that is not drawn."""
 
-    `style` is the suffix of the CSS color class, or empty if the series is not drawn.
-    """
-
-    key: str
-    style: str
-    measure: str
-    says: str
-    unit: str
-    of: str
-    where: str
-    # The explanation to show if the series has no data.
-    why: str
-    url: str
-    # The chart's URL without this series. Empty if the series came from a top list.
-    less_url: str
+    title: str
+    details: str
+    remove_url: str
+    edit_url: str = ""
+    warning: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,96 +39,70 @@ class SuggestedChart:
     url: str
 
 
-def build_series_rows(chart: ChartPage) -> list[SeriesRow]:
-    reasons = {facts.id: facts.unknown for facts in chart.brokers}
-    styles = {trace.metric: trace.css_class_suffix for trace in chart.figure.traces}
-    return [
-        SeriesRow(
-            key=line.key,
-            style=styles.get(line.key, ""),
-            measure=line.measure.word,
-            says=line.measure.says,
-            unit=line.measure.unit,
-            of=series.of,
-            where=series.location if series.source.kind is not Kind.BROKER else "",
-            why=explain_why_metric_is_unknown(
-                series.subject.kind, series.source.measure, reasons.get(series.source.broker_id, {})
+def build_editor_rows(rights: Rights, chart: ChartPage) -> list[EditorRow]:
+    address, teams = chart.address, VisibleTeams(rights)
+    rows = []
+    for position, members in enumerate(chart.lists):
+        top = members.top
+        details = [describe_list_scope(top.kind, top.broker_id, top.vhost, chart.brokers)]
+        if top.pattern:
+            details.append(f"named {format_display_name(top.pattern)}")
+        if top.team is not None:
+            details.append(
+                f"owned by {next((team.name for team in teams.teams if team.pk == top.team), 'an unknown team')}"
             )
-            or (_NEVER if line.measure.missing == NEVER else _NOTHING),
-            url=get_object_url(series),
-            less_url="" if series.is_listed else build_chart_page_url(chart.address.without_series(series.source)),
+        rows.append(
+            EditorRow(
+                f"Top {top.number} by {get_chartable_metrics(top.kind)[top.measure].word} ({BYS[top.by]})",
+                ", ".join(details),
+                build_chart_page_url(address.without_top_ranking(top)),
+                append_query_params(build_chart_page_url(address), {"list": str(position)}),
+                "" if members.match_count else f"No matches. {explain_pattern_mistake(top.pattern, 'list')}",
+            )
         )
-        for line, series in zip(chart.lines, chart.series, strict=True)
+    drawn = {series.source for _, series in chart.line_and_series_pairs}
+    return rows + [
+        EditorRow(
+            get_chartable_metrics(source.kind)[source.measure].word,
+            get_object_name(source, _get_broker_name(source.broker_id, chart.brokers)),
+            build_chart_page_url(address.without_series(source)),
+            warning="Not shown.",
+        )
+        for source in address.sources
+        if source not in drawn
     ]
 
 
-def get_object_url(series: ReadableSeries) -> str:
-    """Return the URL of the page for the series' queue, vhost or broker."""
-    source = series.source
-    if source.kind is Kind.QUEUE:
-        return build_queue_url(source.broker_id, source.vhost, source.name)
-    if source.kind is Kind.VHOST:
-        return build_queue_list_url(source.broker_id, vhost=source.vhost)
-    return reverse("pages:broker", args=[source.broker_id])
+def describe_list_scope(
+    kind: Kind, broker_id: int | None, vhost: str | None, brokers: Sequence[VisibleBrokerState]
+) -> str:
+    """Return a label such as `Queues in shop on eu`."""
+    broker = "all brokers" if broker_id is None else _get_broker_name(broker_id, brokers)
+    if kind is Kind.BROKER:
+        return "All brokers" if broker_id is None else broker
+    return f"{kind.value.capitalize()}s{'' if vhost is None else f' in {format_display_name(vhost)}'} on {broker}"
 
 
-def build_default_top_n_lists(brokers: Sequence[VisibleBrokerState], broker: str, vhost: str) -> tuple[TopRanking, ...]:
-    """Return the top-N rankings for the default chart, which shows the queues with the most ready messages.
+def _get_broker_name(broker_id: int, brokers: Sequence[VisibleBrokerState]) -> str:
+    return next((broker.name for broker in brokers if broker.id == broker_id), "an unknown broker")
 
-    `broker` is a broker ID, or empty for all brokers.
-    """
-    selected = [
-        facts
-        for facts in brokers
-        if broker in {"", str(facts.id)} and (not vhost or any(entry.name == vhost for entry in facts.vhosts))
-    ][:MOST_TOPS]
-    number = 5 if len(selected) == 1 else MOST_SERIES // MOST_TOPS
-    return tuple(TopRanking(number, "ready", "max", Kind.QUEUE, facts.id, vhost or None) for facts in selected)
+
+def build_default_list(brokers: Sequence[VisibleBrokerState], broker: str, vhost: str) -> TopRanking | None:
+    """Return the deepest queues in a scope, or None if the user can't see it. `broker` is an ID, or "" for all."""
+    for facts in brokers:
+        if broker in {"", str(facts.id)} and (not vhost or any(entry.name == vhost for entry in facts.vhosts)):
+            return TopRanking(_DEFAULT_QUEUES, "ready", "max", Kind.QUEUE, facts.id if broker else None, vhost or None)
+    return None
 
 
 def list_suggested_charts(brokers: Sequence[VisibleBrokerState], address: ChartUrl) -> list[SuggestedChart]:
-    """Return links to suggested charts, each showing one broker's message rates and backlog.
-
-    Only the first few brokers get a link.
-    """
-    links = []
+    """Return the charts that an empty Charts page offers."""
+    charts = {
+        "Deepest queues": address.with_top_ranking(TopRanking(MOST_SERIES, "ready", "max", Kind.QUEUE, None)),
+        "Highest consumer lag": address.with_top_ranking(TopRanking(MOST_SERIES, "time_lag", "max", Kind.QUEUE, None)),
+    }
     for broker in brokers[:_STARTERS]:
-        flow = ("publish_rate", "deliver_rate", "ack_rate", "ready")
-        chart = ChartUrl(tuple(ChartSeries(name, Kind.BROKER, broker.id) for name in flow), window=address.window)
-        links.append(SuggestedChart(f"Rates and backlog on {broker.name}", build_chart_page_url(chart)))
-    return links
-
-
-def list_top_n_scope_choices(brokers: Sequence[VisibleBrokerState]) -> list[tuple[str, list[tuple[str, str]]]]:
-    """Return the dropdown choices for which objects a top-N chart ranks, grouped by broker.
-
-    Each choice is a (label, value) pair. For example, the value `queue:1:%2F` means the queues on broker 1 in the vhost
-    `/`.
-    """
-    groups = []
-    for broker in brokers:
-        kinds = (Kind.QUEUE, Kind.EXCHANGE, Kind.VHOST, *((Kind.NODE,) if broker.sees_all_vhosts else ()))
-        places = [(f"All {kind.value}s on {broker.name}", f"{kind.value}:{broker.id}") for kind in kinds]
-        for vhost in broker.vhosts[:_PLACES]:
-            place = f"{broker.id}:{quote(vhost.name, safe='')}"
-            places += [
-                (f"{kind.value.capitalize()}s in {format_display_name(vhost.name)}", f"{kind.value}:{place}")
-                for kind in kinds[:2]
-            ]
-        groups.append((broker.name, places))
-    return groups
-
-
-def format_top_n_title(top_list: TopRanking, broker: str, window: Window, *, sees_all_vhosts: bool = True) -> str:
-    """Return a title such as `Top 10 queues in shop on eu by Ready (average over 1 h)`."""
-    kind = top_list.kind.value if top_list.number == 1 else f"{top_list.kind.value}s"
-    of = f"in {format_display_name(top_list.vhost)} on {broker}" if top_list.vhost is not None else f"on {broker}"
-    if not sees_all_vhosts and top_list.vhost is None:
-        kind = f"{kind} that you can see"
-    word = get_chartable_metrics(top_list.kind)[top_list.measure].word
-    span = (
-        get_range(window.range)[0]
-        if window.range
-        else formats.format_duration((window.end_ms - window.start_ms) / 1000)
-    )
-    return f"Top {top_list.number} {kind} {of} by {word} ({BYS[top_list.by]} over {span})"
+        metrics = ("publish_rate", "deliver_rate", "ack_rate", "ready")
+        sources = tuple(ChartSeries(name, Kind.BROKER, broker.id) for name in metrics)
+        charts[f"Rates and backlog on {broker.name}"] = replace(address, sources=sources)
+    return [SuggestedChart(word, build_chart_page_url(chart)) for word, chart in charts.items()]

@@ -10,13 +10,12 @@ from numpy.typing import NDArray
 
 from brokers.metrics.current_values import get_metric_column
 from brokers.metrics.rolling_ranking import get_ranking_values, split_rolling_range
-from brokers.registry.slots import KnownObject
 from brokers.series.metrics import Kind
 from brokers.series.top import select_values
 from dashboard.accounts.rights import Rights
 from dashboard.charts.chart_url import ChartSeries, TopRanking
 from dashboard.charts.window import Window, get_range
-from dashboard.queries.charts.list_candidates import Candidates, find_candidates
+from dashboard.queries.charts.list_candidates import Candidates, build_series, find_candidates
 from dashboard.queries.metrics.facts import VisibleBrokerState
 
 
@@ -65,7 +64,7 @@ def find_list_members(
         # In a tie, the older object wins, so that idle queues don't take turns.
         for row in np.argsort(-scores, kind="stable")[: top.number].tolist():
             member = candidates.get_object(int(slots[row]))
-            leaders.append((float(scores[row]), _build_series(top, candidates.broker.id, member), member.slot))
+            leaders.append((float(scores[row]), build_series(top, candidates.broker.id, member), member.slot))
     leaders.sort(key=lambda leader: -leader[0])
     return ListMembers(top, {series: slot for _, series, slot in leaders[: top.number]}, match_count)
 
@@ -97,8 +96,3 @@ def _score_objects(
     span_ms = get_range(window.range)[1] or 1 << window.span_ms.bit_length()
     past = get_ranking_values(broker.id, kind, top.measure, top.by, split_rolling_range(span_ms, snapshot.at_ms), slots)
     return np.where(np.isnan(past), current, past)
-
-
-def _build_series(top: TopRanking, broker_id: int, member: KnownObject) -> ChartSeries:
-    vhost, name = {Kind.BROKER: ("", ""), Kind.VHOST: (member.name, "")}.get(top.kind, (member.vhost, member.name))
-    return ChartSeries(top.measure, top.kind, broker_id, vhost, name)
