@@ -115,7 +115,8 @@ def _iter_snapshot_columns(
     """
     last_slots: NDArray[np.uint32] | None = None
     targets = rows = np.empty(0, dtype=np.intp)
-    for _, table in tables:
+    # Cached snapshots are listed first, but the last value depends on time order.
+    for _, table in sorted(tables, key=lambda pair: pair[0]):
         # Most snapshots share the same slot array.
         if table.slots is not last_slots:
             last_slots = table.slots
