@@ -116,7 +116,7 @@ def build_live_dashboard_view(rights: Rights, params: Mapping[str, str], zone: d
         return View(cells={}, shape=UNAVAILABLE_SHAPE)
     page = build_dashboard_page(viewer, dashboard, params, zone)
     return View(
-        cells=page.stale.cells,
+        cells={**page.stale.cells, **{key: cell for one in page.panels for key, cell in one.chart.cells.items()}},
         charts={key: points for one in page.panels for key, points in read_live_points(one.chart).items()},
         at_ms=max((broker.at_ms or 0 for one in page.panels for broker in one.chart.brokers), default=0),
         shape=page.content_hash,

@@ -14,6 +14,7 @@ import pika
 import pytest
 from playwright.sync_api import BrowserContext, Page, expect
 
+from tests.shell.test_accessibility_browser import find_axe_violations
 from tests.support.browser import sign_in_page
 from tests.support.dashboard_server import DashboardServer
 
@@ -86,7 +87,7 @@ def test_link_and_exports_match_the_zoomed_chart(
     for _ in range(4):
         channel.basic_publish("", "orders", b"x")
     page.wait_for_function(LAST_IS, arg=[0, 5], timeout=SLOW_MS)
-    expect(page.locator("#last-s0")).to_have_text("5")
+    expect(page.locator("[data-chart-last=s0]")).to_have_text("5")
     assert page.evaluate("() => Boolean(document.querySelector('[data-chart=explore]').layout.yaxis2)")
     assert page.evaluate("document.title") == "Charts · Warren"
 
@@ -146,17 +147,42 @@ def test_series_can_be_added_compared_and_removed(
     page.locator("#picked a[href*=unacked]", has_text="=cmd").first.press("Enter")
     page.wait_for_url("**unacked**")
     page.wait_for_selector(f"{PLOT} .main-svg")
-    expect(page.locator("[data-chart-table=explore] tr")).to_have_count(2)
+    expect(page.locator("[data-chart-legend=explore] li")).to_have_count(2)
+    expect(page.locator("#add-form [name=q]")).to_have_value(HOSTILE[:6])
     page.get_by_role("link", name="Yesterday").click()
     page.wait_for_url("**compare=day**")
     page.wait_for_selector(f"{PLOT} .main-svg")
-    expect(page.get_by_text("Same time yesterday", exact=True)).to_be_visible()
+    expect(page.get_by_text("same time yesterday")).to_be_visible()
     page.wait_for_function(
         "() => document.querySelector('[data-chart=explore]').data?.some((one) => one.name.endsWith(', yesterday'))"
     )
-    page.locator("[data-chart-table=explore] tr").nth(1).get_by_role("link", name="Remove").click()
+    page.locator("[data-chart-legend=explore] li").nth(1).get_by_role("link", name="Remove").click()
     page.wait_for_url(lambda url: "unacked" not in url)
-    expect(page.locator("[data-chart-table=explore] tr")).to_have_count(1)
+    expect(page.locator("[data-chart-legend=explore] li")).to_have_count(1)
+
+
+def test_empty_list_gains_and_loses_queues_while_open(
+    page: Page, server: DashboardServer, vhost: str, channel: Any
+) -> None:
+    open_chart(page, server, vhost, ("broker", "1"), ("vhost", vhost), ("range", "5m"))
+    expect(page.get_by_label("Object name")).to_be_in_viewport()
+    page.get_by_role("link", name="Edit Top 5").click()
+    page.get_by_label("Name pattern").fill("late.*")
+    assert find_axe_violations(page) == []
+    page.get_by_role("button", name="Update list").click()
+    expect(page.get_by_text("No queues match.")).to_be_visible()
+    page.get_by_label("Object name").fill("half typed")
+    channel.queue_declare("late.one", durable=True)
+    channel.basic_publish("", "late.one", b"x")
+    expect(page.locator("[data-chart-last]")).to_have_text("1", timeout=SLOW_MS)
+    page.wait_for_selector(f"{PLOT} .main-svg")
+    expect(page.get_by_label("Object name")).to_have_value("half typed")
+    assert find_axe_violations(page) == []
+    with page.expect_download():
+        page.locator("[data-chart-png]").click()
+    channel.queue_delete("late.one")
+    expect(page.get_by_text("No queues match.")).to_be_visible(timeout=SLOW_MS)
+    expect(page.locator(PLOT)).to_have_count(0)
 
 
 def test_editing_a_chart_keeps_the_zoom(page: Page, server: DashboardServer, vhost: str, channel: Any) -> None:
@@ -203,7 +229,7 @@ def test_unknown_value_has_an_explanatory_tooltip(
         ("from", "1000000000000"),
         ("to", "1000003600000"),
     )
-    unknown = page.locator("#last-s0 .unknown")
+    unknown = page.locator("[data-chart-last=s0] .unknown")
     expect(unknown).to_have_text("—")
     unknown.focus()
     expect(page.locator("#tip")).to_have_text("No data for this time range.")
@@ -266,7 +292,7 @@ def test_charts_page_fits_a_phone(
     )
     assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
     # Each series' latest value is visible without scrolling.
-    assert page.locator(".tw[aria-label='Series']").evaluate("table => table.scrollWidth <= table.clientWidth")
+    assert page.locator("[data-chart-legend=explore]").evaluate("list => list.scrollWidth <= list.clientWidth")
 
 
 def test_hidden_tab_does_not_redraw(page: Page, server: DashboardServer, vhost: str, channel: Any) -> None:

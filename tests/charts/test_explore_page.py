@@ -212,7 +212,6 @@ def test_hidden_and_missing_queues_get_identical_responses() -> None:
         ({"from": "1790000000000", "to": "1780000000000"}, "The time range ends before it starts"),
         ({"range": "1y", "step": "1"}, "A step of 1 s is too small."),
         ({"top": "10:ready:mean:queue:999"}, "Broker 999 does not exist"),
-        ({"top_of": "queue:999", "top_n": "50", "top_measure": "ready", "top_by": "mean"}, "1 to 10 series"),
     ],
 )
 def test_invalid_parameters_show_an_error(viewer: Client, params: dict[str, str], says: str) -> None:

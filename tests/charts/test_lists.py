@@ -111,6 +111,16 @@ def test_streams_and_own_queues_need_a_pattern():
     assert "stream" in list_names("5:publish_rate:max:queue:*")
 
 
+def test_lag_list_skips_dead_letter_queues():
+    dead = SnapshotObject(
+        "a", "orders.dlq", {"time_lag": 900}, {"dead_letters_of": ["orders"], "dead_letter_sources": 1}
+    )
+    append_snapshot(
+        make_broker("eu"), {Kind.QUEUE: [dead, SnapshotObject("a", "orders", {"time_lag": 1})]}, at_ms=START_MS
+    )
+    assert list_names("5:time_lag:max:queue:*") == ["orders"]
+
+
 def test_team_list_follows_ownership():
     poll(make_broker("eu"), 0, {"a/pay": 2, "b/pay": 1, "a/orders": 3})
     team = Team.objects.create(name="Payments", queues=[{"broker": "", "vhost": "", "name": "pay*"}])
@@ -167,6 +177,7 @@ def test_list_form_edits_a_list_and_keeps_invalid_input(viewer):
     assert "Patterns are globs" in viewer.get("/charts", {"top": query["top"]}).text
     for change, error in (
         ({"top_of": "node:*"}, "Ready is not available for nodes."),
+        ({"top_n": "50"}, "1 to 10 series"),
         ({"top_team": "99"}, "This team doesn’t exist"),
         ({"top": [f"{number}:ready:max:queue:*" for number in "123"]}, "at most 3 lists"),
     ):

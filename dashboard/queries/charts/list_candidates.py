@@ -11,6 +11,7 @@ from django.db.models import Q
 from numpy.typing import NDArray
 
 from brokers.by_broker import BrokerCache
+from brokers.health.details import get_queue_traits
 from brokers.metrics.streams import is_stream
 from brokers.rabbitmq.own_queues import is_own_queue
 from brokers.registry.models import Broker, BrokerObject
@@ -93,6 +94,8 @@ def find_candidates(
         mask &= ~catalog.get_mask("own", lambda objects: (is_own_queue(one.name) for one in objects))
         if top.measure in _DEPTH_METRICS:
             mask &= ~catalog.get_mask("stream", lambda objects: (is_stream(one.detail) for one in objects))
+        elif top.measure == "time_lag":
+            mask &= ~catalog.get_mask("waiting", lambda objects: map(_is_meant_to_hold_messages, objects))
     if top.team is not None:
         owners = run_query_once_per_batch("list owners", load_owners)
         mask &= catalog.get_mask(
@@ -115,6 +118,11 @@ def build_series(top: TopRanking, broker_id: int, member: KnownObject) -> ChartS
 
 def get_vhost(kind: Kind, known: KnownObject) -> str:
     return known.name if kind is Kind.VHOST else known.vhost
+
+
+def _is_meant_to_hold_messages(queue: KnownObject) -> bool:
+    traits = get_queue_traits(queue)
+    return traits.holds_letters or traits.delays
 
 
 def _match_pattern(objects: list[KnownObject], pattern: str) -> Iterable[bool]:
