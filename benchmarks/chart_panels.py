@@ -1,7 +1,7 @@
 """CPU time of 12 ranked dashboard panels with 10,000 queues, over an hour and over a week.
 
 Runs in one process on generated history, without a broker. Measures opening the panels with empty caches, and then the
-live updates of ten minutes.
+live updates of ten minutes. Rankings run in a background thread, whose time is reported separately.
 """
 
 from __future__ import annotations
@@ -9,11 +9,13 @@ from __future__ import annotations
 import argparse
 import datetime as dt
 import statistics
+import threading
 import time
 from itertools import islice
 
 import numpy as np
 from django.core.management import call_command
+from django.urls import reverse
 
 from benchmarks.apart import set_up_django, working_folder
 from benchmarks.synthetic import SyntheticQueues, generate_snapshots
@@ -80,29 +82,33 @@ def measure_panels(broker_id: int, queues: SyntheticQueues) -> None:
     from brokers.series.store import save_snapshot
 
     get_latest_snapshot(broker_id)
-    updates: dict[str, list[float]] = {"1h": [], "7d": []}
+    reverse("pages:charts")
+    updates: dict[str, list[tuple[float, float]]] = {"1h": [], "7d": []}
     for span in updates:
-        ranking, points, again = (time_panels(span, NOW_MS, with_points=step > 0) for step in range(3))
-        print(f"{span}: first ranking {ranking:.0f} ms, first points {points:.0f} ms, next viewer {again:.0f} ms")
+        (page, ranking), (points, _) = (time_panels(span, NOW_MS, with_points=step) for step in (False, True))
+        print(f"{span}: opening {page:.0f} ms, points {points:.0f} ms, background {ranking:.0f} ms", flush=True)
     for snapshot in islice(generate_snapshots(queues, NOW_MS, NOW_MS + HOUR_MS), POLLS):
         save_snapshot(broker_id, snapshot, 5_000)
         get_latest_snapshot(broker_id)
         for span, times in updates.items():
             times.append(time_panels(span, snapshot.at_ms, with_points=True))
     for span, times in updates.items():
-        median, mean = statistics.median(times), statistics.mean(times)
-        print(f"{span}: live update median {median:.0f} ms, mean {mean:.0f} ms, slowest {max(times):.0f} ms")
+        own, background = zip(*times, strict=True)
+        print(
+            f"{span}: live update median {statistics.median(own):.0f} ms, slowest {max(own):.0f} ms, "
+            f"background {statistics.mean(background):.0f} ms per poll"
+        )
 
 
-def time_panels(span: str, now_ms: int, *, with_points: bool) -> float:
-    """Return the CPU milliseconds that building all panels takes."""
+def time_panels(span: str, now_ms: int, *, with_points: bool) -> tuple[float, float]:
+    """Return the CPU milliseconds that building all panels takes in this thread, and in the background."""
     from dashboard.accounts.rights import Rights, Role, Scope
     from dashboard.charts.chart_url import parse_chart_url
     from dashboard.queries.batch import Batch
     from dashboard.queries.charts.page import build_chart_page, read_live_points
 
     rights = Rights(scopes=frozenset({Scope(Role.VIEWER)}))
-    began = time.process_time()
+    began, all_began = time.thread_time(), time.process_time()
     with Batch(now_ms).share_query_results(rights.scopes):
         for top in LISTS:
             address = parse_chart_url({"top": [top], "range": [span]})
@@ -110,4 +116,8 @@ def time_panels(span: str, now_ms: int, *, with_points: bool) -> float:
             assert chart.series, top
             if with_points:
                 read_live_points(chart)
-    return (time.process_time() - began) * 1000
+    own = time.thread_time() - began
+    for thread in threading.enumerate():
+        if thread.name == "rankings":
+            thread.join()
+    return own * 1000, (time.process_time() - all_began - own) * 1000

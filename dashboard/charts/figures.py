@@ -62,11 +62,6 @@ class Trace(msgspec.Struct, frozen=True, omit_defaults=True):
     url: str = ""
     remove_url: str = ""
 
-    @property
-    def css_class_suffix(self) -> str:
-        """The CSS class suffix for this trace in legends (static/css/charts.css)."""
-        return self.token.removeprefix("--").removeprefix("s-").removesuffix("-letter")
-
 
 class ChartDefinition(msgspec.Struct, frozen=True, omit_defaults=True):
     """A chart's title, axes and lines.

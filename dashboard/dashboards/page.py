@@ -68,7 +68,7 @@ class DashboardPage:
     def build_charts(self, zone: str) -> Charts:
         charts = [panel.chart for panel in self.panels]
         return Charts(
-            cards={chart.figure.key: build_chart_card(chart, zone, defer_points=True) for chart in charts},
+            cards={chart.figure.key: build_chart_card(chart, zone) for chart in charts},
             window=self.window,
             points_url="",
             # Another time range can select other series only if a list has more matches than it shows.
@@ -78,7 +78,7 @@ class DashboardPage:
 
 
 def build_dashboard_page(
-    viewer: Viewer, dashboard: Dashboard, params: Mapping[str, str], zone: dt.tzinfo
+    viewer: Viewer, dashboard: Dashboard, params: Mapping[str, str], zone: dt.tzinfo, *, wait_for_ranking: bool = False
 ) -> DashboardPage:
     """Build the dashboard for the time range in `params`."""
     rights, now_ms = viewer.rights, viewer.now_ms
@@ -90,7 +90,15 @@ def build_dashboard_page(
         # An edited chart gets a new key, so that the browser doesn't join its points to those of the old series.
         key = f"p{panel.id}-{revision}"
         chart = build_chart_page(
-            rights, url, zone, now_ms, key=key, title=panel.title, with_marks=False, brokers=brokers
+            rights,
+            url,
+            zone,
+            now_ms,
+            key=key,
+            title=panel.title,
+            with_marks=False,
+            brokers=brokers,
+            wait_for_ranking=wait_for_ranking,
         )
         edit_url = build_chart_page_url(replace(panel.chart, panel=f"{dashboard.key}.{panel.id}.{revision}"))
         panels.append(PanelChart(panel.id, chart, edit_url))

@@ -54,7 +54,13 @@ def show_dashboard(request: HttpRequest, key: str) -> HttpResponse:
             raise Http404(NOT_FOUND)
         # An open page ignores an error response, and would keep showing its charts.
         return render(request, "dashboards/unavailable.html", {"message": NOT_FOUND, "shape": UNAVAILABLE_SHAPE})
-    page = build_dashboard_page(viewer, dashboard, request.GET.dict(), timezone.get_current_timezone())
+    page = build_dashboard_page(
+        viewer,
+        dashboard,
+        request.GET.dict(),
+        timezone.get_current_timezone(),
+        wait_for_ranking=REFRESH_HEADER in request.headers,
+    )
     context = {
         "page": page,
         "dashboard": dashboard,

@@ -29,6 +29,7 @@ from dashboard.charts.chart_url import (
 from dashboard.charts.series_csv import generate_series_csv
 from dashboard.forms.chart_list import ListForm
 from dashboard.forms.chart_note import NoteForm
+from dashboard.in_place import REFRESH_HEADER
 from dashboard.pages import chart_notes
 from dashboard.pages.responses import CSV, build_download_response
 from dashboard.queries.alerts.rule_access import may_create_rules
@@ -77,7 +78,9 @@ def charts_view(request: HttpRequest) -> HttpResponse:
     if request.method != "POST" and any(request.GET.get(name) != text for name, text in address.window_params.items()):
         # Replace local times by timestamps, so that the URL works in every time zone.
         return redirect(build_chart_page_url(address))
-    chart = build_chart_page(rights, address, zone, now_ms, brokers=brokers)
+    chart = build_chart_page(
+        rights, address, zone, now_ms, brokers=brokers, wait_for_ranking=REFRESH_HEADER in request.headers
+    )
     initial = {"scope": str(chart.brokers[0].id)} if len(chart.brokers) == 1 else {}
     form = NoteForm(rights, brokers, request.POST if request.method == "POST" else None, initial=initial)
     if form.is_valid() and form.save(get_request_actor(request)):
@@ -151,6 +154,7 @@ def _load_chart_page(request: HttpRequest) -> ChartPage:
         clock.now_ms(),
         key=request.GET.get("key", KEY),
         with_marks=False,
+        wait_for_ranking=True,
         members=parse_chart_url({"s": request.GET.getlist("member")}).sources,
     )
 

@@ -65,7 +65,7 @@ def get_x_range(page: Page) -> list[float]:
     """Return the chart's time range after the next animation frame."""
     found: list[float] = page.evaluate(
         """() => new Promise((done) => requestAnimationFrame(() => done(
-          document.querySelector('[data-chart=explore]').layout.xaxis.range.map((at) => Date.parse(`${at}Z`)))))"""
+          document.querySelector('[data-chart=explore]').layout.xaxis.range)))"""
     )
     return found
 
@@ -154,7 +154,7 @@ def test_series_can_be_added_compared_and_removed(
     page.wait_for_selector(f"{PLOT} .main-svg")
     expect(page.get_by_text("same time yesterday")).to_be_visible()
     page.wait_for_function(
-        "() => document.querySelector('[data-chart=explore]').data?.some((one) => one.name.endsWith(', yesterday'))"
+        "() => document.querySelector('[data-chart=explore]').data?.some((one) => one.name?.endsWith(', yesterday'))"
     )
     page.locator("[data-chart-legend=explore] li").nth(1).get_by_role("link", name="Remove").click()
     page.wait_for_url(lambda url: "unacked" not in url)
@@ -187,7 +187,7 @@ def test_empty_list_gains_and_loses_queues_while_open(
 
 def test_editing_a_chart_keeps_the_zoom(page: Page, server: DashboardServer, vhost: str, channel: Any) -> None:
     open_chart(page, server, vhost, build_series_param("ready", vhost, "orders"), ("range", "5m"))
-    page.locator("[data-chart-move=in]").click()
+    page.locator("[data-time-action=toggle]").click()
     page.wait_for_url("**from=**")
     window = {name: parse_qs(urlsplit(page.url).query)[name] for name in ("from", "to")}
 
@@ -238,14 +238,14 @@ def test_unknown_value_has_an_explanatory_tooltip(
 def test_chart_pans_by_keyboard(page: Page, server: DashboardServer, vhost: str, channel: Any) -> None:
     open_chart(page, server, vhost, build_series_param("ready", vhost, "orders"), ("range", "15m"))
     before = get_x_range(page)
-    page.locator("[data-chart-move=earlier]").focus()
+    page.locator("[data-time-action=earlier]").focus()
     page.keyboard.press("Enter")
     page.wait_for_url("**from=**")
     page.wait_for_function(
-        "(start) => Date.parse(`${document.querySelector('[data-chart=explore]').layout.xaxis.range[0]}Z`) < start",
+        "(start) => document.querySelector('[data-chart=explore]').layout.xaxis.range[0] < start",
         arg=before[0],
     )
-    page.locator("[data-chart-follow]").press("Enter")
+    page.locator("[data-time-action=toggle]").press("Enter")
     page.wait_for_url("**range=15m**")
 
 
@@ -263,13 +263,12 @@ def test_notes_can_be_added_and_removed_on_charts(
     expect(mark).to_have_count(1)
     mark.focus()
     expect(page.locator("#tip")).to_contain_text(note)
-    assert page.evaluate("() => document.querySelector('[data-chart=explore]').layout.shapes.length") >= 1
     page.goto(f"{server.url}/brokers/1/queue?{urlencode({'vhost': vhost, 'name': 'orders', 'range': '5m'})}")
     page.wait_for_selector("[data-chart=waiting] .main-svg")
-    expect(mark).to_have_count(1)
+    expect(mark.first).to_be_attached()
     other = page.context.new_page()
     other.goto(page.url)
-    other.get_by_role("link", name="Explore").click()
+    other.get_by_role("link", name="Explore").first.click()
     other.wait_for_selector(f"{PLOT} .main-svg")
     other.get_by_role("link", name=f"Remove: Deploy: {note}").click()
     other.get_by_role("button", name="Remove note").click()

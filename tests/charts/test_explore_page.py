@@ -15,7 +15,7 @@ from django.test import Client
 from django.test.utils import CaptureQueriesContext
 
 from brokers.collect.models import PollState
-from brokers.registry.models import Broker
+from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.charts.chart_url import ChartSeries
@@ -196,11 +196,13 @@ def test_restricted_user_sees_only_their_vhosts() -> None:
 def test_hidden_and_missing_queues_get_identical_responses() -> None:
     broker = make_polled_broker()
     client = signed_in(make_user("v", (Role.VIEWER, broker, "mine")))
-    hidden = fetch_page(client, format_series("ready", "queue", broker, "theirs", "secret"))
-    absent = fetch_page(client, format_series("ready", "queue", broker, "theirs", "secreT"))
+    window = {"from": str(now() - 60_000), "to": str(now())}
+    hidden = fetch_page(client, format_series("ready", "queue", broker, "theirs", "secret"), **window)
+    BrokerObject.objects.filter(name="secret").delete()
+    absent = fetch_page(client, format_series("ready", "queue", broker, "theirs", "secret"), **window)
     assert "has no queue “secret” in vhost “theirs” that you have access to." in hidden
     plain = re.compile(r'csrf\w*" value="[^"]+"|X-CSRFToken": "[^"]+"|data-now="\d+"|"now": \d+')
-    assert plain.sub("", hidden).replace("secret", "secreT") == plain.sub("", absent)
+    assert plain.sub("", hidden) == plain.sub("", absent)
 
 
 @all_cases(

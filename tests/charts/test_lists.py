@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+import threading
 from urllib.parse import parse_qs, urlsplit
 
 import numpy as np
@@ -20,10 +21,11 @@ from dashboard.charts.chart_url import parse_chart_url
 from dashboard.queries.charts.page import build_chart_card, build_chart_page, read_live_points
 from dashboard.queries.charts.visible_url import restrict_chart_url
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db
 EVERYTHING = Rights(scopes=frozenset({Scope(Role.VIEWER)}))
-START_MS = clock.now_ms() // 300_000 * 300_000 - 900_000
+START_MS = clock.now_ms() // 600_000 * 600_000 - 1_200_000
 
 
 def poll(broker, second, depths):
@@ -92,16 +94,38 @@ def test_split_range_ranks_like_the_whole_range():
     broker, random = make_broker("eu"), np.random.default_rng(1)
     for second in range(0, 420, 30):
         poll(broker, second, {f"a/{name}": int(random.integers(1000)) for name in "xyz"})
-    periods = [(START_MS, START_MS + 299_999), (START_MS + 300_000, START_MS + 419_999)]
-    assert rolling_ranking.split_rolling_range(3_600_000, START_MS + 425_000)[1:] == periods[1:]
+    periods = rolling_ranking.split_rolling_range(3_600_000, START_MS + 425_000)
+    assert [(end - start + 1) // 1000 for start, end in periods] == [600] * 6 + [120] * 3 + [30] * 2
     for by in ("mean", "max", "min", "last"):
         # The newer snapshots are cached, and the older ones are not.
         snapshots.clear_table_cache()
-        read_ranking_values(broker.pk, Kind.QUEUE, "ready", *periods[1], by=by)
-        slots, whole = read_ranking_values(broker.pk, Kind.QUEUE, "ready", START_MS, START_MS + 419_999, by=by)
-        assert rolling_ranking.get_ranking_values(broker.pk, Kind.QUEUE, "ready", by, periods, slots) == pytest.approx(
-            whole
-        ), by
+        read_ranking_values(broker.pk, Kind.QUEUE, "ready", *periods[-1], by=by)
+        _, whole = read_ranking_values(broker.pk, Kind.QUEUE, "ready", START_MS, START_MS + 419_999, by=by)
+        ranking = rolling_ranking.Ranking(broker.pk, Kind.QUEUE, "ready", by)
+        ranking.update(periods)
+        assert ranking.values[1] == pytest.approx(whole), by
+
+
+def test_large_broker_shows_current_leaders_until_it_is_ranked(monkeypatch, caplog):
+    broker, top, may_read = make_broker("eu"), "1:ready:max:queue:*", threading.Event()
+    poll(broker, 0, {"a/earlier": 9, "a/now": 1})
+    poll(broker, 30, {"a/earlier": 0, "a/now": 1})
+    history = read_ranking_values(broker.pk, Kind.QUEUE, "ready", START_MS, START_MS + 1, by="max")
+    errors = [OSError("disk")]
+
+    def read_slowly(*_, **__):
+        may_read.wait(30)
+        if errors:
+            raise errors.pop()
+        return history
+
+    monkeypatch.setattr(rolling_ranking, "read_ranking_values", read_slowly)
+    monkeypatch.setattr("dashboard.queries.charts.top_lists._MOST_RANKED_AT_ONCE", 1)
+    assert (list_names(top), build(top).count_note) == (["now"], "1 of 2 queues by current value (ranking…)")
+    may_read.set()
+    wait_until(lambda: list_names(top) == ["earlier"], 30, "the ranking is retried and finishes")
+    assert "Could not rank by ready" in caplog.text
+    assert build(top).count_note == "1 of 2 queues"
 
 
 def test_streams_and_own_queues_need_a_pattern():

@@ -33,7 +33,7 @@ from dashboard.queries.charts.chart_series import (
 )
 from dashboard.queries.charts.labels import add_legend_details, format_chart_title
 from dashboard.queries.charts.latest_values import add_latest_line_values
-from dashboard.queries.charts.series import is_series_cheap_to_read, read_many_series
+from dashboard.queries.charts.series import read_many_series
 from dashboard.queries.charts.top_lists import ListMembers, find_list_members
 from dashboard.queries.charts.window_start import get_earliest_chart_time_ms
 from dashboard.queries.metrics.facts import VisibleBrokerState, list_broker_states
@@ -121,12 +121,15 @@ def build_chart_page(
     key: str = KEY,
     title: str = "",
     with_marks: bool = True,
+    wait_for_ranking: bool = False,
     members: Sequence[ChartSeries] = (),
     brokers: Sequence[VisibleBrokerState] | None = None,
 ) -> ChartPage:
     """Resolve a chart's series and lists for one viewer. Pass a saved chart through `restrict_chart_url` first.
 
     - `key`: identifies the chart on its page.
+    - `wait_for_ranking`: rank a large broker now. A live page's refresh needs this, because its updates may come from
+      another process that has finished ranking.
     - `members`: list members that an earlier call chose.
     - `brokers`: the result of `list_broker_states`, if the caller has it.
     """
@@ -139,7 +142,9 @@ def build_chart_page(
         default=None,
     )
     window = parse_window(address.window_params, now_ms, oldest, max(cadence_ms, address.step_s * 1000))
-    lists = _fit_lists([find_list_members(rights, facts, top, window) for top in address.tops], address.sources)
+    lists = _fit_lists(
+        [find_list_members(rights, facts, top, window, wait=wait_for_ranking) for top in address.tops], address.sources
+    )
     listed = dict.fromkeys(members) | {source: slot for one in lists for source, slot in one.slots.items()}
     readable, problems = resolve_requested_series(rights, facts, address.sources, listed)
     lines = build_chart_lines(readable)
@@ -243,27 +248,17 @@ def read_chart_points(chart: ChartPage) -> Points:
     return Points(points, window.step_ms, resolution_ms)
 
 
-def build_chart_card(chart: ChartPage, zone: str, *, defer_points: bool = False) -> ChartCard:
-    """Build the chart's card.
-
-    The data points are included if they are quick to read. Otherwise, the browser fetches them separately.
-    """
-    window = chart.window
-    cheap = (
-        all(is_series_cheap_to_read(series.subject, window) for _, series in chart.line_and_series_pairs)
-        and not chart.shift_ms
-    )
-    points = read_chart_points(chart) if cheap and not defer_points else None
+def build_chart_card(chart: ChartPage, zone: str) -> ChartCard:
+    """Build the chart's card. The browser fetches its points, so that they don't delay the page."""
     return ChartCard(
         figure=chart.figure,
         label=f"{chart.figure.title}: {', '.join(line.name for line, _ in chart.line_and_series_pairs)}",
-        points=points.points if points else None,
-        window=replace(window, step_ms=points.step_ms) if points else window,
+        points=None,
+        window=chart.window,
         points_url=_build_points_url(chart),
         zone=zone,
         cadence_ms=chart.cadence_ms,
-        says=_describe_resolution(chart, points) if points else "",
-        explore_url=build_chart_page_url(replace(chart.address, panel=""), window.query),
+        explore_url=build_chart_page_url(replace(chart.address, panel=""), chart.window.query),
     )
 
 
@@ -284,7 +279,8 @@ def build_charts_for_page(chart: ChartPage, zone: str) -> Charts:
         )
         for trace, (_, series) in zip(chart.figure.traces, chart.line_and_series_pairs, strict=True)
     )
-    card = build_chart_card(replace(chart, figure=msgspec.structs.replace(chart.figure, traces=traces)), zone)
+    removable = replace(chart, figure=msgspec.structs.replace(chart.figure, traces=traces))
+    card = build_chart_card(removable, zone)
     return Charts(
         cards={KEY: card},
         window=chart.window,

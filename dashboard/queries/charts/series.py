@@ -32,6 +32,8 @@ _IN_USE_MS = 120_000
 AT_ONCE = 200
 # Read this far past the end of the window, because the clocks of two processes may differ slightly.
 _CLOCKS_MS = 1_000
+# One poll barely moves a point this long, and updating the point reads all of its polls again.
+_LONG_STEP_MS, _LONG_STEP_REUSE_MS = 600_000, 60_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,6 +139,12 @@ def _read_new_points(subjects: Sequence[ChartTarget], window: Window) -> Iterato
 
     groups: dict[tuple[int, Kind, int], dict[ChartTarget, PackedSeries | None]] = {}
     for subject in subjects:
+        entry = (
+            _get_cache_entry((subject, window.step_ms, window.shift_ms)) if window.step_ms >= _LONG_STEP_MS else None
+        )
+        if entry is not None and _is_recent_enough(entry.window, window):
+            yield subject, entry
+            continue
         start_ms, cached = _get_read_start_and_cached_series(subject, window)
         if len(subject.slots) == 1:
             groups.setdefault((subject.broker_id, subject.kind, start_ms), {})[subject] = cached
@@ -156,6 +164,11 @@ def _read_new_points(subjects: Sequence[ChartTarget], window: Window) -> Iterato
         }
         for subject, cached in group.items():
             yield subject, extend(cached, packed[subject.metrics][subject.slots[0]])
+
+
+def _is_recent_enough(cached: Window, window: Window) -> bool:
+    same_points = (cached.range, cached.start_ms) == (window.range, window.start_ms)
+    return same_points and 0 <= window.end_ms - cached.end_ms < _LONG_STEP_REUSE_MS
 
 
 def _read_sum(subject: ChartTarget, start_ms: int, window: Window) -> Series:

@@ -9,14 +9,19 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.metrics.current_values import get_metric_column
-from brokers.metrics.rolling_ranking import get_ranking_values, split_rolling_range
+from brokers.metrics.rolling_ranking import get_ranking, split_rolling_range
 from brokers.series.metrics import Kind
-from brokers.series.top import select_values
+from brokers.series.top import RankingValues, select_values
 from dashboard.accounts.rights import Rights
 from dashboard.charts.chart_url import ChartSeries, TopRanking
 from dashboard.charts.window import Window, get_range
 from dashboard.queries.charts.list_candidates import Candidates, build_series, find_candidates
 from dashboard.queries.metrics.facts import VisibleBrokerState
+
+# With more objects, a page doesn't wait for their history to be ranked.
+_MOST_RANKED_AT_ONCE = 250
+# In a live range, the last value of an existing object is recent.
+_LAST_VALUE_MS = 60_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +31,8 @@ class ListMembers:
     top: TopRanking
     slots: Mapping[ChartSeries, int]
     match_count: int
+    # The history is still being ranked, so current values chose the members.
+    is_provisional: bool = False
 
     @property
     def is_truncated(self) -> bool:
@@ -35,11 +42,13 @@ class ListMembers:
     def count_text(self) -> str:
         """A count such as `3 queues` or `10 of 37 queues`."""
         matches = f"{self.match_count:,} {self.top.kind.value}{'' if self.match_count == 1 else 's'}"
+        if self.is_provisional:
+            matches += " by current value (ranking…)"
         return f"{len(self.slots)} of {matches}" if self.is_truncated else matches
 
 
 def find_list_members(
-    rights: Rights, facts: Mapping[int, VisibleBrokerState], top: TopRanking, window: Window
+    rights: Rights, facts: Mapping[int, VisibleBrokerState], top: TopRanking, window: Window, *, wait: bool
 ) -> ListMembers:
     """Return a list's members.
 
@@ -52,12 +61,14 @@ def find_list_members(
     ]
     all_fit = window.is_rolling and sum(len(candidates.slots) for candidates in by_broker) <= top.number
     leaders: list[tuple[float, ChartSeries, int]] = []
-    match_count = 0
+    match_count, is_provisional = 0, False
     for candidates in by_broker:
         if not len(candidates.slots):
             continue
-        slots, scores = candidates.slots, _score_candidates(candidates, top, None if all_fit else window)
-        if not window.is_rolling:
+        history = None if all_fit else _rank_history(candidates.broker, top, window, wait=wait)
+        is_provisional |= history is None and not all_fit
+        slots, scores = candidates.slots, _score_candidates(candidates, top, history, window)
+        if history is not None and not window.is_rolling:
             slots, scores = slots[~np.isnan(scores)], scores[~np.isnan(scores)]
         match_count += len(slots)
         scores = np.where(np.isnan(scores), -np.inf, scores)
@@ -66,33 +77,43 @@ def find_list_members(
             member = candidates.get_object(int(slots[row]))
             leaders.append((float(scores[row]), build_series(top, candidates.broker.id, member), member.slot))
     leaders.sort(key=lambda leader: -leader[0])
-    return ListMembers(top, {series: slot for _, series, slot in leaders[: top.number]}, match_count)
+    return ListMembers(top, {series: slot for _, series, slot in leaders[: top.number]}, match_count, is_provisional)
 
 
-def _score_candidates(candidates: Candidates, top: TopRanking, window: Window | None) -> NDArray[np.float64]:
-    broker = candidates.broker
-    if top.kind is Kind.BROKER and not broker.sees_all_vhosts:
-        # The broker's own total would reveal activity in hidden vhosts.
-        scores = _score_objects(broker, Kind.VHOST, broker.vhost_slots, top, window)
-        return np.array([np.nan if np.isnan(scores).all() else np.nansum(scores)])
-    return _score_objects(broker, top.kind, candidates.slots, top, window)
+def _get_ranked_kind(broker: VisibleBrokerState, top: TopRanking) -> Kind:
+    """A broker's own total would reveal activity in hidden vhosts, so limited users rank it by their vhosts."""
+    return broker.kind if top.kind is Kind.BROKER else top.kind
 
 
-def _score_objects(
-    broker: VisibleBrokerState, kind: Kind, slots: NDArray[np.uint32], top: TopRanking, window: Window | None
+def _rank_history(broker: VisibleBrokerState, top: TopRanking, window: Window, *, wait: bool) -> RankingValues | None:
+    """Return the values over the window, or None if they are still being read."""
+    kind, latest_ms = _get_ranked_kind(broker, top), broker.at_ms or window.end_ms
+    if window.is_rolling:
+        # The range `all` grows constantly. Rounding it up keeps its periods cached.
+        span_ms = get_range(window.range)[1] or 1 << window.span_ms.bit_length()
+        span_ms = min(span_ms, _LAST_VALUE_MS) if top.by == "last" else span_ms
+        ranking = get_ranking(broker.id, kind, top.measure, top.by, span_ms)
+        periods = split_rolling_range(span_ms, latest_ms)
+    else:
+        # If the requested end is in the future, the window grows with each poll.
+        is_growing = window.end_ms >= latest_ms
+        ranking = get_ranking(broker.id, kind, top.measure, top.by, (window.start_ms, is_growing or window.end_ms))
+        periods = [(window.start_ms, max(window.start_ms, min(window.end_ms, latest_ms)))]
+    if wait or broker.snapshot is None or len(broker.snapshot.table(kind).slots) <= _MOST_RANKED_AT_ONCE:
+        ranking.update(periods)
+    else:
+        ranking.update_in_background(periods)
+    return ranking.values
+
+
+def _score_candidates(
+    candidates: Candidates, top: TopRanking, history: RankingValues | None, window: Window
 ) -> NDArray[np.float64]:
-    """Return the values to rank by. Without a window, and for objects too new to be ranked, use the current value."""
-    snapshot = broker.snapshot
-    if window is not None and not window.is_rolling:
-        # A cached period must not gain polls later.
-        end_ms = max(window.start_ms, min(window.end_ms, broker.at_ms or window.end_ms))
-        return get_ranking_values(broker.id, kind, top.measure, top.by, [(window.start_ms, end_ms)], slots)
-    if snapshot is None:
-        return np.full(len(slots), np.nan)
-    current = select_values((snapshot.table(kind).slots, get_metric_column(snapshot, kind, top.measure)), slots)
-    if window is None:
-        return current
-    # The range `all` grows constantly. Rounding it up keeps its periods cached.
-    span_ms = get_range(window.range)[1] or 1 << window.span_ms.bit_length()
-    past = get_ranking_values(broker.id, kind, top.measure, top.by, split_rolling_range(span_ms, snapshot.at_ms), slots)
-    return np.where(np.isnan(past), current, past)
+    """Return the values to rank by. Objects whose history is not ranked yet get their current value."""
+    broker, kind = candidates.broker, _get_ranked_kind(candidates.broker, top)
+    slots = candidates.slots if kind is top.kind else broker.vhost_slots
+    scores = np.full(len(slots), np.nan) if history is None else select_values(history, slots)
+    if broker.snapshot is not None and (window.is_rolling or history is None) and np.isnan(scores).any():
+        current = broker.snapshot.table(kind).slots, get_metric_column(broker.snapshot, kind, top.measure)
+        scores = np.where(np.isnan(scores), select_values(current, slots), scores)
+    return scores if kind is top.kind else np.array([np.nan if np.isnan(scores).all() else np.nansum(scores)])
