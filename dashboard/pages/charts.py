@@ -173,7 +173,8 @@ def _build_period_comparison_links(address: ChartUrl) -> list[dict[str, object]]
 
 
 def _search_objects(request: HttpRequest, address: ChartUrl, brokers: list[VisibleBrokerState]) -> PickerResult:
-    metric, text = request.GET.get("measure", ""), request.GET.get("q", "")
+    charted = [top.measure for top in address.tops] + [source.measure for source in address.sources]
+    metric, text = request.GET.get("measure", charted[-1] if charted else ""), request.GET.get("q", "")
     return search_objects_to_add_to_chart(get_request_rights(request), brokers, address, metric, text)
 
 

@@ -20,7 +20,7 @@ from dashboard.charts.chart_axes import KEY, ChartLine, build_chart_definition, 
 from dashboard.charts.chart_metrics import NEVER
 from dashboard.charts.chart_url import COMPARES, MOST_SERIES, ChartSeries, ChartUrl
 from dashboard.charts.figures import ChartDefinition
-from dashboard.charts.grid import align_to_grid, build_time_grid, get_length_without_trailing_nans
+from dashboard.charts.grid import align_to_grid, build_time_grid, get_length_without_trailing_nans, select_polled_times
 from dashboard.charts.points import describe_resolution, get_min_max_band
 from dashboard.charts.series_csv import Column
 from dashboard.charts.window import MAX_POINTS, Window, parse_window, shift_window
@@ -142,8 +142,10 @@ def build_chart_page(
         default=None,
     )
     window = parse_window(address.window_params, now_ms, oldest, max(cadence_ms, address.step_s * 1000))
+    room = (MOST_SERIES - len(address.sources)) // max(1, len(address.tops))
     lists = _fit_lists(
-        [find_list_members(rights, facts, top, window, wait=wait_for_ranking) for top in address.tops], address.sources
+        [find_list_members(rights, facts, top, window, room=room, wait=wait_for_ranking) for top in address.tops],
+        address.sources,
     )
     listed = dict.fromkeys(members) | {source: slot for one in lists for source, slot in one.slots.items()}
     readable, problems = resolve_requested_series(rights, facts, address.sources, listed)
@@ -229,6 +231,8 @@ def read_chart_points(chart: ChartPage) -> Points:
         window = replace(window, step_ms=resolution_ms).rounded_window
         read = read_many_series(subjects, window)
     at_ms = build_time_grid(window.start_ms, window.end_ms, window.step_ms)
+    if not chart.shift_ms:
+        at_ms = select_polled_times(at_ms, [series.times_ms for series in read], window.step_ms)
     columns: dict[str, NDArray[np.float64]] = {}
     lines: list[NDArray[np.float64]] = []
     for (line, readable), series in zip(drawn, read, strict=True):

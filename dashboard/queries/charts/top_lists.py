@@ -48,9 +48,9 @@ class ListMembers:
 
 
 def find_list_members(
-    rights: Rights, facts: Mapping[int, VisibleBrokerState], top: TopRanking, window: Window, *, wait: bool
+    rights: Rights, facts: Mapping[int, VisibleBrokerState], top: TopRanking, window: Window, *, room: int, wait: bool
 ) -> ListMembers:
-    """Return a list's members.
+    """Return a list's members. The chart shows at least `room` of them, so that many need no ranking.
 
     In a rolling window, these are objects that exist now. In a fixed window, they are objects that have data in it.
     """
@@ -59,7 +59,7 @@ def find_list_members(
         for broker in facts.values()
         if top.broker_id in {None, broker.id}
     ]
-    all_fit = window.is_rolling and sum(len(candidates.slots) for candidates in by_broker) <= top.number
+    all_fit = window.is_rolling and sum(len(candidates.slots) for candidates in by_broker) <= min(top.number, room)
     leaders: list[tuple[float, ChartSeries, int]] = []
     match_count, is_provisional = 0, False
     for candidates in by_broker:
