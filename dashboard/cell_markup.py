@@ -71,9 +71,10 @@ def escape(text: str) -> str:
 
 def render_cell(key: str, cell: Cell | None) -> str:
     """Render a live-updating value as an HTML element. If `cell` is None, render "No data"."""
-    if key.endswith(".spark") or (cell is not None and cell.spark is not None):
+    if cell is None and not key.endswith(".spark"):
+        return f'{_MISSING_BEFORE} data-live="{escape(key)}"{_MISSING_AFTER}'
+    if cell is None or cell.spark is not None or key.endswith(".spark"):
         return _render_sparkline(key, cell or Cell())
-    cell = cell or MISSING
     # An age depends on the clock and the time zone. Most other cells of a table repeat, such as zeros.
     before, after = _render_cell_prefix_and_suffix(cell) if cell.since_ms is not None else _cached_around_key(cell)
     return f'{before} data-live="{escape(key)}"{after}'
@@ -119,6 +120,7 @@ def _render_cell_prefix_and_suffix(cell: Cell) -> tuple[str, str]:
 
 
 _cached_around_key = lru_cache(maxsize=4_096)(_render_cell_prefix_and_suffix)
+_MISSING_BEFORE, _MISSING_AFTER = _render_cell_prefix_and_suffix(MISSING)
 
 
 def _get_icon_and_color(cell: Cell) -> tuple[str, str]:

@@ -28,7 +28,7 @@ class SparklinePaths(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     line2: str = ""
 
 
-class Cell(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
+class Cell(msgspec.Struct, frozen=True, omit_defaults=True, gc=False, cache_hash=True):
     """A value on a page that is updated live over the WebSocket. Empty fields are omitted from JSON."""
 
     # The formatted text. It includes the unit unless the column header shows it.

@@ -9,6 +9,7 @@ from __future__ import annotations
 import datetime as dt
 import math
 import unicodedata
+from functools import lru_cache
 
 from django.utils import timezone
 
@@ -195,7 +196,12 @@ def format_full_time(at_ms: int | None, zone: dt.tzinfo | None = None) -> str:
     """Format a complete timestamp for a tooltip: `2026-11-23 03:08:44 +01:00`."""
     if not at_ms:
         return UNKNOWN
-    at = dt.datetime.fromtimestamp(at_ms / 1000, zone or timezone.get_current_timezone())
+    return _format_full_time(at_ms, zone or timezone.get_current_timezone())
+
+
+@lru_cache(maxsize=256)
+def _format_full_time(at_ms: int, zone: dt.tzinfo) -> str:
+    at = dt.datetime.fromtimestamp(at_ms / 1000, zone)
     return f"{at:%Y-%m-%d %H:%M:%S} {at.isoformat()[-6:]}"
 
 

@@ -34,7 +34,12 @@ def get_min_max_band(series: Series, metric: str) -> list[tuple[str, NDArray[np.
     Return an empty list if the minimum equals the maximum at every point.
     """
     low, high = series.low.get(metric), series.high.get(metric)
-    if low is None or high is None or bool(np.all((low == high) | ~np.isfinite(low) | ~np.isfinite(high))):
+    if (
+        low is None
+        or high is None
+        or low is high
+        or bool(np.all((low == high) | ~np.isfinite(low) | ~np.isfinite(high)))
+    ):
         return []
     return [("low", low), ("high", high)]
 

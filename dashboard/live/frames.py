@@ -51,7 +51,9 @@ def build_incremental_frame(sub: str, seq: int, before: View, after: View, now_m
     if before is after:
         return None
     frame: Frame = {}
-    cells = {key: cell for key, cell in after.cells.items() if before.cells.get(key) != cell}
+    cells = {
+        key: cell for key, cell in after.cells.items() if (old := before.cells.get(key)) is not cell and old != cell
+    }
     if cells:
         frame["cells"] = cells
     gone = [key for key in before.cells if key not in after.cells]

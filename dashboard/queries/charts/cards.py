@@ -15,6 +15,7 @@ from dashboard.charts.chart_url import ChartSeries, ChartUrl
 from dashboard.charts.figures import ChartDefinition
 from dashboard.charts.points import build_points_by_chart, describe_resolution
 from dashboard.charts.window import Window, parse_window
+from dashboard.queries.batch import run_query_once_per_batch
 from dashboard.queries.charts.latest_values import add_latest_values
 from dashboard.queries.charts.series import ChartTarget, is_series_cheap_to_read, read_series_with_rounded_timestamps
 from dashboard.queries.charts.usual import UsualRangeLegend, add_usual_range_bands, build_usual_range_legend
@@ -177,7 +178,10 @@ def read_chart_points_for_live_update(
     """Return the chart points for a live update. The result is empty if the chart shows a fixed time window."""
     if not params.get("range"):
         return {}
-    window = parse_window({"range": params["range"]}, now_ms, get_earliest_chart_time_ms(subject.broker_id))
+    window = run_query_once_per_batch(
+        ("window", subject.broker_id, params["range"], now_ms),
+        lambda: parse_window({"range": params["range"]}, now_ms, get_earliest_chart_time_ms(subject.broker_id)),
+    )
     points = build_points_by_chart(read_series_with_rounded_timestamps(subject, window), figures)
     return add_latest_values(add_usual_range_bands(points, subject, figures, window), subject, figures, window)
 

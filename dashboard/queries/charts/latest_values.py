@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
-from dataclasses import replace
 from functools import cache, partial
 
 import numpy as np
@@ -24,12 +23,12 @@ def add_latest_values(
     points: Mapping[str, ChartPoints], subject: ChartTarget, figures: tuple[ChartDefinition, ...], window: Window
 ) -> dict[str, ChartPoints]:
     """Add the latest values to charts whose lines are the metrics of one subject."""
-    return {
-        figure.key: add_latest_line_values(
-            points[figure.key], {name: replace(subject, metrics=(name,)) for name in figure.metrics}, window
-        )
-        for figure in figures
-    }
+    result = {figure.key: points[figure.key] for figure in figures}
+    if not window.is_rolling:
+        return result
+    snapshot = _get_current_snapshot(subject.broker_id, window.end_ms)
+    latest = dict(zip(subject.metrics, _read_latest_values(snapshot, subject), strict=True))
+    return {key: _add_columns(chart, latest) for key, chart in result.items()}
 
 
 def add_latest_line_values(
@@ -41,15 +40,22 @@ def add_latest_line_values(
     """
     if not window.is_rolling or not len(points.times_ms):
         return points
-    padding = np.full(len(points.times_ms) - 1, np.nan)
     get_snapshot = cache(partial(_get_current_snapshot, now_ms=window.end_ms))
     latest = {}
     for key, line in lines.items():
         targets = line if isinstance(line, tuple) else (line,)
         if targets and key in points.columns:
-            total = sum(_read_latest_value(get_snapshot(target.broker_id), target) for target in targets)
-            latest[f"{key}:latest"] = np.append(padding, total)
-    return ChartPoints(points.times_ms, points.columns | latest)
+            latest[key] = sum(_read_latest_values(get_snapshot(target.broker_id), target)[0] for target in targets)
+    return _add_columns(points, latest)
+
+
+def _add_columns(points: ChartPoints, latest: Mapping[str, float]) -> ChartPoints:
+    if not len(points.times_ms):
+        return points
+    own = {f"{key}:latest": latest[key] for key in points.columns if key in latest}
+    columns = np.full((len(own), len(points.times_ms)), np.nan)
+    columns[:, -1] = list(own.values())
+    return ChartPoints(points.times_ms, points.columns | dict(zip(own, columns, strict=True)))
 
 
 def _get_current_snapshot(broker_id: int, now_ms: int) -> LatestSnapshot | None:
@@ -62,15 +68,22 @@ def _get_current_snapshot(broker_id: int, now_ms: int) -> LatestSnapshot | None:
     return run_query_once_per_batch(("current snapshot", broker_id), read)
 
 
-def _read_latest_value(snapshot: LatestSnapshot | None, target: ChartTarget) -> float:
-    metric = get_metric_definition(target.kind, target.metrics[0])
-    if snapshot is None or metric is None:
+def _read_latest_values(snapshot: LatestSnapshot | None, target: ChartTarget) -> list[float]:
+    """Return the value of each of the target's metrics."""
+    found = map(snapshot.table(target.kind).find_row, target.slots) if snapshot else ()
+    rows = [row for row in found if row is not None]
+    if snapshot is None or not rows:
+        return [math.nan] * len(target.metrics)
+    if len(rows) == 1:
+        return [get_metric_column(snapshot, target.kind, name).item(rows[0]) for name in target.metrics]
+    return [_aggregate_rows(snapshot, target, name, rows) for name in target.metrics]
+
+
+def _aggregate_rows(snapshot: LatestSnapshot, target: ChartTarget, metric_name: str, rows: list[int]) -> float:
+    metric, table = get_metric_definition(target.kind, metric_name), snapshot.table(target.kind)
+    if metric is None:
         return math.nan
-    table = snapshot.table(target.kind)
-    rows = [row for slot in target.slots if (row := table.find_row(slot)) is not None]
-    if not rows:
-        return math.nan
-    if len(rows) > 1 and metric.form is Form.DERIVED and metric.compute:
+    if metric.form is Form.DERIVED and metric.compute:
         # The ratio of several objects is the ratio of their totals.
         inputs = {name: table.get_metric_values(name) for name in metric.needs}
         if metric.span_s:

@@ -41,7 +41,7 @@ def add_usual_range_bands(
     result = dict(points)
     for figure in figures:
         usual = _get_usual_range(subject, figure, window)
-        if usual is not None and usual.weeks.any() and figure.key in points:
+        if usual is not None and np.count_nonzero(usual.weeks) and figure.key in points:
             times = points[figure.key].times_ms
             low, high = usual.get_bounds_at(times)
             band = {f"{figure.usual}:usual-low": low[0], f"{figure.usual}:usual-high": high[0]}
@@ -77,7 +77,9 @@ def build_usual_range_captions(subject: ChartTarget, now_ms: int) -> dict[str, s
     ranges = get_usual_ranges_for_one_object(
         subject.broker_id, subject.kind, subject.slots[0], subject.metrics, now_ms, now_ms
     )
-    bounds = {name: usual.get_bounds_at(np.array([now_ms])) for name, usual in ranges.items()}
+    bounds = {
+        name: usual.get_bounds_at(np.array([now_ms])) for name, usual in ranges.items() if np.count_nonzero(usual.weeks)
+    }
     return {
         name: format_usual_range(name, low.item(), high.item())
         for name, (low, high) in bounds.items()

@@ -58,16 +58,22 @@ def read_current_metrics(queue: VisibleQueue, metrics: tuple[str, ...]) -> Curre
     usual = CLOSED if queue.closed else explain_missing_data(facts)
     reasons = facts.unknown if facts.has_fresh_data else {}
     of_queue = _explain_unknown_metrics(queue, now)
-    why = {
-        name: of_queue[name] or explain_why_metric_is_unknown(Kind.QUEUE, name, reasons) or usual for name in metrics
-    }
-    return CurrentMetrics(now, why, read, of_queue["ready"])
+    of_broker = run_query_once_per_batch(
+        ("unknown metrics", facts.id, metrics),
+        lambda: {name: explain_why_metric_is_unknown(Kind.QUEUE, name, reasons) for name in metrics},
+    )
+    why = {name: of_queue.get(name) or of_broker[name] or usual for name in metrics}
+    return CurrentMetrics(now, why, read, of_queue.get("ready", ""))
 
 
 def _explain_unknown_metrics(queue: VisibleQueue, now: Mapping[str, float]) -> dict[str, str]:
-    """Map each metric name to the explanation that is shown if the metric's value is unknown."""
+    """Explain each unknown metric, if the cause is specific to the queue."""
     facts = queue.facts
     if queue.closed or not facts.has_fresh_data or facts.snapshot is None or not facts.snapshot.complete:
-        return dict.fromkeys(now, "")
+        return {}
     release = parse_major_minor_version(facts.version)
-    return {name: explain_why_queue_metric_is_unknown(queue.detail, name, now.__getitem__, release) for name in now}
+    return {
+        name: explain_why_queue_metric_is_unknown(queue.detail, name, now.__getitem__, release)
+        for name, value in now.items()
+        if math.isnan(value)
+    }

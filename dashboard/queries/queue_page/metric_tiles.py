@@ -12,6 +12,7 @@ from brokers.clock import HOUR_MS
 from brokers.series.read import Series
 from dashboard import formats
 from dashboard.cells import Cell, Cells
+from dashboard.charts.sparkline import render_sparklines, resample_to_minutes
 from dashboard.queries.metrics import cell_builders
 from dashboard.queries.metrics.metric_cells import build_drain_time_cell, build_growth_cell, build_lag_cell
 from dashboard.queries.queue_page.current_metrics import CurrentMetrics
@@ -20,10 +21,19 @@ from dashboard.queries.wording import describe_redelivery_percentage, format_qua
 # The metrics shown in tiles, keyed by the suffix of their cell key.
 STOCKS = {"ready": "ready", "unacked": "unacked", "consumers": "consumers"}
 FLOWS = {"publish": "publish_rate", "deliver": "deliver_rate", "ack": "ack_rate", "redeliver": "redeliver_rate"}
-STRIP_METRICS = (*STOCKS.values(), *FLOWS.values(), "time_lag")
-DERIVED = ("lag_source", "drain_time", "drain_time_recent", "growth", "prefetch_used")
+# Each sparkline's metric, the lowest top of its y-axis, and whether it is filled.
+_SPARKLINES = {
+    "ready": ("ready", 50, True),
+    "unacked": ("unacked", 50, False),
+    "publish": ("publish_rate", 0, False),
+    "ack": ("ack_rate", 0, False),
+    "consumers": ("consumers", 4, False),
+    "lag": ("time_lag", 5, True),
+}
+STRIP_METRICS = tuple(metric for metric, *_ in _SPARKLINES.values())
+DERIVED = ("time_lag", "lag_source", "drain_time", "drain_time_recent", "growth", "prefetch_used")
 SIZES = ("message_bytes", "memory", "capacity", "prefetch", "stream_lag")
-METRICS = (*STRIP_METRICS, *DERIVED, *SIZES, "held_back", "uncounted", "consumer_state")
+METRICS = (*STOCKS.values(), *FLOWS.values(), *DERIVED, *SIZES, "held_back", "uncounted", "consumer_state")
 STRIP_MS, STRIP_STEP_MS = HOUR_MS, 60_000
 
 
@@ -38,27 +48,27 @@ def build_metric_tile_values(
     return {**stocks_and_flows, **_build_derived_metric_values(key, figures, past=past, stream=stream)}
 
 
+def _build_sparklines(key: str, hour: Series) -> Cells:
+    metrics, floors, areas = zip(*_SPARKLINES.values(), strict=True)
+    values = resample_to_minutes(hour.times_ms, np.array([hour.values[metric] for metric in metrics]))
+    paths = render_sparklines(values, floors, areas)
+    return {f"{key}.{word}.spark": Cell(spark=spark) for word, spark in zip(_SPARKLINES, paths, strict=True)}
+
+
 def _build_count_and_rate_values(
     key: str, figures: CurrentMetrics, hour: Series, *, at: str, stream: bool, zone: dt.tzinfo
 ) -> Cells:
     now, why = figures.now, figures.why
-    cells: Cells = {}
+    cells = _build_sparklines(key, hour)
     for word, metric in STOCKS.items():
         cells[f"{key}.{word}"] = figures.add_measurement_time_to_tooltip(
             metric, cell_builders.build_count_cell(now[metric], why[metric])
-        )
-        cells[f"{key}.{word}.spark"] = cell_builders.build_sparkline_cell(
-            hour.values[metric], hour.times_ms, floor=50 if word != "consumers" else 4, area=word == "ready"
         )
     for word, metric in FLOWS.items():
         cells[f"{key}.{word}"] = figures.add_measurement_time_to_tooltip(
             metric, cell_builders.build_rate_cell(math.nan if at else now[metric], why[metric])
         )
-        cells[f"{key}.{word}.spark"] = cell_builders.build_sparkline_cell(
-            hour.values[metric], hour.times_ms, area=False
-        )
     acknowledged = "" if at else describe_inflow_versus_outflow(now["publish_rate"], now["ack_rate"])
-    cells[f"{key}.lag.spark"] = cell_builders.build_sparkline_cell(hour.values["time_lag"], hour.times_ms, floor=5)
     delivered = now["deliver_rate"]
     details = {
         "ready": at
@@ -69,8 +79,8 @@ def _build_count_and_rate_values(
         ),
         "unacked": at or _describe_consumers(now),
         "consumers": at
-        or ("" if np.isnan(now["capacity"]) else f"Consumer capacity {formats.format_percent(now['capacity'])}"),
-        "publish": "" if at or np.isnan(delivered) else f"{formats.format_per_second(delivered)} delivered",
+        or ("" if math.isnan(now["capacity"]) else f"Consumer capacity {formats.format_percent(now['capacity'])}"),
+        "publish": "" if at or math.isnan(delivered) else f"{formats.format_per_second(delivered)} delivered",
         "deliver": "",
         "ack": "" if stream else acknowledged,
         "redeliver": "" if at else describe_redelivery_percentage(now["deliver_rate"], now["redeliver_rate"]),
@@ -124,7 +134,7 @@ _SHORT_SOURCES = {
 
 
 def _describe_how_lag_was_measured(source: float) -> str:
-    return "" if np.isnan(source) else _SHORT_SOURCES.get(int(source), "")
+    return "" if math.isnan(source) else _SHORT_SOURCES.get(int(source), "")
 
 
 def _describe_backlog_trend(now: Mapping[str, float]) -> str:
@@ -134,18 +144,20 @@ def _describe_backlog_trend(now: Mapping[str, float]) -> str:
 
 
 def _describe_consumers(now: Mapping[str, float]) -> str:
-    if np.isnan(now["consumers"]):
+    if math.isnan(now["consumers"]):
         return ""
-    prefetch = "" if np.isnan(now["prefetch_used"]) else f", {formats.format_percent(now['prefetch_used'])} of prefetch"
+    prefetch = (
+        "" if math.isnan(now["prefetch_used"]) else f", {formats.format_percent(now['prefetch_used'])} of prefetch"
+    )
     return f"{format_quantity(now['consumers'], 'consumer')}{prefetch}" if now["consumers"] else "No consumers"
 
 
 def _describe_time_until_empty(seconds: float) -> str:
-    return "" if np.isnan(seconds) else f"10-minute trend: {formats.format_drain_time(seconds)}"
+    return "" if math.isnan(seconds) else f"10-minute trend: {formats.format_drain_time(seconds)}"
 
 
 def _describe_prefetch_usage(now: Mapping[str, float]) -> str:
-    if np.isnan(now["prefetch"]) or np.isnan(now["unacked"]):
+    if math.isnan(now["prefetch"]) or math.isnan(now["unacked"]):
         return ""
     return f"{formats.format_count(now['unacked'])} of {formats.format_count(now['prefetch'])} unacked"
 
@@ -157,7 +169,7 @@ def _explain_why_prefetch_is_unknown(now: Mapping[str, float]) -> str:
 
 
 def _format_memory_caption(number: float) -> str:
-    return "" if np.isnan(number) else f"({formats.format_size(number)} of memory used)"
+    return "" if math.isnan(number) else f"({formats.format_size(number)} of memory used)"
 
 
 def describe_peak_of_ready_messages(hour: Series, now: float, zone: dt.tzinfo) -> str:
@@ -169,8 +181,8 @@ def describe_peak_of_ready_messages(hour: Series, now: float, zone: dt.tzinfo) -
     ready = hour.high.get("ready", hour.values["ready"])
     if not len(ready) or np.isnan(ready).all():
         return ""
-    highest = int(np.nanargmax(ready))
-    if max(ready[highest], 0 if np.isnan(now) else now) == 0:
+    highest = int(np.fmax(ready, -np.inf).argmax())
+    if max(ready[highest], 0 if math.isnan(now) else now) == 0:
         return "Empty for the last hour" if len(ready) > 50 and now == 0 else ""
     if now >= ready[highest]:
         return "Highest in the last hour"

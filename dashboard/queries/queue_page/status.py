@@ -120,9 +120,11 @@ def build_queue_status(rights: Rights, queue: VisibleQueue, standing: QueueState
 
 def _collect_badge_inputs(queue: VisibleQueue, stuck_now: int) -> BadgeInputs:
     analysis = analyze_snapshot(queue.facts.snapshot) if queue.facts.snapshot else None
-    [attended] = classify_consumer_presence(
-        lambda name: np.array([queue.get_metric(name)]), np.array([queue.detail.type == "stream"])
-    )
+    attended = ConsumerPresence.SUBSCRIBED
+    if queue.get_metric("consumers") == 0:
+        [attended] = classify_consumer_presence(
+            lambda name: np.array([queue.get_metric(name)]), np.array([queue.detail.type == "stream"])
+        )
     name = None if can_share_results_with_many_pages() else queue.name
     alerts = run_query_once_per_batch(
         ("alert weights", queue.facts.id, name), lambda: load_worst_alert_severities([queue.facts.id], name)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections import defaultdict
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -150,15 +151,20 @@ def find_queue(rights: Rights, broker_id: int, vhost: str, name: str, now_ms: in
 def _find_stored_queue(broker_id: int, snapshot: LatestSnapshot | None, vhost: str, name: str) -> KnownObject | None:
     if snapshot is not None and can_share_results_with_many_pages():
         queues = snapshot.table(Kind.QUEUE).objects
-        by_name = run_query_once_per_batch(
-            ("queues by name", broker_id), lambda: {(queue.vhost, queue.name): queue for queue in queues}
-        )
-        if known := by_name.get((vhost, name)):
+        by_name = run_query_once_per_batch(("queues by name", broker_id), lambda: _index_by_vhost_and_name(queues))
+        if known := by_name.get(vhost, {}).get(name):
             return known
     row = BrokerObject.objects.filter(broker_id=broker_id, kind=Kind.QUEUE.value, vhost=vhost, name=name).first()
     if row is None:
         return None
     return KnownObject(row.slot, vhost, name, bytes(row.detail), row.first_seen_ms, row.gone_ms)
+
+
+def _index_by_vhost_and_name(queues: list[KnownObject]) -> dict[str, dict[str, KnownObject]]:
+    index: dict[str, dict[str, KnownObject]] = defaultdict(dict)
+    for queue in queues:
+        index[queue.vhost][queue.name] = queue
+    return index
 
 
 def _was_purged_since_last_poll(facts: VisibleBrokerState, row: KnownObject, now_ms: int) -> bool:
