@@ -64,7 +64,8 @@ class ExitHistory:
 
 
 _histories: BrokerCache[tuple[LatestSnapshot, ExitHistory]] = BrokerCache()
-_outcomes: BrokerCache[tuple[LatestSnapshot, dict[int, Outcomes]]] = BrokerCache()
+# A snapshot, the outcomes computed for it, and the queues whose outcomes were requested.
+_outcomes: BrokerCache[tuple[LatestSnapshot, dict[int, Outcomes], set[int]]] = BrokerCache()
 _COUNTS = tuple(member.name for member in fields(ExitCounts) if member.name != "start")
 
 
@@ -84,7 +85,11 @@ def get_queue_outcomes(snapshot: LatestSnapshot | None, slot: int) -> Outcomes:
         return Outcomes()
     cached = _outcomes.get(snapshot.broker_id)
     if cached is None or cached[0] is not snapshot:
-        cached = _outcomes[snapshot.broker_id] = snapshot, {}
+        # Open pages request the same queues after every poll, and computing them together is many times faster.
+        table, requested = snapshot.table(Kind.QUEUE), {slot, *(cached[2] if cached else ())}
+        slots = [other for other in requested if table.find_row(other) is not None]
+        cached = _outcomes[snapshot.broker_id] = snapshot, compute_outcomes(load_exit_history(snapshot), slots), set()
+    cached[2].add(slot)
     if slot not in cached[1]:
         cached[1].update(compute_outcomes(load_exit_history(snapshot), [slot]))
     return cached[1][slot]

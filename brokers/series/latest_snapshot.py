@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 import threading
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -20,7 +21,12 @@ from brokers.clock import HOUR_MS
 from brokers.registry.slots import KnownObject, ObjectIndex
 from brokers.series.codec import CorruptSnapshotError, Snapshot, Table, decode_snapshot
 from brokers.series.compact import KEEP_MS
-from brokers.series.current import compute_current_rate, compute_total_messages, get_metric_values_for_objects
+from brokers.series.current import (
+    compute_current_rate,
+    compute_total_messages,
+    find_common_indexes,
+    get_metric_values_for_objects,
+)
 from brokers.series.metrics import RATES, SELDOM, STOCKS, Kind, list_stored_metric_names
 from brokers.series.models import Snapshot as StoredSnapshot
 from brokers.series.past_snapshots import read_snapshots_at
@@ -55,8 +61,10 @@ class LatestMetrics:
 
     def find_row(self, slot: int) -> int | None:
         """Return an object's row index, or None if the object is not in this snapshot."""
-        index = int(np.searchsorted(self.slots, slot))
-        return index if index < len(self.slots) and self.slots[index] == slot else None
+        # To search for a Python integer, NumPy would first convert the whole array.
+        slots = self.slots.data
+        index = bisect_left(slots, slot)
+        return index if index < len(slots) and slots[index] == slot else None
 
     def get_value(self, slot: int, name: str) -> float:
         """Return one object's value for a metric, or NaN if unknown."""
@@ -121,13 +129,15 @@ class LatestSnapshot:
         Points without data are NaN. For queues, only the metrics `ready` and `total` are available.
         """
         times = np.append(self.spark_times_ms, self.at_ms)
-        values = np.empty((len(slots), len(times)))
-        for column, snapshot in enumerate(self.spark_frames):
-            values[:, column] = get_metric_values_for_objects(snapshot.table(kind), slots, metric)
-        now = self.table(kind)
-        values[:, -1] = get_metric_values_for_objects(
-            Table(now.slots, {metric: now.get_metric_values(metric)}), slots, metric
-        )
+        values = np.full((len(slots), len(times)), np.nan)
+        now, searched = self.table(kind), None
+        tables = [snapshot.table(kind) for snapshot in self.spark_frames]
+        tables.append(Table(now.slots, {metric: now.get_metric_values(metric)}))
+        for column, table in zip(values.T, tables, strict=True):
+            if table.slots is not searched:
+                searched, (rows, targets) = table.slots, find_common_indexes(table.slots, slots)
+            if metric in table.columns:
+                column[targets] = table.columns[metric][rows]
         points_ms = self.at_ms - np.arange(SPARK_POINTS - 1, -1, -1) * SPARK_STEP_MS
         places = np.searchsorted(times, points_ms, side="right") - 1
         # A point can be up to a minute old. Anything older than that plus a few poll intervals is a gap.
@@ -290,10 +300,13 @@ def _load_sparklines_from_blocks(broker_id: int, start_ms: int, end_ms: int) -> 
             moments, read_snapshots_at(broker_id, kind, names, moments) if names else [], strict=False
         ):
             if snapshot is not None and len(snapshot.table(kind).slots) and moment - snapshot.at_ms < SPARK_STEP_MS:
-                by_time.setdefault(snapshot.at_ms, {})[kind] = Table(
-                    snapshot.table(kind).slots, _select_sparkline_columns(kind, snapshot.table(kind))
-                )
-    return [Snapshot(moment, by_time[moment]) for moment in sorted(by_time)]
+                by_time.setdefault(snapshot.at_ms, {})[kind] = snapshot.table(kind)
+    points: deque[Snapshot] = deque()
+    for moment in sorted(by_time):
+        points.append(
+            _copy_snapshot_with_selected_columns(Snapshot(moment, by_time[moment]), _select_sparkline_columns, points)
+        )
+    return list(points)
 
 
 def _compute_snapshot_retention_ms(cache: _Cache) -> float:
