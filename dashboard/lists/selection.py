@@ -34,7 +34,12 @@ def compute_sort_order(primary: Floats, ties: Sequence[NDArray[Any]], *, descend
     are tiebreakers. As in `numpy.lexsort`, the last one is compared first.
     """
     primary = -primary if descending else primary
-    return np.lexsort((*ties, primary, np.isnan(primary)))
+    return np.lexsort((*map(_narrow_codes, ties), primary))
+
+
+def _narrow_codes(key: NDArray[Any]) -> NDArray[Any]:
+    """Convert small integers to 16 bits, which NumPy sorts in linear time."""
+    return key.astype(np.int16) if key.dtype.kind == "i" and np.abs(key).max(initial=0) < 2**15 else key
 
 
 def compute_ranks(values: Sequence[Any]) -> Floats:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import threading
+import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
@@ -11,9 +13,30 @@ from django.db import close_old_connections
 
 T = TypeVar("T")
 
-# The GIL lets only one view compute at a time. The second thread runs while the first waits for the database.
+# The GIL lets only one view compute at a time. The second thread runs while the first waits for a slow source.
 THREADS = 2
 pool = ThreadPoolExecutor(max_workers=THREADS, thread_name_prefix="live")
+
+
+class Turns:
+    """Runs one function at a time, unless the running one has taken longer than `patience_s`.
+
+    NumPy and the database release the GIL many times per view. Switching to another view each time costs 15% more CPU.
+    """
+
+    def __init__(self, patience_s: float = 0.2) -> None:
+        self._patience_s = patience_s
+        self._lock = threading.Lock()
+        self._deadline = 0.0
+
+    def run(self, work: Callable[[], T]) -> T:
+        if not self._lock.acquire(timeout=max(0.001, self._deadline - time.perf_counter())):
+            return work()
+        try:
+            self._deadline = time.perf_counter() + self._patience_s
+            return work()
+        finally:
+            self._lock.release()
 
 
 async def run_in_thread(work: Callable[[], T]) -> T:

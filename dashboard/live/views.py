@@ -22,7 +22,7 @@ from dashboard.accounts.rights import Rights
 from dashboard.cells import View
 from dashboard.live.frames import FrameCache
 from dashboard.live.snapshot_watcher import get_snapshot_watcher
-from dashboard.live.threads import run_in_thread
+from dashboard.live.threads import Turns, run_in_thread
 from dashboard.live.topics import TOPICS
 from dashboard.queries.batch import Batch, CachedSlowQuery
 
@@ -47,6 +47,7 @@ class ViewCache:
         self._tasks: dict[_Key, tuple[int, asyncio.Task[View]]] = {}
         self._batch: Batch | None = None
         self._running = 0
+        self._turns = Turns()
         self._slow_reads: dict[tuple[Hashable, Hashable], CachedSlowQuery] = {}
         self._refresher: asyncio.Task[None] | None = None
 
@@ -70,7 +71,8 @@ class ViewCache:
                 # Views that are still waiting count too, so a process that has fallen behind saves work.
                 self._batch = Batch(now_ms, self._slow_reads, size=self._running)
             self._batch.add_page(audience)
-            work = run_in_thread(partial(compute_view, topic, params, rights, zone, self._batch))
+            compute = partial(compute_view, topic, params, rights, zone, self._batch)
+            work = run_in_thread(partial(self._turns.run, compute))
             task = asyncio.get_running_loop().create_task(work)
             self._running += 1
             task.add_done_callback(self._on_view_computed)

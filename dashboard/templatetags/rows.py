@@ -1,4 +1,4 @@
-"""The `row_name_cell` and `row_cells` tags, which render the cells of a table row.
+"""Tags that render the cells and controls of a list page.
 
 The HTML is built in Python for speed. A page can have 700 cells, and looping over them in a template would take a third
 of the render time.
@@ -6,6 +6,7 @@ of the render time.
 
 from __future__ import annotations
 
+from collections.abc import Hashable
 from functools import lru_cache
 from types import SimpleNamespace
 
@@ -21,6 +22,21 @@ from dashboard.templatetags.components import broker_label
 from dashboard.templatetags.names import cut
 
 register = template.Library()
+
+
+@register.simple_tag
+@lru_cache(maxsize=64)
+def include_cached(template_name: str, **context: Hashable) -> SafeString:
+    """Render a template that depends only on `context`, and not on the user, the time zone or the clock."""
+    return render_to_string(template_name, context)
+
+
+@register.simple_tag
+def row_checkbox_cell(row: Row, list_name: str) -> SafeString:
+    return SafeString(
+        f'<td class="tbl__x"><input type="checkbox" name="row" value="{escape(row.key)}" '
+        f'form="{escape(list_name)}-chosen" autocomplete="off" aria-label="Select {escape(row.display_name)}"></td>'
+    )
 
 
 @register.simple_tag

@@ -280,7 +280,10 @@ _OF_PACE = frozenset({"growth", "drain_time", "drain_time_recent", "redeliver_ra
 
 
 class QueueRows:
-    """The queues that a user can see on one or more brokers. Columns are computed lazily and cached."""
+    """The queues that a user can see on one or more brokers. Columns are computed lazily and cached.
+
+    Columns can be shared with the snapshot, so don't modify them.
+    """
 
     def __init__(self, parts: Iterable[BrokerQueues]) -> None:
         self.parts = tuple(parts)
@@ -364,7 +367,8 @@ class QueueRows:
 def _get_visible_metric_values(part: BrokerQueues, name: str) -> Floats:
     if not part.fresh and (name.endswith("_rate") or name in _OF_PACE):
         return np.full(len(part.visible), np.nan)
-    return part.get_metric_column(name)[part.visible]
+    column = part.get_metric_column(name)
+    return column if len(part.visible) == len(column) else column[part.visible]
 
 
 def _select_visible_text_values(part: BrokerQueues, name: str, column: TextColumn) -> Codes:
@@ -374,4 +378,6 @@ def _select_visible_text_values(part: BrokerQueues, name: str, column: TextColum
 
 
 def _concatenate_arrays(arrays: Sequence[NDArray[S]], dtype: type[S]) -> NDArray[S]:
+    if len(arrays) == 1:
+        return arrays[0]
     return np.concatenate(arrays) if arrays else np.empty(0, dtype=dtype)
