@@ -106,7 +106,9 @@ def group_unhealthy_queues(
     The queues in `held` are not reported for consumer problems, because Warren itself is reading them.
     """
     objects = snapshot.table(Kind.QUEUE).objects
-    broken = {row for row, queue in enumerate(objects) if get_queue_traits(queue).broken}
+    # Most queues have the same definition as many others.
+    down = {raw for raw, queue in {queue.detail: queue for queue in objects}.items() if get_queue_traits(queue).broken}
+    broken = {row for row, queue in enumerate(objects) if queue.detail in down} if down else set()
     troubles = [
         _build_queue_group(snapshot, vhost, rows, broken=True)
         for vhost, rows in group_rows_by_vhost(snapshot, sorted(broken)).items()

@@ -31,6 +31,8 @@ def compute_current_rate(
     - The rate is NaN if the counter was reset, or if a failed poll left its value unknown.
     """
     rate = np.full(len(slots), np.nan)
+    if not any(counter in snapshot.table(kind).columns for snapshot in recent):
+        return rate
     fell = np.zeros(len(slots), dtype=np.bool_)
     newest, newest_ms = now.copy(), np.where(np.isnan(now), np.nan, float(at_ms))
     later = now.copy()
@@ -38,8 +40,8 @@ def compute_current_rate(
     for snapshot in reversed(recent):
         if snapshot.at_ms >= at_ms:
             continue
-        then = get_metric_values_for_objects(snapshot.table(kind), slots, counter)
-        if np.isnan(then).all():
+        table = snapshot.table(kind)
+        if counter not in table.columns or np.isnan(then := get_metric_values_for_objects(table, slots, counter)).all():
             may_wait = may_wait and snapshot.complete
             continue
         with np.errstate(invalid="ignore"):
@@ -71,7 +73,7 @@ def get_metric_values_for_objects(table: Table, slots: NDArray[np.uint32], metri
     """Return a metric's values for the object IDs in `slots`. Missing objects get NaN."""
     if metric not in table.columns:
         return np.full(len(slots), np.nan)
-    if np.array_equal(table.slots, slots):
+    if table.slots is slots or np.array_equal(table.slots, slots):
         return table.columns[metric].astype(np.float64)
     return build_reorder_function(table.slots, slots)(table.columns[metric], np.nan)
 

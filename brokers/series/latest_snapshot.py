@@ -326,13 +326,13 @@ def _prune_recent_snapshots(cache: _Cache, at_ms: int, span_ms: float) -> None:
     while len(cache.recent) > 1 and cache.recent[0].at_ms < at_ms - span_ms:
         cache.recent.popleft()
     if span_ms > _RECENT_SPAN_MS:
-        seldom = [name.split(".", 1) for name in cache.every_ms]
+        seldom = [(Kind(kind), name) for kind, name in (key.split(".", 1) for key in cache.every_ms)]
         kept = [
             snapshot
             for snapshot in cache.recent
             if snapshot.at_ms >= at_ms - _RECENT_SPAN_MS
             or not snapshot.complete
-            or any(name in snapshot.table(Kind(kind)).columns for kind, name in seldom)
+            or any(name in snapshot.table(kind).columns for kind, name in seldom)
         ]
         if len(kept) < len(cache.recent):
             cache.recent = deque(kept)
@@ -408,8 +408,10 @@ _BROKER_OBJECT = KnownObject(0, "", "", b"{}", 0, None)
 def _build_latest_metrics(directory: ObjectIndex, kind: Kind, newest: Snapshot, cache: _Cache) -> LatestMetrics:
     table = newest.table(kind)
     names = {0: _BROKER_OBJECT} if kind is Kind.BROKER else directory.by_slot.get(kind, {})
-    rows = [index for index, slot in enumerate(table.slots.tolist()) if slot in names]
-    all_named = len(rows) == len(table.slots)
+    found = list(map(names.get, table.slots.tolist()))
+    objects = list(filter(None, found))
+    all_named = len(objects) == len(found)
+    rows = [] if all_named else [index for index, known in enumerate(found) if known]
     slots = table.slots if all_named else table.slots[rows]
     columns = {
         name: (table.column(name) if all_named else table.column(name)[rows]) for name in list_stored_metric_names(kind)
@@ -434,4 +436,4 @@ def _build_latest_metrics(directory: ObjectIndex, kind: Kind, newest: Snapshot, 
             if counter not in table.columns:
                 read = [snapshot.at_ms for snapshot in cache.recent if counter in snapshot.table(kind).columns]
                 read_ms |= {rate: read[-1]} if read else {}
-    return LatestMetrics(slots, [names[slot] for slot in slots.tolist()], columns, read_ms)
+    return LatestMetrics(slots, objects, columns, read_ms)
