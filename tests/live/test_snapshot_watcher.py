@@ -23,6 +23,7 @@ from dashboard.live.snapshot_watcher import (
     SnapshotWatcher,
     find_changed_brokers,
     read_database_state,
+    wait_for_snapshot,
 )
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 
@@ -221,3 +222,18 @@ async def test_watcher_survives_database_errors(
     broken = False
     assert (await one.next())[0] is None
     await watcher.remove_listener(one)
+
+
+@pytest.mark.usefixtures("live_db")
+async def test_running_poll_is_watched_until_its_snapshot_is_stored() -> None:
+    broker = await sync_to_async(make_broker)()
+    await sync_to_async(append_snapshot)(broker, make_queue_tables(1))
+    idle = await sync_to_async(read_database_state)(DatabaseState(), NOW_MS)
+    await PollState.objects.aupdate(claimed_until_ms=NOW_MS + 1)
+    polling = await sync_to_async(read_database_state)(idle, NOW_MS)
+    assert (idle.is_poll_running, polling.is_poll_running) == (False, True)
+    waiting = asyncio.create_task(wait_for_snapshot(polling.highest, 600))
+    await wait_for_snapshot(polling.highest, 0.1)
+    assert not waiting.done()
+    await sync_to_async(append_snapshot)(broker, make_queue_tables(2))
+    await asyncio.wait_for(waiting, 20)

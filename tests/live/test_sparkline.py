@@ -11,7 +11,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dashboard.cells import SparklinePaths
-from dashboard.charts.sparkline import HEADROOM, HEIGHT, HOUR_POINTS, WIDTH, render_sparkline, resample_to_minutes
+from dashboard.charts.sparkline import (
+    HEADROOM,
+    HEIGHT,
+    HOUR_POINTS,
+    WIDTH,
+    render_sparkline,
+    render_sparklines,
+    resample_to_minutes,
+)
 from tests.support.cases import all_cases
 
 figure = st.floats(min_value=0, max_value=1e12, allow_nan=False)
@@ -124,3 +132,12 @@ def test_hourly_sparkline_keeps_the_last_value_of_each_minute() -> None:
     assert hour[-2:].tolist() == [2.0, 4.0]
     assert np.isnan(hour[:-2]).all()
     assert np.isnan(resample_to_minutes(times[:0], np.empty(0))).all()
+
+
+def test_rendering_many_sparklines_equals_rendering_each() -> None:
+    values = np.random.default_rng(1).normal(20, 20, (8, HOUR_POINTS))
+    values[0], values[1], values[2, :-1], values[3, :9] = np.nan, 0, np.nan, np.nan
+    values[4, 30], values[5, -1] = np.inf, np.nan
+    for floor, area in ((0, True), (500, False)):
+        expected = [render_sparkline(row, floor=floor, area=area) for row in values.tolist()]
+        assert render_sparklines(values, [floor] * 8, [area] * 8) == expected
