@@ -59,7 +59,7 @@ def build_broker_state_cell(facts: VisibleBrokerState, problems: OpenProblems) -
     if facts.condition in {Condition.UNREACHABLE, Condition.NEW} and not facts.no_room:
         return Cell(text="Unreachable", state="stale")
     if not own:
-        muted = format_silenced_count(problem for problem in problems.inactive if problem.broker.pk == facts.id)
+        muted = format_silenced_count(problem for problem in problems.inactive if problem.fault.broker_id == facts.id)
         return Cell(text=muted, state="silenced") if muted else Cell(text="No problems", state="ok")
     return Cell(text=summarize_in_few_words(own), state=own[0].severity.value)
 

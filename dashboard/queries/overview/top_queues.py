@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 from brokers.by_broker import BrokerCache
 from brokers.health.details import get_queue_traits
 from brokers.rabbitmq.own_queues import is_own_queue
+from brokers.registry.slots import KnownObject
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
 from dashboard.queries.metrics.facts import VisibleBrokerState
@@ -25,6 +26,8 @@ _RANKING_MS = 30_000
 _QueueId = tuple[int, int]
 # The time and result of each ranking, stored under the lowest broker ID in its scope.
 _rankings: BrokerCache[dict[Hashable, tuple[int, tuple[_QueueId, ...]]]] = BrokerCache(lambda _: {})
+# Each broker's queues and their eligibility, which changes only with their definitions.
+_eligibility: BrokerCache[tuple[list[KnownObject], NDArray[np.bool_]]] = BrokerCache()
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,16 +96,15 @@ def rank_top_queues(all_facts: Sequence[VisibleBrokerState], now_ms: int) -> Top
 
 def _compute_ranking_eligibility_masks(snapshot: LatestSnapshot) -> NDArray[np.bool_]:
     """Return two boolean masks: the queues that can be ranked by depth, and those that can be ranked by lag."""
-    flags = snapshot.memo.get((Kind.QUEUE, "overview"))
-    if flags is None:
-        kinds = [get_queue_traits(queue) for queue in snapshot.table(Kind.QUEUE).objects]
+    queues, cached = snapshot.table(Kind.QUEUE).objects, _eligibility.get(snapshot.broker_id)
+    if cached is None or (cached[0] is not queues and cached[0] != queues):
+        kinds = [get_queue_traits(queue) for queue in queues]
         for_depth = [not (kind.holds_letters or kind.stream) for kind in kinds]
         for_lag = [not (kind.holds_letters or kind.delays) for kind in kinds]
-        is_own = np.array([is_own_queue(queue.name) for queue in snapshot.table(Kind.QUEUE).objects], np.bool_)
-        flags = np.array([for_depth, for_lag], dtype=np.float64)
-        flags[1, is_own] = 0
-        snapshot.memo[Kind.QUEUE, "overview"] = flags
-    return flags > 0
+        flags = np.array([for_depth, for_lag], np.bool_)
+        flags[1] &= ~np.array([is_own_queue(queue.name) for queue in queues], np.bool_)
+        cached = _eligibility[snapshot.broker_id] = queues, flags
+    return cached[1]
 
 
 def _rank_queues_by_metric(metric: str, candidates: Sequence[RankingCandidates], now_ms: int) -> tuple[TopQueue, ...]:

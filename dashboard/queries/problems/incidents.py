@@ -45,7 +45,9 @@ class Dependencies:
             return {}
         table = self.snapshot.table(Kind.QUEUE)
         queues = (table.objects[row] for row in (table.get_metric_values("consumers") == 0).nonzero()[0].tolist())
-        return {(one.vhost, one.name): get_queue_traits(one).last_consumers for one in queues}
+        # Searching the JSON is much faster than decoding the definitions of queues that never had a consumer.
+        consumed = (one for one in queues if b'"last_clients":["' in one.detail)
+        return {(one.vhost, one.name): get_queue_traits(one).last_consumers for one in consumed}
 
 
 def assign_incidents(snapshot: LatestSnapshot | None, problems: Sequence[Problem], now_ms: int) -> None:

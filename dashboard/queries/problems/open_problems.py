@@ -8,6 +8,7 @@ from __future__ import annotations
 import time
 from collections.abc import Hashable, Iterable
 from dataclasses import dataclass, replace
+from functools import cached_property
 from itertools import chain, islice
 
 from django.db.models import F
@@ -58,7 +59,7 @@ class ProblemCount:
     recommendations: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class OpenProblems:
     """The selected brokers and their open problems.
 
@@ -76,7 +77,7 @@ class OpenProblems:
         """The active problems, followed by the pending, suppressed and silenced ones."""
         return self.active + self.inactive
 
-    @property
+    @cached_property
     def count(self) -> ProblemCount:
         """The number of active problems and their worst severity, as shown in badges."""
         urgent = [problem for problem in self.active if not problem.is_recommendation]

@@ -70,8 +70,10 @@ def read_audit_log_events(selection: EventSelection) -> Iterator[Event]:
         rows = rows.filter(at__gte=_ms_to_datetime(selection.since_ms))
     if selection.until_ms is not None:
         rows = rows.filter(at__lt=_ms_to_datetime(selection.until_ms + 1))
-    # A subquery, so that the database annotates only the selected rows.
-    selected = rows.order_by(*selection.get_ordering("at")).values("pk")[: selection.limit]
+    # The annotations are slow to build and to run, so only the selected rows get them.
+    selected = list(rows.order_by(*selection.get_ordering("at")).values_list("pk", flat=True)[: selection.limit])
+    if not selected:
+        return
     entries = list(audit_queries.annotate_with_job_undo_and_replay(AuditEntry.objects.filter(pk__in=selected)))
     policies = _load_changed_policy_per_entry(entries)
     for activity in build_visible_audit_entries(selection.rights, entries):
@@ -117,6 +119,8 @@ def _load_changed_policy_per_entry(entries: Sequence[AuditEntry]) -> dict[int, A
     Entries that changed more than one object are skipped.
     """
     ids = [entry.pk for entry in entries if entry.action.partition(".")[0] in POLICY_KINDS]
+    if not ids:
+        return {}
     rows = AffectedObject.objects.filter(entry__in=ids).annotate(siblings=Count("entry__affected")).filter(siblings=1)
     return {row.entry_id: row for row in rows if row.entry_id and (row.before or row.after)}
 

@@ -44,6 +44,8 @@ def read_observed_changes(selection: EventSelection) -> Iterator[Event]:
         named = AffectedObject.objects.filter(selection.build_search_filter("name")).values("change")
         rows = rows.filter(selection.build_search_filter("title", "detail", "author") | Q(pk__in=named))
     changes = list(rows.order_by(*selection.get_ordering("at_ms"))[: selection.limit])
+    if not changes:
+        return
     affected = (
         AffectedObject.objects.filter(change__in=changes)
         .exclude(action="queue.delete", kind="exchange")
