@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import datetime as dt
+import re
+from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
@@ -14,7 +16,9 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role, User
 from dashboard.accounts.rights import load_rights
 from dashboard.cells import View
+from dashboard.charts.chart_url import parse_chart_url
 from dashboard.live.topics import TOPICS
+from dashboard.queries.charts.page import build_chart_page
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.pages import signed_in
 
@@ -89,3 +93,25 @@ def test_unreachable_broker_is_excluded_with_a_note() -> None:
     alone = build_overview_view(user, at_ms, broker=down.pk)
     assert all(alone.cells[f"page.{key}"].unknown for key in ("depth", "lag", "confirms"))
     assert get_last_points(alone, "depth")["q0"] == 200
+
+
+def test_each_chart_opens_on_the_charts_page_for_a_restricted_user() -> None:
+    broker = make_polled_broker("eu", now_ms())
+    for vhosts in ("a", "ab"):
+        user = make_user(None, *((Role.VIEWER, broker, vhost) for vhost in vhosts))
+        for card in signed_in(user).get("/").context["charts"].cards.values():
+            assert len({trace.token for trace in card.figure.traces}) == len(card.figure.traces)
+            address = parse_chart_url(parse_qs(urlsplit(card.explore_url).query))
+            chart = build_chart_page(load_rights(user), address, dt.UTC, now_ms())
+            assert chart.figure.traces
+            assert not chart.problems
+
+
+def test_only_operators_can_acknowledge_a_problem_on_overview() -> None:
+    make_polled_broker("eu", now_ms())
+    PollState.objects.update(failures=3, failing_since_ms=now_ms())
+    assert "/acknowledge" not in signed_in(make_user(None, Role.VIEWER)).get("/").text
+    operator = signed_in(make_user(None, Role.OPERATOR))
+    [(action, form)] = re.findall(r'action="([^"]+/acknowledge)">(.*?)</form>', operator.get("/").text, re.DOTALL)
+    response = operator.post(action, dict(re.findall(r'name="(\w+)" value="([^"]*)"', form)), follow=True)
+    assert [row.status for row in response.context["page"].top_problems] == ["acknowledged"]

@@ -6,6 +6,8 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from functools import cached_property, lru_cache
 
+import numpy as np
+
 from brokers.alerts.causes import CONSUMER_TIMEOUT, SLACK_MS, Cause, get_topic, iter_possible_causes
 from brokers.alerts.models import Rule
 from brokers.health.details import decode_object_detail, describe_application, get_queue_traits
@@ -16,6 +18,8 @@ from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
 from dashboard import formats
 from dashboard.queries.problems.problem import Incident, Problem, ProblemStatus
+
+_BACKLOG_CODES = frozenset({BACKLOG, Code.LOSING_MESSAGES, Code.EXPIRING})
 
 
 class Dependencies:
@@ -38,16 +42,16 @@ class Dependencies:
             nodes = tuple(node.name for node in self.snapshot.table(Kind.NODE).objects)
         return iter_possible_causes(fault, problem.failed_health_check, rule, nodes)
 
-    @cached_property
-    def departed_applications(self) -> dict[tuple[str, str], tuple[str, ...]]:
-        """The applications that last consumed each queue that now has no consumers."""
-        if self.snapshot is None:
+    def find_departed_applications(self, problems: Sequence[Problem]) -> dict[tuple[str, str], tuple[str, ...]]:
+        """Return the applications that last consumed those of the problems' queues that now have no consumers."""
+        if self.snapshot is None or not problems:
             return {}
         table = self.snapshot.table(Kind.QUEUE)
-        queues = (table.objects[row] for row in (table.get_metric_values("consumers") == 0).nonzero()[0].tolist())
-        # Searching the JSON is much faster than decoding the definitions of queues that never had a consumer.
-        consumed = (one for one in queues if b'"last_clients":["' in one.detail)
-        return {(one.vhost, one.name): get_queue_traits(one).last_consumers for one in consumed}
+        is_wanted = table.get_metric_values("consumers") == 0
+        if len(slots := [one.health.slot for one in problems if one.health]) == len(problems):
+            is_wanted &= np.isin(table.slots, slots)
+        queues = (table.objects[row] for row in np.flatnonzero(is_wanted).tolist())
+        return {(one.vhost, one.name): get_queue_traits(one).last_consumers for one in queues}
 
 
 def assign_incidents(snapshot: LatestSnapshot | None, problems: Sequence[Problem], now_ms: int) -> None:
@@ -87,10 +91,10 @@ def _join_incident(outage: Problem, problem: Problem) -> None:
 
 def _group_by_application(problems: Sequence[Problem], dependencies: Dependencies, now_ms: int) -> None:
     by_application: dict[str, list[Problem]] = defaultdict(list)
-    for problem in problems:
-        fault = problem.fault
-        is_backlog = fault.code in {BACKLOG, Code.LOSING_MESSAGES, Code.EXPIRING}
-        if is_backlog and (names := dependencies.departed_applications.get((fault.vhost, fault.name))):
+    backlogs = [one for one in problems if one.fault.code in _BACKLOG_CODES]
+    departed = dependencies.find_departed_applications(backlogs)
+    for problem in backlogs:
+        if names := departed.get((problem.fault.vhost, problem.fault.name)):
             by_application[min(names)].append(problem)
     for name, own in by_application.items():
         for number, members in enumerate(group for group in _split_by_start(own, now_ms) if len(group) > 1):
