@@ -18,11 +18,14 @@ from brokers.collect.models import PollState
 from dashboard.accounts.audit import act, get_request_actor
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404
 from dashboard.accounts.rights import Role, get_request_rights
+from dashboard.queries.batch import share_results_within_request
+from dashboard.queries.charts.deferred_markers import serialize_markers
 from dashboard.queries.connections.urls import build_publishers_url
 from dashboard.queries.overview.charts import build_overview_charts, read_overview_points
 from dashboard.queries.overview.page import build_overview, list_brokers_for_totals
 from dashboard.queries.overview.top_queues import rank_top_queues
 from dashboard.queries.problems.open_problems import list_open_problems
+from dashboard.queries.timeline import TimelineTarget, list_chart_markers
 from dashboard.shell.menu import TIMELINE
 from dashboard.shell.scope import Scope
 
@@ -55,9 +58,13 @@ def overview_view(request: HttpRequest, broker_id: int | None = None) -> HttpRes
 
 @never_cache
 @require_safe
+@share_results_within_request()
 def overview_points_json(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
-    """Return the points of Overview's charts as JSON, for the time range in the URL."""
+    """Return the points of Overview's charts as JSON, for the time range in the URL, or the markers."""
     now_ms, vhost = clock.now_ms(), request.GET.get("vhost", "")
+    if request.GET.get("part") == "markers":
+        markers = list_chart_markers(get_request_rights(request), [TimelineTarget(broker_id, vhost)])
+        return JsonResponse(serialize_markers(markers))
     problems = list_open_problems(get_request_rights(request), broker_id, vhost, now_ms, live=True)
     if broker_id is not None and not problems.facts:
         raise build_broker_not_found_error()

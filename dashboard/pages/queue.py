@@ -24,7 +24,9 @@ from dashboard.in_place import get_dialog_parent_url
 from dashboard.pages.confirmation import parse_posted_confirmation, render_confirmation_page
 from dashboard.pages.queue_header import build_header_context, get_allowed_actions
 from dashboard.pages.timeline import build_activity_context
+from dashboard.queries.batch import share_results_within_request
 from dashboard.queries.charts.cards import read_chart_points_for_window
+from dashboard.queries.charts.deferred_markers import serialize_markers
 from dashboard.queries.metrics.facts import list_broker_states
 from dashboard.queries.queue_page.charts import (
     CHART_KEYS,
@@ -54,10 +56,11 @@ from dashboard.queries.timeline import TimelineTarget, list_chart_markers
 
 @never_cache
 @require_safe
+@share_results_within_request()
 def queue_view(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show a queue's Overview tab. Consumers and bindings are loaded in a second request, to keep the page fast."""
     rights, now_ms, zone = get_request_rights(request), clock.now_ms(), timezone.get_current_timezone()
-    queue = _find_requested_queue(request, broker_id)
+    queue = _find_requested_queue(request, broker_id, now_ms)
     if queue is None:
         return _render_queue_not_found_page(request, broker_id)
     if not queue.stale and (
@@ -66,9 +69,8 @@ def queue_view(request: HttpRequest, broker_id: int) -> HttpResponse:
         # As an exception, fetch the details now, so that the status list can name the stuck consumers.
         fetch_queue_details(queue)
     params = request.GET.dict()
-    marks = list_chart_markers(rights, [TimelineTarget(broker_id, queue.vhost, "queue", queue.name)])
-    page = build_queue_page(rights, queue, zone, now_ms, marks)
-    charts = build_queue_charts(queue, params, now_ms, timezone.get_current_timezone_name(), marks)
+    page = build_queue_page(rights, queue, zone, now_ms)
+    charts = build_queue_charts(queue, params, now_ms, timezone.get_current_timezone_name())
     place = {"broker": broker_id, "vhost": queue.vhost, "name": queue.name}
     context = {
         **_build_base_context(request, queue),
@@ -198,8 +200,11 @@ def close_consumer_connection(request: HttpRequest, broker_id: int) -> HttpRespo
 @never_cache
 @require_safe
 def queue_points_json(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Return chart points as JSON, for the time range in the URL."""
+    """Return chart points as JSON, for the time range in the URL. With `part=markers`, return the markers."""
     queue, params = _get_queue_or_404(request, broker_id), request.GET.dict()
+    if params.get("part") == "markers":
+        target = TimelineTarget(broker_id, queue.vhost, "queue", queue.name)
+        return JsonResponse(serialize_markers(list_chart_markers(get_request_rights(request), [target])))
     figures, cadence_ms = select_queue_charts(params), int(queue.facts.cadence_s * 1000)
     return JsonResponse(
         read_chart_points_for_window(
@@ -227,13 +232,13 @@ def _fetch_stream_consumer_table(queue: VisibleQueue) -> ReaderTable | None:
     )
 
 
-def _find_requested_queue(request: HttpRequest, broker_id: int) -> VisibleQueue | None:
+def _find_requested_queue(request: HttpRequest, broker_id: int, now_ms: int) -> VisibleQueue | None:
     vhost, name = request.GET.get("vhost", ""), request.GET.get("name", "")
-    return find_queue(get_request_rights(request), broker_id, vhost, name, clock.now_ms())
+    return find_queue(get_request_rights(request), broker_id, vhost, name, now_ms)
 
 
 def _get_queue_or_404(request: HttpRequest, broker_id: int) -> VisibleQueue:
-    queue = _find_requested_queue(request, broker_id)
+    queue = _find_requested_queue(request, broker_id, clock.now_ms())
     if queue is None:
         raise Http404("This queue doesn’t exist, or you don’t have permission to view it.")
     return queue

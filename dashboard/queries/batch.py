@@ -1,7 +1,7 @@
 """Shares query results between live pages that are updated at the same time, such as after a poll.
 
 To share a query's result, run the query through `run_query_once_per_batch`. Results are shared only between users with
-the same permissions and time zone. Nothing is shared during an ordinary page or API request.
+the same permissions and time zone. Nothing is shared between page or API requests.
 """
 
 from __future__ import annotations
@@ -13,6 +13,8 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any, TypeVar, cast
+
+from brokers import clock
 
 T = TypeVar("T")
 
@@ -64,6 +66,13 @@ class Batch:
 
 
 _active: ContextVar[tuple[Batch, Hashable, dict[Hashable, Any]] | None] = ContextVar("batch", default=None)
+
+
+@contextmanager
+def share_results_within_request() -> Iterator[None]:
+    """Run each shared query only once during a read-only view."""
+    with Batch(clock.now_ms()).share_query_results(None):
+        yield
 
 
 def run_query_once_per_batch(key: Hashable, read: Callable[[], T]) -> T:

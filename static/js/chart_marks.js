@@ -14,12 +14,16 @@ const LABELED_CHART_PX = 560;
 const LABEL_PX = 76;
 // A shared flag's tooltip lists this many events.
 const MAX_LISTED = 6;
+const RETRY_MS = 10_000;
+const TEXT_CHANGES = { childList: true, characterData: true, subtree: true };
 
 let cachedJson = "";
 let marks = [];
+let fetched = null;
 
 /** Return the page's markers, in the format of `Event.marker` in dashboard/queries/timeline/event.py. */
 function marksOfPage() {
+  if (fetched) return fetched.markers;
   const json = document.getElementById(MARKS_ID)?.textContent ?? "[]";
   if (json !== cachedJson) {
     cachedJson = json;
@@ -28,10 +32,39 @@ function marksOfPage() {
   return marks;
 }
 
-/** Call `onChange` when a page refresh changes the markers. */
+/** Call `onChange` when the markers change. */
 export function watchMarks(onChange) {
   const element = document.getElementById(MARKS_ID);
-  if (element) new MutationObserver(onChange).observe(element, { childList: true, characterData: true, subtree: true });
+  if (element) new MutationObserver(onChange).observe(element, TEXT_CHANGES);
+  const deferred = document.getElementById("deferred-marks");
+  if (deferred) fetchMarksOnChange(deferred, onChange);
+}
+
+/** Fetch the markers now, and whenever a live update writes another version into `element`. */
+function fetchMarksOnChange(element, onChange) {
+  const url = new URL(element.dataset.url, location.href);
+  url.searchParams.set("part", "markers");
+  let pending = Promise.resolve();
+  let retry = 0;
+
+  async function load() {
+    clearTimeout(retry);
+    if (fetched?.version === element.textContent) return;
+    const response = await fetch(url);
+    if (!response.ok) throw new Error(`HTTP ${response.status}`);
+    fetched = await response.json();
+    onChange();
+  }
+
+  function enqueue() {
+    pending = pending.then(load).catch((error) => {
+      console.warn("Could not load the chart markers.", error);
+      retry = setTimeout(enqueue, RETRY_MS);
+    });
+  }
+
+  new MutationObserver(enqueue).observe(element, TEXT_CHANGES);
+  enqueue();
 }
 
 export function drawMarks(chart) {

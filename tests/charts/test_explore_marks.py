@@ -67,15 +67,13 @@ def test_new_note_appears_on_all_charts() -> None:
     shown = client.get(answer.headers["Location"]).content.decode()
     assert "<b>&" not in shown
     assert [mark["summary"] for mark in parse_marks(shown)] == ["v1 <b>&"]
-    queue_page = client.get(f"/brokers/{broker.pk}/queue?vhost=mine&name=orders").content.decode()
-    assert [mark["label"] for mark in parse_marks(queue_page)] == ["Deploy"]
-    assert [mark["summary"] for mark in parse_marks(client.get(f"/brokers/{broker.pk}").content.decode())] == [
-        "v1 <b>&"
-    ]
+    for path in ("queue/points?vhost=mine&name=orders&", "points?"):
+        markers = client.get(f"/brokers/{broker.pk}/{path}part=markers").json()["markers"]
+        assert [(mark["label"], mark["summary"]) for mark in markers] == [("Deploy", "v1 <b>&")]
     [note] = Annotation.objects.all()
     assert (note.vhost, note.who, note.broker_id) == ("mine", "op", broker.pk)
     stranger = signed_in(make_user("x", (Role.VIEWER, broker, "theirs")))
-    assert parse_marks(stranger.get(f"/brokers/{broker.pk}").content.decode()) == []
+    assert stranger.get(f"/brokers/{broker.pk}/points?part=markers").json()["markers"] == []
     assert stranger.post(f"/charts/notes/{note.pk}/remove").status_code == 404
     assert client.post(f"/charts/notes/{note.pk}/remove?range=5m").headers["Location"] == "/charts?range=5m"
     assert not Annotation.objects.exists()

@@ -68,7 +68,7 @@ def build_overview_charts(
         )
         for figure, address in _define_charts(page, broker_id, params.get("vhost", ""))
     }
-    return Charts(cards=cards, window=window, points_url=points_url, marks=page.marks)
+    return Charts(cards=cards, window=window, points_url=points_url)
 
 
 def _define_charts(page: Overview, broker_id: int | None, vhost: str) -> Iterator[tuple[ChartDefinition, ChartUrl]]:

@@ -9,6 +9,7 @@ import numpy as np
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells, ChartPoints, View, hash_static_content
+from dashboard.queries.charts.deferred_markers import build_marker_version_cells
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.overview.broker_rows import BrokerRow, build_broker_row, build_broker_row_cells
 from dashboard.queries.overview.headline_values import build_headline_metric_cells
@@ -40,7 +41,6 @@ class Overview:
     counted: tuple[VisibleBrokerState, ...]
     top: TopQueues
     activity: tuple[Event, ...]
-    marks: tuple[Event, ...]
     cells: Cells
 
     @property
@@ -63,7 +63,7 @@ class Overview:
 
     def build_live_view(self, charts: dict[str, ChartPoints] | None = None) -> View:
         problems = [problem.static_content_key for problem in self.top_problems], self.problems.count
-        charted = self.marks, self.charted_queues, self.is_selected_vhost_missing
+        charted = self.charted_queues, self.is_selected_vhost_missing
         shape = hash_static_content(self.rows, problems, self.activity, charted)
         at_ms = max((facts.at_ms or 0 for facts in self.problems.facts), default=0)
         return View(self.cells, [row.key for row in self.rows], charts or {}, at_ms, shape)
@@ -89,6 +89,8 @@ def build_overview(
     for facts in problems.facts:
         cells |= build_broker_row_cells(facts, _limit_to_vhost(facts, vhost), problems)
     target = TimelineTarget(broker_id, vhost)
+    if live:
+        cells |= build_marker_version_cells(list_chart_markers(rights, [target]))
     recent = read_timeline(rights, target, limit=RECENT_EVENTS, until_ms=now_ms, open_alerts=False)
     return Overview(
         problems=problems,
@@ -97,7 +99,6 @@ def build_overview(
         counted=counted,
         top=top,
         activity=recent.events,
-        marks=list_chart_markers(rights, [target]),
         cells=cells,
     )
 

@@ -22,7 +22,6 @@ from dashboard.queries.charts.series import ChartTarget
 from dashboard.queries.charts.usual import build_usual_range_legend
 from dashboard.queries.charts.window_start import get_earliest_chart_time_ms
 from dashboard.queries.queue_page.visible_queue import VisibleQueue
-from dashboard.queries.timeline import Event
 
 # Maps the values of the `chart` parameter to chart keys.
 CHART_KEYS = {"depth": "waiting", "lag": "lag", "rates": "flow", "failures": "failures"}
@@ -45,9 +44,7 @@ def select_queue_charts(params: Mapping[str, str]) -> tuple[ChartDefinition, ...
     return tuple(figure for figure in _FIGURES if figure.key == CHART_KEYS.get(params["chart"], "waiting"))
 
 
-def build_queue_charts(
-    queue: VisibleQueue, params: Mapping[str, str], now_ms: int, zone: str, marked: tuple[Event, ...] = ()
-) -> Charts:
+def build_queue_charts(queue: VisibleQueue, params: Mapping[str, str], now_ms: int, zone: str) -> Charts:
     """Return the queue's empty charts. The browser fetches their points after the page has loaded."""
     broker_id, target = queue.facts.id, build_queue_chart_target(queue, _FIGURES)
     window = parse_window(params, now_ms, get_earliest_chart_time_ms(broker_id))
@@ -69,7 +66,7 @@ def build_queue_charts(
             explore_url=f"{charts_url}?{ChartUrl(series).query(window.query)}",
             usual=build_usual_range_legend(target, figure, window),
         )
-    return Charts(cards=cards, window=window, points_url=points_url, marks=marked)
+    return Charts(cards=cards, window=window, points_url=points_url)
 
 
 def read_live_queue_chart_points(queue: VisibleQueue, params: Mapping[str, str], now_ms: int) -> dict[str, ChartPoints]:

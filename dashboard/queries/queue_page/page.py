@@ -18,6 +18,7 @@ from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells, ChartPoints, View, hash_static_content
 from dashboard.charts.window import Window
 from dashboard.queries.attention.state_start import find_when_queues_entered_states
+from dashboard.queries.charts.deferred_markers import build_marker_version_cells
 from dashboard.queries.charts.series import ChartTarget, read_chart_series
 from dashboard.queries.charts.usual import build_usual_range_captions
 from dashboard.queries.metrics import cell_builders
@@ -48,8 +49,6 @@ class QueuePage:
     dead_letter_queues: tuple[DeadLetterQueue, ...]
     command: str
     cells: Cells
-    # The timeline markers on the chart.
-    marks: tuple[Event, ...]
     thresholds: tuple[QueueThreshold, ...]
 
     @property
@@ -99,15 +98,14 @@ class QueuePage:
             own,
             [(badge.icon, badge.word) for badge in self.status.badges],
             self.status.lines,
-            self.marks,
             self.thresholds,
         )
 
 
 def build_queue_page(
-    rights: Rights, queue: VisibleQueue, zone: dt.tzinfo, now_ms: int, marked: tuple[Event, ...] = ()
+    rights: Rights, queue: VisibleQueue, zone: dt.tzinfo, now_ms: int, marked: tuple[Event, ...] | None = None
 ) -> QueuePage:
-    """Build the data for a queue's page. `marked` holds the annotations to show on its chart."""
+    """Build the data for a queue's page. A live update passes the charts' markers as `marked`."""
     facts = queue.facts
     gone = queue.gone_ms is not None
     anchor = facts.at_ms if facts.at_ms and not facts.has_fresh_data else now_ms
@@ -168,6 +166,8 @@ def build_queue_page(
     if queue.detail.dead_letters_of:
         # RabbitMQ doesn't count dead letters as published, so a growing dead-letter queue shows 0/s.
         cells[f"{queue.key}.publish.detail"] = Cell(text="Excludes dead letters")
+    if marked is not None:
+        cells |= build_marker_version_cells(marked)
     return QueuePage(
         queue=queue,
         standing=standing,
@@ -175,7 +175,6 @@ def build_queue_page(
         dead_letter_queues=targets,
         command=build_grant_command(queue.vhost, facts.username) if queue.closed and facts.sees_all_vhosts else "",
         cells=cells,
-        marks=marked,
         thresholds=list_queue_thresholds(rights, queue, now_ms),
     )
 
