@@ -64,6 +64,8 @@ function fetchMarksOnChange(element, onChange) {
   }
 
   new MutationObserver(enqueue).observe(element, TEXT_CHANGES);
+  // Without a WebSocket, there are only page refreshes.
+  document.addEventListener("htmx:load", (event) => event.target.id === "main" && enqueue());
   enqueue();
 }
 

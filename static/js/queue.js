@@ -30,4 +30,4 @@ document.addEventListener("htmx:load", (event) => {
 
 // A link can name one of the stacked charts with `chart=`.
 const requested = document.querySelector("[data-requested-chart]")?.dataset.requestedChart;
-if (requested) document.querySelector(`[data-chart="${requested}"]`)?.scrollIntoView({ block: "nearest" });
+if (requested) document.querySelector(`[data-chart="${requested}"]`)?.scrollIntoView({ block: "center" });

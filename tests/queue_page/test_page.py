@@ -370,3 +370,13 @@ def test_stream_page_shows_consumer_groups_and_their_lag() -> None:
     )
     assert "It is off." in client.get(address(broker, name="events")).content.decode()
     assert "Stream protocol consumers" not in client.get(address(broker, name="orders")).content.decode()
+
+
+def test_legend_matches_the_tile_when_points_are_averages() -> None:
+    broker = polled(time_lag=1)
+    Snapshot.objects.filter(pk=Snapshot.objects.earliest("id").pk).update(at_ms=now() - 7 * 86_400_000)
+    append_snapshot(broker, {Kind.QUEUE: [snapshot_queue("mine", "orders", ready=7, time_lag=541)]})
+    client = signed_in(make_user("a", Role.VIEWER))
+    assert "9 min 1 s" in client.get(address(broker, range="7d")).text
+    charts = client.get(address(broker, part="queue/points", range="7d")).json()["charts"]
+    assert charts["lag"]["values"]["time_lag:latest"][-1] == 541

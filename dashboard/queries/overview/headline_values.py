@@ -21,7 +21,7 @@ from dashboard.queries.overview.top_queues import DEPTH, LAG, RankingCandidates,
 from dashboard.queries.queues.urls import build_queue_url
 
 _NOTABLE_SHARE = 0.01
-_FAILURES = {"nack_rate": "~{} nacked", "return_rate": "{} returned", "drop_rate": "{} dropped"}
+_FAILURES = {"nack_rate": "{} nacked (est.)", "return_rate": "{} returned", "drop_rate": "{} dropped"}
 
 
 def build_headline_metric_cells(all_facts: Sequence[VisibleBrokerState], top: TopQueues) -> Cells:

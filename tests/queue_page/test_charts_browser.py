@@ -1,0 +1,36 @@
+"""Browser test for the way from Overview's legend to a queue's stacked charts."""
+
+from __future__ import annotations
+
+import time
+
+import pytest
+from playwright.sync_api import Page, expect
+
+from tests.charts.bad_day import END
+from tests.support.browser import sign_in_page
+from tests.support.dashboard_server import DashboardServer
+
+pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(600)]
+
+
+def test_stacked_charts_share_a_cursor_and_receive_new_markers(
+    page: Page, dashboard_server: DashboardServer, refusing_url: str
+) -> None:
+    server, start_ms = dashboard_server, (int(time.time()) - END) // 5 * 5000
+    store = f"from tests.charts import bad_day; bad_day.store({refusing_url!r}, {start_ms})"
+    server.manage("shell", "-c", store, seconds=200)
+    sign_in_page(page, server)
+    page.wait_for_selector(".plot-mark[data-tip*='is unreachable']")
+    page.locator("[data-chart-legend=depth] a").first.click()
+    page.wait_for_selector("[data-chart=waiting] .main-svg")
+
+    page.goto(f"{page.url}&chart=rates")
+    page.wait_for_selector("[data-chart=flow] .main-svg")
+    expect(page.locator("[data-chart=flow]")).to_be_in_viewport()
+    page.locator("[data-chart=flow]").hover()
+    expect(page.locator("[data-key=chart-lag] .plot-cursor")).to_be_visible()
+
+    note = {"kind": "deploy", "text": "release 42"}
+    server.api(server.token()).post(f"{server.url}/api/v1/annotations", json=note).raise_for_status()
+    page.wait_for_selector("[data-key=chart-flow] .plot-mark[data-tip*='release 42']")
