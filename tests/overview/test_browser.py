@@ -69,6 +69,8 @@ def test_user_can_navigate_to_a_stalled_consumer_by_keyboard(
     says = "nightly-mailer on 127.0.0.1 has 20 unacked messages and is not acking."
     expect(page.locator("#status")).to_contain_text(says, timeout=SLOW_MS)
     row = page.locator("tr").filter(has_text="nightly-mailer")
+    tab_to(page, "Show consumers")
+    page.keyboard.press("Enter")
     expect(row).to_be_in_viewport()
     expect(row.locator("use[href='#i-s-warning']")).to_have_count(1)
     page.locator("#status").get_by_role("link", name="Close connection…").click()

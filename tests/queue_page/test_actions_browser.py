@@ -33,6 +33,7 @@ def test_binding_can_be_added_from_the_queue_page(
         page.wait_for_timeout(500)
     expect(page.locator("h1 .badge")).to_have_text("No consumers", timeout=SLOW_MS)
     expect(page.locator('.kpi [data-live$=".ready"]')).to_have_text("1", timeout=SLOW_MS)
+    page.locator(".kpis").get_by_role("link", name="Unacked").click()
     for card in ("Consumers", "Details"):
         expect(page.get_by_role("region", name=card)).to_be_in_viewport(ratio=1)
 

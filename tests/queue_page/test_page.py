@@ -170,7 +170,7 @@ def test_chart_shows_the_time_range_from_the_url() -> None:
     )
     told = extract_chart_data(page, "flow")
     assert told["window"] == {"start": start, "end": end, "step": 1000, "range": "", "says": ""}
-    assert 'aria-pressed="false">Follow' in page
+    assert "data-fixed" in page
     assert 'data-requested-chart="flow"' in page
 
 

@@ -138,7 +138,9 @@ def test_restricted_user_sees_nothing_from_other_vhosts(shop: Broker, client: Cl
     make_audit_entry(shop, "letters.replay", "failed", intent=to_secret, sentence="Sent 3 messages to secret-queue.")
     client.force_login(make_user("ada", (Role.OPERATOR, shop, "shop")))
     base, queue = f"/brokers/{shop.pk}", "vhost=shop&name=orders"
-    for path in ("/", "/timeline", f"{base}/timeline", f"{base}/queue?{queue}", f"{base}/queue/activity?{queue}"):
+    assert "secret" not in client.get(f"{base}/queue?{queue}").text
+    markers = "/points?part=markers", f"{base}/queue/points?{queue}&part=markers"
+    for path in ("/", "/timeline", f"{base}/timeline", *markers, f"{base}/queue/activity?{queue}"):
         page = client.get(path).text
         assert ("orders 1.0" in page, "secret" in page) == (True, False), path
     events = client.get("/api/v1/timeline")

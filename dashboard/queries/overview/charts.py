@@ -15,7 +15,7 @@ from brokers.series.metrics import Kind
 from dashboard.cells import ChartPoints
 from dashboard.charts.chart_url import ChartUrl, TopRanking
 from dashboard.charts.figures import Axis, ChartDefinition, Trace, get_series_color
-from dashboard.charts.grid import align_to_grid, build_time_grid, get_length_without_trailing_nans
+from dashboard.charts.grid import align_to_grid, build_time_grid, get_length_without_trailing_nans, select_polled_times
 from dashboard.charts.points import describe_resolution
 from dashboard.charts.window import Window, parse_window
 from dashboard.queries.charts.cards import ChartCard, Charts, append_query_params, serialize_points
@@ -125,6 +125,7 @@ def _read_chart_data(all_facts: Sequence[VisibleBrokerState], top: TopQueues, wi
     if not window.is_rolling and resolution_ms > window.step_ms:
         return _read_chart_data(all_facts, top, replace(window, step_ms=resolution_ms))
     at_ms = build_time_grid(window.start_ms, window.end_ms, window.step_ms)
+    at_ms = select_polled_times(at_ms, [one.times_ms for one in series], window.step_ms)
     columns: dict[str, dict[str, NDArray[np.float64]]] = {"depth": {}, "lag": {}, "confirms": {}}
     targets: dict[str, dict[str, tuple[ChartTarget, ...]]] = {chart: {} for chart in columns}
     for ((chart, line), subject), one in zip(queues.items(), series, strict=False):

@@ -5,10 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 import numpy as np
+from django.utils import timezone
 
+from brokers import clock
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells, ChartPoints, View, hash_static_content
+from dashboard.queries.batch import run_query_or_reuse_stale_result
 from dashboard.queries.charts.deferred_markers import build_marker_version_cells
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.overview.broker_rows import BrokerRow, build_broker_row, build_broker_row_cells
@@ -89,18 +92,30 @@ def build_overview(
     for facts in problems.facts:
         cells |= build_broker_row_cells(facts, _limit_to_vhost(facts, vhost), problems)
     target = TimelineTarget(broker_id, vhost)
+    # A busy server repeats these reads later, outside the viewer's time zone.
+    in_zone = timezone.override(timezone.get_current_timezone())
+    activity = run_query_or_reuse_stale_result(
+        ("activity", target), in_zone(lambda: _read_activity(rights, target, now_ms))
+    )
     if live:
-        cells |= build_marker_version_cells(list_chart_markers(rights, [target]))
-    recent = read_timeline(rights, target, limit=RECENT_EVENTS, until_ms=now_ms, open_alerts=False)
+        markers = run_query_or_reuse_stale_result(
+            ("markers", target), in_zone(lambda: list_chart_markers(rights, [target]))
+        )
+        cells |= build_marker_version_cells(markers)
     return Overview(
         problems=problems,
         top_problems=top_problems,
         rows=tuple(build_broker_row(facts, problems) for facts in problems.facts),
         counted=counted,
         top=top,
-        activity=recent.events,
+        activity=activity,
         cells=cells,
     )
+
+
+def _read_activity(rights: Rights, target: TimelineTarget, now_ms: int) -> tuple[Event, ...]:
+    until_ms = max(now_ms, clock.now_ms())
+    return read_timeline(rights, target, limit=RECENT_EVENTS, until_ms=until_ms, open_alerts=False).events
 
 
 def list_brokers_for_totals(problems: OpenProblems, vhost: str) -> tuple[VisibleBrokerState, ...]:
