@@ -26,6 +26,7 @@ RANGE_PAGES = (
     "broker",
     "queue",
     "queue_activity",
+    "exchange",
     "cluster",
     "charts",
     "dashboard",
