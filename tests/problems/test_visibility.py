@@ -85,6 +85,7 @@ def test_user_sees_only_problems_in_their_vhost(shop: Shop) -> None:
         *("/", "/problems", f"/problems?open={own.key}", "/problems?status=resolved", "/problems?status=silenced"),
         f"/problems?owner={Team.objects.get().pk}",
         *(own.url, f"{own.url}/silence", finding.url, f"{base}/timeline", f"{base}/queue?vhost=mine&name=orders"),
+        *("/points?part=markers", f"{base}/queue/points?vhost=mine&name=orders&part=markers"),
         *("/alerts/rules", "/alerts/silences", "/alerts/history"),
         *(f"/api/v1/{path}" for path in ("problems", "problems?status=resolved", "alerts", "alerts/silences")),
     ]

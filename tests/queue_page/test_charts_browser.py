@@ -33,4 +33,7 @@ def test_stacked_charts_share_a_cursor_and_receive_new_markers(
 
     note = {"kind": "deploy", "text": "release 42"}
     server.api(server.token()).post(f"{server.url}/api/v1/annotations", json=note).raise_for_status()
+    # Open pages are updated after a poll.
+    poll = "append_snapshot(Broker.objects.get(), {}, whole={'ready': 0}, complete=False)"
+    server.manage("shell", "-c", f"from tests.support.builders import Broker, append_snapshot; {poll}", seconds=200)
     page.wait_for_selector("[data-key=chart-flow] .plot-mark[data-tip*='release 42']")
