@@ -17,9 +17,10 @@ export function axisFor(kind, top, floor, bottom = 0, intervals = 4) {
   const powers = kind === "bytes" ? Math.min(4, Math.floor(Math.log2(largest) / 10)) : 0;
   const unit = time ? time.seconds : 1024 ** powers;
   const ticks = listRoundTicks(Math.max(top * 1.02, floor) / unit, bottom / unit, intervals, floor / unit > 2);
+  const scale = kind === "share" ? 100 : 1;
   const format = (tick) => {
-    if (kind === "bytes") return formatBytes(tick * unit);
-    const number = formatCompact(kind === "share" ? tick * 100 : tick, ticks.at(-1));
+    if (kind === "bytes") return formatBytes(tick * unit).replace(",", "");
+    const number = formatCompact(tick * scale, ticks.at(-1) * scale);
     return number + (time ? time.name : (SUFFIXES[kind] ?? ""));
   };
   const values = ticks.map((tick) => tick * unit);

@@ -12,7 +12,7 @@ const STRIP = 22;
 const HALF_CHARACTER = 2.9;
 
 // All numeric axes are equally wide, so that stacked charts align.
-const getAxisWidth = (kind) => (kind in STATE_LABELS ? 112 : 54);
+const getAxisWidth = (kind) => (kind in STATE_LABELS ? 120 : 58);
 
 /**
  * Return `data` and `layout` for Plotly, and `plot`, which has the margins and the y-axes. With `bands`, `data`

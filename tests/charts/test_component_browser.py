@@ -10,6 +10,7 @@ from typing import Any
 import plotly
 import pytest
 from django.template import Context, Template
+from django.utils.html import json_script
 from playwright.sync_api import Page, expect
 
 from brokers.series.metrics import Kind
@@ -46,8 +47,9 @@ def render(*cards: ChartCard | StandaloneChart) -> str:
 @pytest.fixture
 def show(bare_page: Show) -> Show:
     def show_cards(*cards: ChartCard | StandaloneChart) -> Page:
-        picker = f'<p data-time-picker data-start="{START}" data-end="{TIMES[-1]}" data-span="300000" data-range="5m">'
-        page = bare_page(f"{picker}</p><main>{render(*cards)}</main>", script="chart_words.js")
+        config = {"start": START, "end": TIMES[-1], "now": TIMES[-1], "span": 300_000, "range": "5m"}
+        picker = json_script(config | {"params": {}, "replaces": []}, "time-config")
+        page = bare_page(f"{picker}<main>{render(*cards)}</main>", script="chart_words.js")
         for name in ("tokens", "base", "charts", "plots"):
             page.add_style_tag(path=Path(__file__).parents[2] / f"static/css/{name}.css")
         page.add_script_tag(path=Path(plotly.__file__).parent / "package_data" / "plotly.min.js")
