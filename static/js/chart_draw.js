@@ -4,8 +4,7 @@ import { paintBands } from "./chart_bands.js";
 import { figureOf } from "./chart_figure.js";
 import { findExtremes, getColumn, listShownTraces } from "./chart_values.js";
 
-// Use the double-click delay of most operating systems. Plotly's default of 300 ms is too short on a busy page.
-const CONFIG = { displayModeBar: false, doubleClick: false, doubleClickDelay: 500, showTips: false, responsive: false };
+const CONFIG = { displayModeBar: false, doubleClick: false, showTips: false, responsive: false };
 
 export function drawChart(chart) {
   const { element, area, threshold } = chart;

@@ -49,7 +49,8 @@ export function findGaps(chart) {
   // A run that is in progress hasn't reached the end of its period yet.
   if (!chart.elapsed) {
     if (first - range.start > limit) gaps.unshift({ at: range.start, end: first });
-    if (range.end - last > (isDown && range.range ? 2 * chart.resolution.step : limit)) gaps.push({ at: last, end: range.end });
+    const patience = isDown && range.range ? 2 * chart.resolution.step : limit;
+    if (range.end - last > patience) gaps.push({ at: last, end: range.end });
   }
   return gaps.filter((gap) => gap.end > range.start && gap.at < range.end);
 }

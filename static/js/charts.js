@@ -82,6 +82,8 @@ function addChart(key, element) {
   element.addEventListener("pointerdown", (event) => {
     if (event.button === 0) dragged = chart;
   });
+  // Plotly swallows `dblclick`, and its own timer misses double clicks on a busy page.
+  element.addEventListener("mousedown", (event) => event.detail === 2 && zoom(chart, null), true);
   chart.area.querySelector(".plot-reset").addEventListener("click", () => zoom(chart, null));
   watchCursor(chart, () => chartsByKey.forEach(showCursor));
   chartsByKey.set(key, chart);
@@ -244,7 +246,6 @@ function render(chart) {
   chart.area.querySelector(".plot-reset").hidden = !(chart.period && standaloneZoom);
   chart.element.dispatchEvent(new CustomEvent("warren:drawn"));
   if (!isFirst) return;
-  chart.element.on("plotly_doubleclick", () => zoom(chart, null));
   chart.element.on("plotly_relayout", ({ "xaxis.range[0]": start, "xaxis.range[1]": end }) => {
     if (end > start) zoom(chart, { start, end });
   });

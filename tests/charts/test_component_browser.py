@@ -50,7 +50,7 @@ def show(bare_page: Show) -> Show:
         config = {"start": START, "end": TIMES[-1], "now": TIMES[-1], "span": 300_000, "range": "5m"}
         picker = json_script(config | {"params": {}, "replaces": []}, "time-config")
         page = bare_page(f"{picker}<main>{render(*cards)}</main>", script="chart_words.js")
-        for name in ("tokens", "base", "charts", "plots"):
+        for name in ("tokens", "base", "charts", "plotly", "plots"):
             page.add_style_tag(path=Path(__file__).parents[2] / f"static/css/{name}.css")
         page.add_script_tag(path=Path(plotly.__file__).parent / "package_data" / "plotly.min.js")
         page.evaluate("async () => { globalThis.charts = (await import('/static/js/charts.js')).chartsByKey; }")
@@ -147,13 +147,14 @@ def test_standalone_charts_mark_an_earlier_alert_and_zoom_together(show: Show) -
     page = show(*(StandaloneChart(build_card(key).figure, key, points, START, TIMES[-1], marks) for key in "ab"))
     expect(page.locator(".plot-mark").first).to_have_accessible_name("Backlog")
     expect(page.locator(".plot-periods > *").first).to_have_attribute("style", "left: 0%; right: 0%;")
-    page.mouse.move(300, 100)
-    page.mouse.down()
-    page.mouse.move(900, 100, steps=4)
-    page.mouse.up()
-    expect(page.locator("[data-chart-low=big]")).to_have_text(["800", "800"])
-    page.get_by_role("button", name="Reset zoom").first.click()
-    expect(page.locator("[data-chart-low=big]")).to_have_text(["700", "700"])
+    for reset in (page.get_by_role("button", name="Reset zoom").first.click, lambda: page.mouse.dblclick(500, 100)):
+        page.mouse.move(300, 100)
+        page.mouse.down()
+        page.mouse.move(900, 100, steps=4)
+        page.mouse.up()
+        expect(page.locator("[data-chart-low=big]")).to_have_text(["800", "800"])
+        reset()
+        expect(page.locator("[data-chart-low=big]")).to_have_text(["700", "700"])
 
 
 def test_png_export_labels_each_axis_with_its_unit(show: Show) -> None:
