@@ -7,6 +7,7 @@ from urllib.parse import urlencode
 
 from django import template
 from django.http import HttpRequest
+from django.utils.encoding import escape_uri_path
 
 from brokers import clock
 from dashboard.carried_range import get_range_pages_pattern
@@ -38,7 +39,7 @@ class Picker:
     @property
     def presets(self) -> list[tuple[str, str, int | None, str]]:
         """The name, label, length in milliseconds and URL of each preset."""
-        prefix = f"?{query}&" if (query := urlencode(self.other_params)) else "?"
+        prefix = escape_uri_path(self.request.path) + (f"?{query}&" if (query := urlencode(self.other_params)) else "?")
         return [(name, format_range_name(name), span, f"{prefix}range={name}") for name, (_, span) in RANGES.items()]
 
     @property
