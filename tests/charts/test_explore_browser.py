@@ -141,8 +141,8 @@ def test_series_can_be_added_compared_and_removed(
 ) -> None:
     open_chart(page, server, vhost, build_series_param("ready", vhost, "orders"), ("range", "5m"))
     page.locator("#add-form [name=measure]").select_option("unacked")
-    page.locator("#add-form [name=q]").press_sequentially(HOSTILE[:6])
-    # Wait until the results for the partly typed name are replaced.
+    page.locator("#add-form [name=q]").fill(HOSTILE[:6])
+    # Wait until the earlier results are replaced.
     expect(page.locator("#picked a", has_not_text="=cmd")).to_have_count(0)
     page.locator("#picked a[href*=unacked]", has_text="=cmd").first.press("Enter")
     page.wait_for_url("**unacked**")
@@ -198,7 +198,7 @@ def test_editing_a_chart_keeps_the_zoom(page: Page, server: DashboardServer, vho
 
     page.locator("#add-form [name=measure]").select_option("unacked")
     page.locator("#add-form [name=q]").press_sequentially("orders")
-    page.locator("#picked a[href*=unacked]", has_text="orders").first.click()
+    page.locator("#picked a[href*='measure=unacked&q=orders']").first.click()
     page.wait_for_url("**unacked**")
     assert is_zoom_preserved()
     page.get_by_role("link", name="Yesterday").click()
@@ -267,7 +267,8 @@ def test_notes_can_be_added_and_removed_on_charts(
     page.wait_for_selector("[data-chart=waiting] .main-svg")
     expect(mark.first).to_be_attached()
     other = page.context.new_page()
-    other.goto(page.url)
+    # Leaving earlier would abort the queue page's requests, which htmx logs as errors.
+    other.goto(page.url, wait_until="networkidle")
     other.get_by_role("link", name="Explore").first.click()
     other.wait_for_selector(f"{PLOT} .main-svg")
     other.get_by_role("link", name=f"Remove: Deploy: {note}").click()
