@@ -17,12 +17,12 @@ TEAM_PREFIX: Final = "team-"
 _Row = tuple[str, Kind, str, By]
 _CLUSTER: Final[tuple[_Row, ...]] = (
     ("Memory used", Kind.NODE, "memory_share", "max"),
-    ("Disk space above the alarm limit", Kind.NODE, "disk_margin", "min"),
+    ("Disk free", Kind.NODE, "disk_free", "min"),
     ("File descriptors used", Kind.NODE, "fd_share", "max"),
     ("Nodes running", Kind.BROKER, "nodes_running", "max"),
     ("Connections", Kind.BROKER, "connections", "max"),
     ("Connections opened", Kind.BROKER, "connection_open_rate", "mean"),
-    ("Ready messages", Kind.BROKER, "ready", "max"),
+    ("Ready", Kind.BROKER, "ready", "max"),
     ("Published", Kind.BROKER, "publish_rate", "mean"),
     ("Acknowledged", Kind.BROKER, "ack_rate", "mean"),
     ("Nacked (estimated)", Kind.BROKER, "nack_rate", "mean"),
@@ -30,7 +30,7 @@ _CLUSTER: Final[tuple[_Row, ...]] = (
     ("Dead-lettered", Kind.BROKER, "dead_letter_rate", "mean"),
 )
 _TEAM: Final[tuple[_Row, ...]] = (
-    ("Ready messages", Kind.QUEUE, "ready", "max"),
+    ("Ready", Kind.QUEUE, "ready", "max"),
     ("Consumer lag", Kind.QUEUE, "time_lag", "max"),
     ("Published", Kind.QUEUE, "publish_rate", "mean"),
     ("Acknowledged", Kind.QUEUE, "ack_rate", "mean"),

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
+import msgspec
 from django.utils import timezone
 
 from dashboard.accounts.rights import Rights
@@ -14,6 +15,7 @@ from dashboard.cells import View, hash_static_content
 from dashboard.charts.window import Window, parse_window
 from dashboard.dashboards.models import Dashboard
 from dashboard.dashboards.queries import Viewer, compute_revision
+from dashboard.formats import format_display_name
 from dashboard.queries.batch import run_query_or_reuse_stale_result
 from dashboard.queries.charts.cards import Charts
 from dashboard.queries.charts.page import (
@@ -100,6 +102,7 @@ def build_dashboard_page(
             brokers=brokers,
             wait_for_ranking=wait_for_ranking,
         )
+        chart = chart if panel.title else _add_filters_to_title(viewer, chart)
         edit_url = build_chart_page_url(replace(panel.chart, panel=f"{dashboard.key}.{panel.id}.{revision}"))
         panels.append(PanelChart(panel.id, chart, edit_url))
     windows = [one.chart.window for one in panels if one.chart.brokers]
@@ -110,10 +113,19 @@ def build_dashboard_page(
         ("dashboard markers", targets, past_ms),
         timezone.override(zone)(lambda: list_chart_markers(rights, targets, past_ms)),
     )
-    charted = {broker.id for one in panels for broker in one.chart.brokers}
+    # A list can cover many brokers. Only those with a line count, unless missing data leaves no lines at all.
+    charted = {series.source.broker_id for one in panels for series in one.chart.series}
+    charted = charted or {broker.id for one in panels for broker in one.chart.brokers}
     rows = [broker for broker in load_brokers_with_status_fields() if broker.pk in charted]
-    stale = build_stale_data_warning(rights, rows, now_ms, None)
+    stale = build_stale_data_warning(rights, rows, now_ms, include_paused=True)
     return DashboardPage(dashboard, tuple(panels), window, marks, stale, viewer.may_edit(dashboard))
+
+
+def _add_filters_to_title(viewer: Viewer, chart: ChartPage) -> ChartPage:
+    """Append the lists' teams, vhosts and patterns, which distinguish panels of the same metric."""
+    filters = [(viewer.team_names[top.team] if top.team else "", top.vhost, top.pattern) for top in chart.address.tops]
+    names = dict.fromkeys(format_display_name(name) for row in filters for name in row if name)
+    return replace(chart, figure=msgspec.structs.replace(chart.figure, title=" · ".join((chart.figure.title, *names))))
 
 
 def build_live_dashboard_view(rights: Rights, params: Mapping[str, str], zone: dt.tzinfo, now_ms: int) -> View:

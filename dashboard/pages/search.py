@@ -68,7 +68,7 @@ def command_palette_results_view(request: HttpRequest) -> HttpResponse:
     if request.GET.get("q", "").strip():
         viewer = Viewer(rights, now_ms)
         pages += [
-            PaletteEntry(f"Dashboards › {dashboard.name}", dashboard.get_absolute_url(), "grid")
+            PaletteEntry(f"Dashboards › {dashboard.name}", dashboard.get_absolute_url(), "dashboard")
             for dashboard in (*viewer.list_saved(), *viewer.list_built_in())
         ]
     groups = Palette(rights, nav.scope.broker_id, nav.scope.vhost, pages, now_ms).search(request.GET.get("q", ""))

@@ -245,7 +245,7 @@ SECTIONS = (
     ),
     Section(
         "Dashboards",
-        "grid",
+        "dashboard",
         "b",
         (Page("Dashboards", "dashboards", subpages=("dashboard*",)),),
         manual="dashboards.html",

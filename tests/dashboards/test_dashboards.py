@@ -135,7 +135,18 @@ def test_limited_owner_cannot_destroy_hidden_series(limited):
 
 def test_author_sees_their_pattern_before_it_matches(limited):
     url = "/dashboards/add-panel?top=5:ready:max:queue:*:name=future*"
-    assert "No queues match" in signed_in(limited).post(url, {"name": "Soon"}, follow=True).text
+    text = signed_in(limited).post(url, {"name": "Soon"}, follow=True).text
+    assert "Ready by queue · future*" in text
+    assert "No queues match" in text
+
+
+def test_stale_warning_covers_only_charted_brokers(shop, operator):
+    url = store(a="top=5:ready:max:queue:*").get_absolute_url() + "?fullscreen=1"
+    make_broker("unused", paused=True)
+    assert "data-late" not in operator.get(url).text
+    shop.paused = True
+    shop.save()
+    assert "data-late" in operator.get(url).text
 
 
 def test_second_edit_of_a_chart_is_offered_as_a_new_panel(operator):

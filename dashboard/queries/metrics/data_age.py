@@ -118,14 +118,14 @@ def load_brokers_with_status_fields() -> Iterable[Broker]:
 
 
 def build_stale_data_warning(
-    rights: Rights, rows: Iterable[Broker], now_ms: int, broker_id: int | None = None
+    rights: Rights, rows: Iterable[Broker], now_ms: int, broker_id: int | None = None, *, include_paused: bool = False
 ) -> StaleDataWarning:
     """Return a warning about the brokers whose data is out of date, among those that the user can see.
 
-    If `broker_id` is given, only that broker is checked. A paused broker is reported only in this case, because pausing
-    is intentional.
+    If `broker_id` is given, only that broker is checked. A paused broker is reported only in this case or with
+    `include_paused`, because pausing is intentional.
     """
-    conditions = {Condition.LATE, Condition.UNREACHABLE, *([Condition.PAUSED] if broker_id else [])}
+    conditions = {Condition.LATE, Condition.UNREACHABLE, *([Condition.PAUSED] if broker_id or include_paused else [])}
     late, read, shared_cause = [], {}, ""
     for row in rows:
         if rights.can_see_broker(row.pk) and broker_id in {None, row.pk}:
