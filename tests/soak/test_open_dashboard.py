@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import time
-from statistics import median
 from urllib.parse import quote
 
 import psutil
@@ -73,7 +72,8 @@ def test_open_dashboard_survives_a_restart_and_memory_levels_off(
     any_broker, vhost, make_dashboard, new_context, complaints
 ):
     queues = f"queues/{quote(vhost, safe='')}"
-    for queue in (*QUEUES, "wall.temporary-0"):
+    temporary = ["wall.temporary-0"]
+    for queue in (*QUEUES, *temporary):
         any_broker.api("PUT", f"{queues}/{queue}", {"durable": True})
     server = make_dashboard(brokers=(f"{any_broker.management_url}#shop",))
     file = yaml.safe_dump({"name": "Wall", "panels": [{"series": [series]} for series in SERIES]})
@@ -90,8 +90,11 @@ def test_open_dashboard_survives_a_restart_and_memory_levels_off(
     def watch_for_half_of_the_run() -> None:
         for _ in range(SAMPLES_PER_HALF):
             # Replacing a queue changes the series of eight panels, and renders the page again.
-            any_broker.api("PUT", f"{queues}/wall.temporary-{len(samples) + 1}", {"durable": True})
-            any_broker.api("DELETE", f"{queues}/wall.temporary-{len(samples)}")
+            # Each sixth of the run ends without that, so that it has samples of a settled page.
+            if len(samples) % 5 < 2:
+                any_broker.api("DELETE", f"{queues}/{temporary[-1]}")
+                temporary.append(f"wall.temporary-{len(temporary)}")
+                any_broker.api("PUT", f"{queues}/{temporary[-1]}", {"durable": True})
             run_traffic(page, any_broker, vhost, MINUTES * 30 / SAMPLES_PER_HALF)
             samples.append(measure(devtools, server))
             print(f"{(time.monotonic() - began) / 60:6.1f}", *(f"{value:16.1f}" for value in samples[-1].values()))
@@ -109,12 +112,13 @@ def test_open_dashboard_survives_a_restart_and_memory_levels_off(
     complaints.found[:] = [text for text in complaints.found if "net::ERR_" not in text]
     watch_for_half_of_the_run()
     wait_for_new_points(page, any_broker, vhost)
-    expect(page.locator("[data-panel]").first).to_contain_text(f"wall.temporary-{len(samples)}", timeout=120_000)
+    expect(page.locator("[data-panel]").first).to_contain_text(temporary[-1], timeout=120_000)
 
     def compute_growth(name: str, first: int) -> float:
-        return median(one[name] for one in samples[-5:]) / median(one[name] for one in samples[first : first + 5]) - 1
+        # A page refresh between the collection and the reading inflates a sample. Only a leak raises the lowest one.
+        return min(one[name] for one in samples[-5:]) / min(one[name] for one in samples[first : first + 5]) - 1
 
-    # The last sixth of the run is compared with the sixth before it, and for the browser also with the first half's end.
+    # The last sixth is compared with the sixth before it, and for the browser also with the first half's end.
     recent = {name: compute_growth(name, -10) for name in samples[0]}
     since_restart = {name: compute_growth(name, SAMPLES_PER_HALF - 5) for name in BROWSER_COLUMNS}
     for label, growth in (("in the last sixth", recent), ("in the second half", since_restart)):
