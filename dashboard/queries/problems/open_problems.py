@@ -41,8 +41,6 @@ from dashboard.queries.problems.sources import (
 MOST_RESOLVED = 1_000
 # The sidebar is on every page, so its counts may be this old. Overview and Problems refresh them.
 _COUNT_MS = 10_000
-# Counting a long list takes longer than rendering most pages.
-_LONG_COUNT_MS = 60_000
 # Lists longer than _LONG_LIST are cached, so that rebuilding them takes at most _TIME_SHARE of the time.
 _LONG_LIST, _TIME_SHARE = 500, 0.03
 
@@ -59,10 +57,6 @@ class ProblemCount:
     severity: str = ""
     worst: int = 0
     recommendations: int = 0
-
-    @property
-    def max_age_ms(self) -> int:
-        return _LONG_COUNT_MS if self.total > _LONG_LIST else _COUNT_MS
 
 
 @dataclass(frozen=True)
@@ -141,7 +135,7 @@ def list_open_problems(
 def get_problem_count(rights: Rights, broker_id: int | None, vhost: str | None, now_ms: int) -> ProblemCount:
     """Return the problem counts shown in badges. The result is cached briefly."""
     entry = _counts[broker_id or 0].get((rights.scopes, vhost or ""))
-    if entry is not None and abs(now_ms - entry[0]) <= entry[1].max_age_ms:
+    if entry is not None and abs(now_ms - entry[0]) <= _COUNT_MS:
         return entry[1]
     return list_open_problems(rights, broker_id, vhost, now_ms, live=True).count
 
@@ -303,6 +297,6 @@ def _cache_problem_count(
     rights: Rights, broker_id: int | None, vhost: str | None, now_ms: int, count: ProblemCount
 ) -> None:
     entries = _counts[broker_id or 0]
-    for expired in [key for key, (at_ms, old) in list(entries.items()) if abs(now_ms - at_ms) > old.max_age_ms]:
+    for expired in [key for key, (at_ms, _) in list(entries.items()) if abs(now_ms - at_ms) > _COUNT_MS]:
         entries.pop(expired, None)
     entries[rights.scopes, vhost or ""] = now_ms, count
