@@ -45,4 +45,4 @@ def test_binding_can_be_added_from_the_queue_page(
     bindings.get_by_role("link", name="Unbind…").click()
     dialog.get_by_role("button", name="Unbind").click()
     expect(bindings).to_have_text("Default exchange only", timeout=SLOW_MS)
-    assert page.url == url
+    assert page.url == f"{url}#asked"
