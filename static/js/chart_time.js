@@ -12,7 +12,7 @@ const STEPS = [
 const MONTHS = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
 const toLocal = ({ zone, elapsed }, time) => new Date(time + (elapsed ? 0 : getUtcOffset(zone, time)));
-const formatDay = (local) => `${MONTHS[local.getUTCMonth()]} ${local.getUTCDate()}`;
+const formatDay = (local) => `${local.getUTCDate()} ${MONTHS[local.getUTCMonth()]}`;
 const formatClock = (local, seconds) => local.toISOString().slice(11, seconds ? 19 : 16);
 
 /** Format a time to the second, with the date if the chart's range is long. */

@@ -62,7 +62,7 @@ def test_time_axis_handles_dst_changes_and_phones(bare_page: Callable[..., Page]
             [start, hours],
         )
 
-    assert list_labels("2026-03-28T23:00Z", 4) == ["Mar 29", "01:00", "03:00", "04:00", "05:00"]
+    assert list_labels("2026-03-28T23:00Z", 4) == ["29 Mar", "01:00", "03:00", "04:00", "05:00"]
     assert list_labels("2026-10-24T23:00Z", 4) == ["01:00", "02:00", "02:00", "03:00", "04:00"]
     for hours in (1 / 12, 0.25, 1, 6, 24, 7 * 24, 30 * 24, 90 * 24, 365 * 24):
         assert 3 <= len(list_labels("2026-01-05T10:07:03Z", hours)) <= 6
