@@ -142,7 +142,7 @@ def test_author_sees_their_pattern_before_it_matches(limited):
 
 def test_stale_warning_covers_only_charted_brokers(shop, operator):
     url = store(a="top=5:ready:max:queue:*").get_absolute_url() + "?fullscreen=1"
-    make_broker("unused", paused=True)
+    make_broker("unused", pk=2, paused=True)
     assert "data-late" not in operator.get(url).text
     shop.paused = True
     shop.save()
