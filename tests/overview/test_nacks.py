@@ -8,11 +8,12 @@ import msgspec
 import numpy as np
 import pytest
 
-from brokers.lag.exits.nacks import estimate_nack_rates
+from brokers.lag.exits.nacks import add_nack_rates, estimate_nack_rates, list_rejecting_queues
 from brokers.rabbitmq.channels import ChannelInfo, ChannelStats, Rate
 from brokers.rabbitmq.publish_outcomes import infer_nacked_count
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import KnownObject
+from brokers.series.codec import Snapshot, Table
 from brokers.series.latest_snapshot import LatestMetrics, LatestSnapshot
 from brokers.series.metrics import Kind
 
@@ -45,6 +46,32 @@ def test_only_the_vhost_with_a_full_queue_gets_nacks(
     }
     snapshot = LatestSnapshot(1, 1, 0, 5_000, True, tables, np.empty(0, np.int64), ())
     assert estimate_nack_rates(snapshot).tolist() == pytest.approx([expected, 0], nan_ok=True)
+
+
+def test_queue_far_below_its_limit_is_not_rejecting() -> None:
+    queues = [
+        ("a", name, msgspec.json.encode(QueueDetail(arguments={limit: 10**6, "x-overflow": "reject-publish"})))
+        for limit, names in (("x-max-length-bytes", ("small", "large")), ("x-max-length", ("short", "long")))
+        for name in names
+    ]
+    table = build_table(queues, ready=[1, 1, 800_000, 999_000], message_bytes=[9, 10**6, 9, 9], publish_rate=[100] * 4)
+    snapshot = LatestSnapshot(1, 1, 0, 5_000, True, {Kind.QUEUE: table}, np.empty(0, np.int64), ())
+    assert [queue.name for queue, _ in list_rejecting_queues(snapshot)] == ["large", "long"]
+
+
+def test_unreadable_vhost_does_not_hide_the_nacks_of_another(monkeypatch) -> None:
+    detail = msgspec.json.encode(QueueDetail(arguments={"x-max-length": 100, "x-overflow": "reject-publish"}))
+    vhosts = [("", "a", b"{}"), ("", "b", b'{"readable":false}')]
+    tables = {
+        Kind.QUEUE: build_table([("a", "orders", detail)], ready=[100], publish_rate=[10]),
+        Kind.VHOST: build_table(vhosts, publish_rate=[10, 30], confirm_rate=[0, 0]),
+        Kind.BROKER: build_table([("", "", b"{}")], received_confirm_rate=[10], confirm_rate=[0]),
+    }
+    latest = LatestSnapshot(1, 1, 0, 5_000, True, tables, np.empty(0, np.int64), ())
+    monkeypatch.setattr("brokers.lag.exits.nacks.get_latest_snapshot", lambda _: latest)
+    polled = add_nack_rates(1, Snapshot(5_000, {kind: Table(table.slots, {}) for kind, table in tables.items()}))
+    assert polled.table(Kind.BROKER).value(0, "nack_rate") == 10
+    assert math.isnan(polled.table(Kind.VHOST).value(1, "nack_rate"))
 
 
 def test_messages_in_flight_on_a_busy_channel_are_not_nacks() -> None:

@@ -21,8 +21,11 @@ from brokers.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 from brokers.series.metrics import Kind
 from brokers.series.rates import HOLDS_MS
 
-# A queue with consumers is a little below its limit at most polls, even while it rejects messages.
-_FULL_SHARE, _SLACK = 0.7, 5
+# A queue with consumers is a little below its limit at most polls, even while it rejects messages. It counts as full
+# above this share of the limit, if its publishers would fill the rest within this time.
+_FULL_SHARE, _FILLS_S = 0.7, 15
+# Extra messages of tolerance, for very short queues.
+_SLACK = 5
 
 
 def add_nack_rates(broker_id: int, snapshot: Snapshot) -> Snapshot:
@@ -35,9 +38,11 @@ def add_nack_rates(broker_id: int, snapshot: Snapshot) -> Snapshot:
         return snapshot
     broker, vhosts = snapshot.table(Kind.BROKER), snapshot.table(Kind.VHOST)
     by_vhost = build_reorder_function(latest.table(Kind.VHOST).slots, vhosts.slots)(rates, np.nan)
+    # A vhost whose rate is unknown must not hide the nacks of the others.
+    total = np.nansum(rates) or rates.sum()
     tables = {
         Kind.VHOST: Table(vhosts.slots, {**vhosts.columns, "nack_rate": by_vhost}),
-        Kind.BROKER: Table(broker.slots, {**broker.columns, "nack_rate": np.full(len(broker.slots), rates.sum())}),
+        Kind.BROKER: Table(broker.slots, {**broker.columns, "nack_rate": np.full(len(broker.slots), total)}),
     }
     return Snapshot(snapshot.at_ms, {**snapshot.tables, **tables}, snapshot.complete)
 
@@ -45,13 +50,13 @@ def add_nack_rates(broker_id: int, snapshot: Snapshot) -> Snapshot:
 def list_rejecting_queues(snapshot: LatestSnapshot) -> list[tuple[KnownObject, float]]:
     """Return the queues that may be causing nacks, each with its publish rate, which is NaN if unknown."""
     table = snapshot.table(Kind.QUEUE)
-    ready, published = table.get_metric_values("ready"), table.get_metric_values("publish_rate")
+    ready, size, published = map(table.get_metric_values, ("ready", "message_bytes", "publish_rate"))
     rows = np.flatnonzero((published != 0) | np.isnan(ready)).tolist()
     routes = ExitRoutes({row: table.objects[row] for row in rows})
     return [
         (table.objects[row], float(published[row]) or np.nan)
         for row in rows
-        if _may_be_rejecting(routes.get_settings(row), ready[row])
+        if _may_be_rejecting(routes.get_settings(row), ready[row], size[row], published[row])
     ]
 
 
@@ -74,12 +79,13 @@ def estimate_nack_rates(snapshot: LatestSnapshot) -> Floats:
     return np.where(np.array(is_hidden, np.bool_) & (not_confirmed != 0), np.nan, bounds)
 
 
-def _may_be_rejecting(settings: ExitSettings, ready: float) -> bool:
+def _may_be_rejecting(settings: ExitSettings, ready: float, size: float, publish_rate: float) -> bool:
     if settings.detail.state in DOWN:
         return True
-    # A queue's size in bytes is read too rarely to compare it with the limit.
-    is_full = ready >= _FULL_SHARE * settings.max_length - _SLACK or (settings.has_byte_limit and ready > 0)
-    return is_full and _rejects_when_full(settings.detail)
+    # An unknown rate or size doesn't rule a queue out.
+    is_long = ready + _SLACK >= max(_FULL_SHARE * settings.max_length, settings.max_length - publish_rate * _FILLS_S)
+    is_large = settings.has_byte_limit and ready > 0 and not size < _FULL_SHARE * settings.max_bytes
+    return (is_long or is_large) and _rejects_when_full(settings.detail)
 
 
 def _rejects_when_full(detail: QueueDetail) -> bool:

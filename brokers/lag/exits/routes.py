@@ -31,11 +31,15 @@ class ExitSettings:
     detail: QueueDetail
     ttl_s: float
     max_length: float
-    has_byte_limit: bool
+    max_bytes: float
     delivery_limit: float
     exchange: str | None
     # The queue is deleted after its consumers leave.
     is_temporary: bool
+
+    @property
+    def has_byte_limit(self) -> bool:
+        return self.max_bytes < math.inf
 
     @property
     def is_work_queue(self) -> bool:
@@ -135,7 +139,7 @@ def _decode_settings(raw: bytes) -> ExitSettings:
         detail,
         ttl_s=get_limit("message-ttl") / 1000,
         max_length=get_limit("max-length"),
-        has_byte_limit=get_limit("max-length-bytes") < math.inf,
+        max_bytes=get_limit("max-length-bytes"),
         delivery_limit=get_limit("delivery-limit", _DELIVERY_LIMIT) if detail.type == "quorum" else math.inf,
         exchange=exchange if isinstance(exchange, str) else None,
         is_temporary=bool(detail.exclusive or detail.auto_delete) or get_limit("expires") < math.inf,
