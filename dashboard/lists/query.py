@@ -6,7 +6,7 @@ live subscriptions and API requests.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, fields, replace
 from enum import StrEnum
 from functools import cache
@@ -149,10 +149,12 @@ class ListQuery:
         return params
 
 
-@cache
-def get_filters(query: type[ListQuery]) -> Mapping[str, Filter]:
-    """Return a list's filters by their names in URLs."""
+def _find_filters(query: type[ListQuery]) -> Mapping[str, Filter]:
     return {param.name: param.metadata[_FILTER] for param in fields(query) if _FILTER in param.metadata}
+
+
+# Returns a list's filters by their names in URLs.
+get_filters: Callable[[type[ListQuery]], Mapping[str, Filter]] = cache(_find_filters)
 
 
 def parse_list_query(query: type[Q], data: Mapping[str, Any], columns: Iterable[str], sortable: Iterable[str]) -> Q:

@@ -80,5 +80,5 @@ def period_picker(context: template.RequestContext, period: Period) -> dict[str,
 
 def _share_with_base_template(context: template.RequestContext, picker: Picker) -> dict[str, Picker]:
     # base.html renders the popover after <main>, where a live update can't close it or reset its fields.
-    context.dicts[0]["page_time_picker"] = picker
+    context.dicts[0]["page_time_picker"] = picker  # type: ignore[assignment] # the stubs allow only strings
     return {"picker": picker}
