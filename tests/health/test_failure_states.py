@@ -11,7 +11,7 @@ import pytest
 
 from brokers.lag.exits.columns import judge_latest_reading
 from brokers.lag.exits.failure_state import FailureState
-from brokers.lag.exits.readings import COUNTERS, STATE, extract_reading
+from brokers.lag.exits.readings import COUNTERS, RATIO, STATE, extract_reading
 from brokers.lag.exits.routes import build_exit_routes
 from brokers.registry.slots import KnownObject
 from brokers.series.codec import Snapshot, Table
@@ -142,3 +142,18 @@ def test_counter_reset_neither_starts_nor_ends_a_state() -> None:
 @pytest.mark.parametrize("name", ["crash loop", "error queue"])
 def test_warrens_own_reads_are_not_failures(name: str) -> None:
     assert set(judge(FAULTS[name][0], 320, by_warren=True).values()) == {FailureState.NONE}
+
+
+@pytest.mark.parametrize("consumers", [0, 1], ids=["between scans", "during a scan"])
+def test_scans_of_a_growing_dead_letter_queue_are_not_failures(consumers: int) -> None:
+    name, detail = next(one for one in Workload().define_queues().items() if one[1].is_dead_letter_queue)
+    routes = build_exit_routes([KnownObject(0, "/", name, msgspec.json.encode(detail), 0, None)])
+    readings, values = [], dict.fromkeys((*COUNTERS, "ready", "unacked"), 0.0) | {"consumers": consumers}
+    for second in range(0, 300, 10):
+        values["redelivered"] += values["ready"]
+        values["ready"] += 5
+        values["delivered"] += values["ready"]
+        table = Table(np.zeros(1, np.uint32), {metric: np.array([value], float) for metric, value in values.items()})
+        readings.append(extract_reading(Snapshot(second * 1000, {Kind.QUEUE: table})))
+    columns = judge_latest_reading(readings, routes, np.zeros(1), {0: readings[-1].at_ms})
+    assert (columns[STATE][0], columns[RATIO][0]) == (FailureState.NONE, 0)

@@ -56,7 +56,10 @@ def classify_failures(ledger: Ledger, before: Floats, own_read_s: Floats) -> tup
     state[_find_loops(ledger, before == FailureState.REDELIVERY_LOOP, own_read_s)] = FailureState.REDELIVERY_LOOP
     failing = _find_failing(ledger, counts, was_failing, own_read_s) | _find_retry_cycles(ledger, counts, was_failing)
     state[failing] = FailureState.FAILING
-    state[~is_worked | (is_archive & ~(ledger.consumers > 0))] = FailureState.NONE
+    # Dead letters arrive uncounted, so the requeues of a scan look like rejections. A scan is also a consumer.
+    is_only_scanned = (own_read_s > ledger.times_s[counts.start]) & (counts.acked == 0)
+    is_worked &= ~is_archive | ((ledger.consumers > 0) & ~is_only_scanned)
+    state[~is_worked] = FailureState.NONE
     # Restarts and peeks requeue messages, and some queues expire them by design, so neither counts on its own.
     failed = counts.failed + counts.retried
     failed += counts.requeued * (state == FailureState.REDELIVERY_LOOP)
