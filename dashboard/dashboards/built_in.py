@@ -7,7 +7,6 @@ from typing import Final
 
 from brokers.series.metrics import Kind
 from brokers.series.top import By
-from brokers.teams.models import Team
 from dashboard.charts.chart_url import MOST_SERIES, ChartUrl, TopRanking
 from dashboard.dashboards.models import Dashboard, Panel
 
@@ -45,8 +44,8 @@ def build_cluster_dashboard(broker_id: int | None = None) -> Dashboard:
     return _build_dashboard(key, "Cluster health", _CLUSTER, broker_id=broker_id)
 
 
-def build_team_dashboard(team: Team) -> Dashboard:
-    return _build_dashboard(f"{TEAM_PREFIX}{team.pk}", team.name, _TEAM, team_id=team.pk)
+def build_team_dashboard(team_id: int, name: str) -> Dashboard:
+    return _build_dashboard(f"{TEAM_PREFIX}{team_id}", name, _TEAM, team_id=team_id)
 
 
 def _build_dashboard(

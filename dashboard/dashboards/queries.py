@@ -22,6 +22,7 @@ from dashboard.dashboards.built_in import CLUSTER_KEY, TEAM_PREFIX, build_cluste
 from dashboard.dashboards.models import Dashboard, Panel
 from dashboard.ids import parse_id
 from dashboard.queries.charts.visible_url import restrict_chart_url
+from dashboard.queries.teams.directory import VisibleTeams
 
 NOT_FOUND: Final = "This dashboard doesn’t exist, or you don’t have access to it."
 
@@ -43,7 +44,12 @@ class Viewer:
 
     @cached_property
     def team_names(self) -> dict[int, str]:
-        return dict(Team.objects.values_list("pk", "name"))
+        """The names of the teams that the user can see, by ID."""
+        return {team.pk: team.name for team in VisibleTeams(self.rights).teams}
+
+    @cached_property
+    def _all_team_ids(self) -> set[int]:
+        return set(Team.objects.values_list("pk", flat=True))
 
     @cached_property
     def _all_broker_names(self) -> dict[int, str]:
@@ -55,6 +61,10 @@ class Viewer:
 
     def owns(self, dashboard: Dashboard) -> bool:
         return dashboard.owner_id is not None and dashboard.owner_id == self.rights.user_id
+
+    def has_personal_view(self, dashboard: Dashboard) -> bool:
+        """Return whether the page can depend on the user's ownership, teams or own patterns, besides their roles."""
+        return self.owns(dashboard) or not self.rights.has_role(Role.VIEWER)
 
     def may_edit(self, dashboard: Dashboard) -> bool:
         if not dashboard.shared:
@@ -90,6 +100,7 @@ class Viewer:
     def restrict(self, panel: Panel) -> ChartUrl:
         """Return a panel's chart without the series that the user may not see, or whose broker or team was removed."""
         chart = self._drop_removed(panel.chart)
+        chart = replace(chart, tops=tuple(top for top in chart.tops if not top.team or top.team in self.team_names))
         visible = restrict_chart_url(self.rights, chart, self.now_ms)
         if panel.author_id is None or panel.author_id != self.rights.user_id:
             return visible
@@ -133,7 +144,7 @@ class Viewer:
     def list_built_in(self) -> list[Dashboard]:
         if not self.rights.has_any_grant:
             return []
-        return [build_cluster_dashboard(), *map(build_team_dashboard, Team.objects.order_by(Lower("name")))]
+        return [build_cluster_dashboard(), *(build_team_dashboard(pk, name) for pk, name in self.team_names.items())]
 
     def find(self, key: str) -> Dashboard | None:
         dashboard = self._load(key)
@@ -157,8 +168,8 @@ class Viewer:
             broker_id = parse_id(key.removeprefix(f"{CLUSTER_KEY}-"))
             return build_cluster_dashboard(broker_id) if broker_id in self.broker_names else None
         if key.startswith(TEAM_PREFIX):
-            team = Team.objects.filter(pk=parse_id(key.removeprefix(TEAM_PREFIX))).first()
-            return build_team_dashboard(team) if team else None
+            team_id = parse_id(key.removeprefix(TEAM_PREFIX))
+            return build_team_dashboard(team_id, self.team_names[team_id]) if team_id in self.team_names else None
         return self._select_candidates().filter(pk=parse_id(key)).first()
 
     def _select_candidates(self) -> QuerySet[Dashboard]:
@@ -170,7 +181,9 @@ class Viewer:
             chart,
             sources=tuple(source for source in chart.sources if source.broker_id in brokers),
             tops=tuple(
-                top for top in chart.tops if top.broker_id in brokers and (not top.team or top.team in self.team_names)
+                top
+                for top in chart.tops
+                if top.broker_id in brokers and (not top.team or top.team in self._all_team_ids)
             ),
         )
 

@@ -65,7 +65,7 @@ def show_dashboard(request: HttpRequest, key: str) -> HttpResponse:
         "page": page,
         "dashboard": dashboard,
         "charts": page.build_charts(timezone.get_current_timezone_name()),
-        "params": {"dashboard": key, "owner": viewer.owns(dashboard), **page.window.query},
+        "params": {"dashboard": key, "personal": viewer.has_personal_view(dashboard), **page.window.query},
         "may_change_sharing": viewer.owns(dashboard) and viewer.may_share,
         "is_fullscreen": request.GET.get("fullscreen", "0") not in {"0", "false"},
         "cluster_links": _list_cluster_links(viewer) if key.startswith(CLUSTER_KEY) else [],

@@ -213,13 +213,13 @@ def _parse_chart_params(params: Params, zone: dt.tzinfo) -> ChartUrl:
 def _build_dashboard_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
     """Return the live data for all panels of the dashboard `params["dashboard"]`, in the page's time range."""
     texts = {name: _get_text_param(params, name) for name in params}
-    # Other viewers share one result, which must not include what only the owner can see.
-    viewer_rights = rights if _is_dashboard_owner(params) else replace(rights, user_id=None)
+    # Other viewers share one result, which must not include what only one of them can see.
+    viewer_rights = rights if _is_personal_dashboard(params) else replace(rights, user_id=None)
     return build_live_dashboard_view(viewer_rights, texts, zone, now_ms)
 
 
-def _is_dashboard_owner(params: Params) -> bool:
-    return params.get("owner") is True
+def _is_personal_dashboard(params: Params) -> bool:
+    return params.get("personal") is True
 
 
 def _build_list_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
@@ -292,7 +292,7 @@ class Topic:
 TOPICS: dict[str, Topic] = {
     "alerts": Topic(_build_alerts_view),
     "explore": Topic(_build_charts_view, _get_broker_ids_in_chart),
-    "dashboard": Topic(_build_dashboard_view, is_personal=_is_dashboard_owner),
+    "dashboard": Topic(_build_dashboard_view, is_personal=_is_personal_dashboard),
     "fleet": Topic(_build_all_brokers_view),
     "overview": Topic(_build_overview_view),
     "problems": Topic(

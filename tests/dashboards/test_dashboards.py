@@ -108,8 +108,8 @@ def test_only_editors_can_change_a_dashboard(limited, operator):
     assert "requires the operator role" in signed_in(viewer).post(f"/dashboards/{private.pk}/share").text
     assert AuditEntry.objects.get(action="dashboard.share").outcome == "refused"
     assert list(Dashboard.objects.values()) == before
-    assert read_live(viewer, private, owner=True).charts
-    assert read_live(viewer, private).shape == read_live(limited, private, owner=True).shape == UNAVAILABLE_SHAPE
+    assert read_live(viewer, private, personal=True).charts
+    assert read_live(viewer, private).shape == read_live(limited, private, personal=True).shape == UNAVAILABLE_SHAPE
 
 
 def test_limited_owner_cannot_destroy_hidden_series(limited):
@@ -244,3 +244,21 @@ def test_file_errors_name_their_place(operator):
     ):
         assert message in apply(operator, EXAMPLE.replace(old, new), "prune=true").text
     assert not Dashboard.objects.exists()
+
+
+def test_team_is_hidden_until_a_limited_user_joins_it(limited):
+    team, client = Team.objects.create(name="secret-team"), signed_in(limited)
+    url, top = f"/dashboards/team-{team.pk}", f"top=5:ready:max:queue:1:mine:team={team.pk}"
+    wall = store(a=MINE, b=top)
+    wall_url = wall.get_absolute_url()
+    for path in ("/dashboards", wall_url, f"{wall_url}/export", "/find/suggestions?q=secret"):
+        assert "secret-team" not in client.get(path).text, path
+    assert client.get(url).status_code == client.get(f"{url}/export").status_code == 404
+    assert "don’t have access" in client.post(f"/dashboards/add-panel?{top}", {"name": "New"}).text
+    assert "no team" in apply(client, "{name: New, panels: [{series: [{metric: ready, team: secret-team}]}]}").text
+    team.members.add(limited)
+    for path in (url, wall_url):
+        response = client.get(path)
+        assert "secret-team" in response.text
+        view = TOPICS["dashboard"].view(load_rights(limited), response.context["params"], dt.UTC, clock.now_ms())
+        assert view.shape == response.context["page"].content_hash
