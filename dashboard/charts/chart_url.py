@@ -3,7 +3,7 @@
 - `s=ready:queue:1:%2F:orders` adds one series. The parts are the metric, object type, broker ID, vhost and name. Names
   are percent-encoded.
 - `top=10:ready:mean:queue:1:%2F` adds a list, here the 10 queues with the most ready messages on average. The broker
-  can be `*`, the vhost is optional, and `:name=PATTERN` and `:team=ID` can follow.
+  can be `*`, the vhost is optional, and `:name=PATTERN`, `:team=ID`, `:order=lowest` and `:skip=dlq` can follow.
 - `compare=day` or `compare=week` overlays the same period from yesterday or last week.
 - `range=…` or `from=…&to=…` sets the time range.
 - `step=…` requests a longer interval between points, in seconds.
@@ -37,6 +37,7 @@ RANKED = (Kind.QUEUE, Kind.EXCHANGE, Kind.VHOST, Kind.NODE, Kind.BROKER)
 LONGEST_PATTERN = 255
 ALL_BROKERS = "*"
 _LONGEST_PANEL = 40
+_LIST_OPTIONS = ("name=", "team=", "order=", "skip=")
 _WITH_VHOST = frozenset({Kind.QUEUE, Kind.EXCHANGE})
 
 
@@ -69,7 +70,7 @@ class ChartSeries:
 
 @dataclass(frozen=True, slots=True)
 class TopRanking:
-    """A list of the objects that match a vhost, a name pattern and a team, limited to the `number` highest.
+    """A list of the objects that match a vhost, a name pattern and a team, limited to the `number` highest or lowest.
 
     If `broker_id` or `vhost` is None, the list covers all that the viewer can access. `team` is a team's ID.
     """
@@ -82,6 +83,8 @@ class TopRanking:
     vhost: str | None = None
     pattern: str = ""
     team: int | None = None
+    lowest: bool = False
+    skip_dlq: bool = False
 
     @property
     def url_param_value(self) -> str:
@@ -90,6 +93,8 @@ class TopRanking:
         parts += [] if self.vhost is None else [_percent_encode(self.vhost)]
         parts += [f"name={quote(self.pattern, safe='*')}"] if self.pattern else []
         parts += [] if self.team is None else [f"team={self.team}"]
+        parts += ["order=lowest"] if self.lowest else []
+        parts += ["skip=dlq"] if self.skip_dlq else []
         return ":".join(parts)
 
 
@@ -167,9 +172,7 @@ def parse_chart_url(params: Mapping[str, Sequence[str]], zone: dt.tzinfo = dt.UT
             f"A chart can have at most {MOST_SERIES} series. The last {len(sources) - MOST_SERIES} are not shown."
         )
     if len(tops) > MOST_TOPS:
-        problems.append(
-            f"A chart can have at most {MOST_TOPS} top lists. The last {len(tops) - MOST_TOPS} are not shown."
-        )
+        problems.append(f"A chart can have at most {MOST_TOPS} lists. The last {len(tops) - MOST_TOPS} are not shown.")
     compare = _get_last_param_value(params, "compare")
     if compare and compare not in COMPARES:
         problems.append("Invalid comparison. You can compare with yesterday or last week.")
@@ -239,25 +242,30 @@ def _parse_series(parts: list[str]) -> ChartSeries:
 
 def parse_top_ranking(parts: list[str]) -> TopRanking:
     """Parse the colon-separated parts of a `top` parameter. Raises ValueError with a message for the user."""
-    filters = dict(part.split("=", 1) for part in parts[5:] if part.startswith(("name=", "team=")))
-    parts = parts[:5] + [part for part in parts[5:] if not part.startswith(("name=", "team="))]
+    filters = dict(part.split("=", 1) for part in parts[5:] if part.startswith(_LIST_OPTIONS))
+    parts = parts[:5] + [part for part in parts[5:] if not part.startswith(_LIST_OPTIONS)]
     if len(parts) not in {5, 6}:
-        raise ValueError("Invalid top list in the URL. The format is number:metric:by:kind:broker:vhost.")
+        raise ValueError("Invalid list in the URL. The format is number:metric:by:kind:broker:vhost.")
     number, measure, by, kind_text, broker = parts[:5]
     kind = _parse_kind(kind_text, RANKED)
     _validate_metric(measure, kind)
     ranked_by = next((ranking for ranking in BYS if ranking == by), None)
     if ranked_by is None:
-        raise ValueError(f"A top list can be ranked by {', '.join(BYS)}.")
+        raise ValueError(f"A list can be ranked by {', '.join(BYS)}.")
     if not (number.isascii() and number.isdigit() and len(number) <= 4 and 1 <= int(number) <= MOST_SERIES):
-        raise ValueError(f"A top list must have 1 to {MOST_SERIES} series.")
+        raise ValueError(f"A list must have 1 to {MOST_SERIES} series.")
     vhost = unquote(parts[5]) if len(parts) == 6 and kind in _WITH_VHOST else None
     broker_id = None if broker == ALL_BROKERS else _parse_broker_id(broker)
     pattern = unquote(filters.get("name", ""))
     if len(pattern) > LONGEST_PATTERN:
         raise ValueError(f"A name pattern can have at most {LONGEST_PATTERN} characters.")
     team = _parse_team_id(filters["team"], kind) if "team" in filters else None
-    return TopRanking(int(number), measure, ranked_by, kind, broker_id, vhost, pattern, team)
+    if filters.get("order") not in {None, "highest", "lowest"}:
+        raise ValueError("A list’s order must be highest or lowest.")
+    if filters.get("skip") not in {None, "dlq"}:
+        raise ValueError("A list can only skip dead-letter queues. Use skip=dlq.")
+    lowest, skip_dlq = filters.get("order") == "lowest", "skip" in filters and kind is Kind.QUEUE
+    return TopRanking(int(number), measure, ranked_by, kind, broker_id, vhost, pattern, team, lowest, skip_dlq)
 
 
 def _parse_team_id(text: str, kind: Kind) -> int:

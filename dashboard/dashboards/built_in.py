@@ -34,8 +34,10 @@ _TEAM: Final[tuple[_Row, ...]] = (
     ("Published", Kind.QUEUE, "publish_rate", "mean"),
     ("Acknowledged", Kind.QUEUE, "ack_rate", "mean"),
     ("Failure ratio", Kind.QUEUE, "failure_ratio", "max"),
-    ("Consumers", Kind.QUEUE, "consumers", "max"),
+    ("Consumers", Kind.QUEUE, "consumers", "min"),
 )
+# For these metrics, a low value is the problem.
+_LOWEST_FIRST: Final = frozenset({"disk_free", "consumers"})
 
 
 def build_cluster_dashboard(broker_id: int | None = None) -> Dashboard:
@@ -53,8 +55,11 @@ def _build_dashboard(
 ) -> Dashboard:
     dashboard = Dashboard(name=name, shared=True)
     dashboard.built_in_key = key
-    dashboard.set_panels(
-        Panel(ChartUrl(tops=(TopRanking(MOST_SERIES, metric, by, kind, broker_id, team=team_id),)), title, metric)
-        for title, kind, metric, by in rows
-    )
+    panels = []
+    for title, kind, metric, by in rows:
+        # Dead-letter queues normally have no consumers, and would fill that list.
+        lowest, skip_dlq = metric in _LOWEST_FIRST, metric == "consumers"
+        top = TopRanking(MOST_SERIES, metric, by, kind, broker_id, team=team_id, lowest=lowest, skip_dlq=skip_dlq)
+        panels.append(Panel(ChartUrl(tops=(top,)), title, metric))
+    dashboard.set_panels(panels)
     return dashboard

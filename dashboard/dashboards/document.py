@@ -10,11 +10,11 @@ from brokers.alerts.document import Duration, Line
 from brokers.series.metrics import Kind
 from brokers.series.top import By
 from dashboard.charts.chart_metrics import get_chartable_metrics
-from dashboard.charts.chart_url import MOST_SERIES
+from dashboard.charts.chart_url import LONGEST, MOST_SERIES
 from dashboard.dashboards.models import MAX_PANELS, NAME_LENGTH
 
 _Title = Annotated[Line, Field(max_length=NAME_LENGTH), AfterValidator(str.strip)]
-_BrokerText = Annotated[str, Field(max_length=255)]
+_BrokerText = Annotated[str, Field(max_length=LONGEST)]
 # The fields that identify an object of each kind, besides its broker.
 IDENTITY = {
     Kind.BROKER: (),
@@ -41,6 +41,8 @@ class SeriesDocument(_Document):
     team: _BrokerText | None = None
     top: Annotated[int, Field(ge=1, le=MOST_SERIES)] | None = None
     by: By = "max"
+    order: Literal["highest", "lowest"] = "highest"
+    skip: Literal["dlq"] | None = None
 
     @property
     def is_top_list(self) -> bool:
@@ -57,11 +59,11 @@ class SeriesDocument(_Document):
                 fields = ", ".join(f"`{field}`" for field in ("broker", *IDENTITY[self.kind]))
                 raise ValueError(f"For one {self.kind}, set exactly {fields}. For several, set `top` or `pattern`.")
         elif "name" in given:
-            raise ValueError("A top list has no `name`. Use `pattern`.")
+            raise ValueError("A list has no `name`. Use `pattern`.")
         elif "vhost" in given and self.kind not in {Kind.QUEUE, Kind.EXCHANGE}:
-            raise ValueError("Only top lists of queues and exchanges can have a `vhost`.")
-        elif self.team and self.kind is not Kind.QUEUE:
-            raise ValueError("Only top lists of queues can have a `team`.")
+            raise ValueError("Only lists of queues and exchanges can have a `vhost`.")
+        elif self.team and self.kind in {Kind.NODE, Kind.BROKER}:
+            raise ValueError("Only lists of queues, exchanges and vhosts can have a `team`.")
         return self
 
 

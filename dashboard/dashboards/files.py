@@ -9,7 +9,7 @@ from urllib.parse import parse_qs
 
 from brokers.alerts.rules_file import FileDifference, compare_documents, dump_documents, read_documents
 from brokers.series.metrics import Kind
-from brokers.units.durations import format_rule_duration
+from brokers.units.durations import LONGEST_S, format_rule_duration
 from brokers.units.patterns import explain_pattern_mistake
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.charts.chart_url import MOST_SERIES, ChartSeries, ChartUrl, TopRanking, parse_chart_url
@@ -72,6 +72,8 @@ def _dump_series(viewer: Viewer, series: ChartSeries | TopRanking) -> dict[str, 
         team=series.team and viewer.team_names[series.team],
         top=series.number,
         by=series.by,
+        order="lowest" if series.lowest else None,
+        skip="dlq" if series.skip_dlq else None,
     )
 
 
@@ -149,18 +151,18 @@ def _build_chart(viewer: Viewer, panel: PanelDocument) -> ChartUrl:
             chart = chart.with_series(ChartSeries(one.metric, one.kind, broker_id, one.vhost or "", one.name or ""))
         else:
             number, team = one.top or MOST_SERIES, _find_id("team", one.team, viewer.team_names)
-            chart = chart.with_top_ranking(
-                TopRanking(number, one.metric, one.by, one.kind, broker_id, one.vhost, one.pattern or "", team)
-            )
+            top = TopRanking(number, one.metric, one.by, one.kind, broker_id, one.vhost, one.pattern or "", team)
+            chart = chart.with_top_ranking(replace(top, lowest=one.order == "lowest", skip_dlq=one.skip == "dlq"))
     return parse_panel_chart(viewer, chart.query())
 
 
 def parse_panel_chart(viewer: Viewer, query: str) -> ChartUrl:
     """Parse a query string of the Charts page as a chart that the user can save. Raises ValueError."""
     parsed = parse_chart_url(parse_qs(query))
-    chart = ChartUrl(parsed.sources, parsed.tops, parsed.compare, step_s=parsed.step_s)
-    if parsed.problems:
-        raise ValueError(" ".join(parsed.problems))
+    chart = ChartUrl(parsed.sources, parsed.tops, parsed.compare, step_s=min(parsed.step_s, LONGEST_S))
+    # The stored query is percent-encoded, which can make a name too long to be read back.
+    if problems := parsed.problems or parse_chart_url(parse_qs(chart.query())).problems:
+        raise ValueError(" ".join(problems))
     if not (chart.sources or chart.tops):
         raise ValueError("The chart is empty. Add a series first.")
     if viewer.restrict(Panel(chart, author_id=viewer.rights.user_id)).params != chart.params:

@@ -53,6 +53,8 @@ class ListForm(Form):
         error_messages=dict.fromkeys(("required", "invalid", "min_value", "max_value"), _INVALID_COUNT),
     )
     top_by = fields.OpenChoice("Rank by", choices=[(name, word.capitalize()) for name, word in BYS.items()])
+    top_lowest = fields.Checkbox("Lowest values first")
+    top_skip_dlq = fields.Checkbox("Skip dead-letter queues")
 
     def __init__(
         self,
@@ -71,6 +73,8 @@ class ListForm(Form):
             "top_measure": start.measure,
             "top_n": start.number,
             "top_by": start.by,
+            "top_lowest": start.lowest,
+            "top_skip_dlq": start.skip_dlq,
         }
         super().__init__(data, initial=initial)
         self.address, self.start, self.is_edit = address, start, is_edit
@@ -103,7 +107,13 @@ class ListForm(Form):
         except ValueError as error:
             self.add_error(None, str(error))
         else:
-            self.top = replace(top, pattern=data["top_pattern"], team=int(team) if team else None)
+            self.top = replace(
+                top,
+                pattern=data["top_pattern"],
+                team=int(team) if team else None,
+                lowest=data["top_lowest"],
+                skip_dlq=data["top_skip_dlq"] and top.kind is Kind.QUEUE,
+            )
 
     def build_chart_url(self) -> ChartUrl:
         """Return the chart with the list added or replaced."""

@@ -215,3 +215,13 @@ def test_picker_lists_the_charted_vhost_first(viewer):
     for search, first in (("", ["eu", "z", "q.last"]), ("q", ["q.last", "q0", "q1"])):
         picked = viewer.get("/charts/pick", {"top": "5:ready:max:queue:*:z", "q": search}).context["picked"]
         assert [pick.word for pick in picked.picks[:3]] == first
+
+
+def test_lowest_first_is_separate_from_ranking_by_minimum(viewer):
+    poll(make_broker("eu"), 0, {"a/x": 3, "a/y": 2, "a/z": 1})
+    lowest = "2:ready:min:queue:*:order=lowest:skip=dlq"
+    assert (list_names("2:ready:min:queue:*"), list_names(lowest)) == (["x", "y"], ["z", "y"])
+    assert build("2:ready:min:queue:*:order=up").problems == ("A list’s order must be highest or lowest.",)
+    form = {"top_of": "queue:*", "top_n": "2", "top_measure": "ready", "top_by": "min"}
+    response = viewer.get("/charts", form | {"top_lowest": "on", "top_skip_dlq": "on"})
+    assert parse_qs(urlsplit(response.url).query)["top"] == [lowest]

@@ -262,3 +262,23 @@ def test_team_is_hidden_until_a_limited_user_joins_it(limited):
         assert "secret-team" in response.text
         view = TOPICS["dashboard"].view(load_rights(limited), response.context["params"], dt.UTC, clock.now_ms())
         assert view.shape == response.context["page"].content_hash
+
+
+def test_disk_panel_shows_the_nodes_with_the_least_space(operator):
+    nodes = [SnapshotObject("", f"n{number}", {"disk_free": 12 - number}, NodeDetail()) for number in range(12)]
+    append_snapshot(make_broker("big", pk=2), {Kind.NODE: nodes})
+    chart = operator.get("/dashboards/cluster-health").context["page"].panels[1].chart
+    assert [one.source.name for one in chart.series] == [f"n{number}" for number in range(11, 1, -1)]
+
+
+def test_unusual_charts_survive_export_and_apply(operator):
+    team = Team.objects.create(name="Payments")
+    query = (
+        f"top=5:publish_rate:max:exchange:*:team={team.pk}&top=5:ready:max:vhost:1:team={team.pk}"
+        "&top=5:ready:min:queue:1::name=on:order=lowest:skip=dlq&s=publish_rate:exchange:1:mine:"
+        f"&s=ready:queue:1:007:{'x' * 300}&s=ready:queue:1:null:%20a%0Ab&step=99999999"
+    )
+    operator.post(f"/dashboards/add-panel?{query}", {"name": "Odd"})
+    assert apply(operator, operator.get("/api/v1/dashboard-file?private=true").text).status_code == 200
+    saved, applied = (one.get_panels()[0].chart for one in Dashboard.objects.all())
+    assert saved == applied

@@ -105,6 +105,8 @@ def test_each_chart_opens_on_the_charts_page_for_a_restricted_user() -> None:
             chart = build_chart_page(load_rights(user), address, dt.UTC, now_ms())
             assert chart.figure.traces
             assert not chart.problems
+            if card.figure.key != "confirms":
+                assert {trace.url for trace in chart.figure.traces} == {trace.url for trace in card.figure.traces}
 
 
 def test_only_operators_can_acknowledge_a_problem_on_overview() -> None:

@@ -74,7 +74,7 @@ class Charts:
     cards: Mapping[str, ChartCard]
     window: Window
     points_url: str
-    # Whether the series come from a top list, and therefore depend on the time range.
+    # Whether the series come from a list, and therefore depend on the time range.
     ranked: bool = False
     marks: tuple[Event, ...] = ()
 

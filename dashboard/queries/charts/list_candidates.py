@@ -96,6 +96,8 @@ def find_candidates(
             mask &= ~catalog.get_mask("stream", lambda objects: (is_stream(one.detail) for one in objects))
         elif top.measure == "time_lag":
             mask &= ~catalog.get_mask("waiting", lambda objects: map(_is_meant_to_hold_messages, objects))
+    if top.skip_dlq:
+        mask &= ~catalog.get_mask("dlq", lambda objects: (get_queue_traits(one).holds_letters for one in objects))
     if top.team is not None:
         owners = run_query_once_per_batch("list owners", load_owners)
         mask &= catalog.get_mask(

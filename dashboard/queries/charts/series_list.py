@@ -51,9 +51,12 @@ def build_editor_rows(rights: Rights, chart: ChartPage) -> list[EditorRow]:
             details.append(
                 f"owned by {next((team.name for team in teams.teams if team.pk == top.team), 'an unknown team')}"
             )
+        if top.skip_dlq:
+            details.append("without dead-letter queues")
+        order = "Lowest" if top.lowest else "Top"
         rows.append(
             EditorRow(
-                f"Top {top.number} by {get_chartable_metrics(top.kind)[top.measure].word} ({BYS[top.by]})",
+                f"{order} {top.number} by {get_chartable_metrics(top.kind)[top.measure].word} ({BYS[top.by]})",
                 ", ".join(details),
                 build_chart_page_url(address.without_top_ranking(top)),
                 append_query_params(build_chart_page_url(address), {"list": str(position)}),

@@ -26,7 +26,7 @@ _LAST_VALUE_MS = 60_000
 
 @dataclass(frozen=True, slots=True)
 class ListMembers:
-    """A list's series with their object IDs, highest first, and the number of objects that match."""
+    """A list's series with their object IDs, in rank order, and the number of objects that match."""
 
     top: TopRanking
     slots: Mapping[ChartSeries, int]
@@ -71,7 +71,7 @@ def find_list_members(
         if history is not None and not window.is_rolling:
             slots, scores = slots[~np.isnan(scores)], scores[~np.isnan(scores)]
         match_count += len(slots)
-        scores = np.where(np.isnan(scores), -np.inf, scores)
+        scores = np.where(np.isnan(scores), -np.inf, -scores if top.lowest else scores)
         # In a tie, the older object wins, so that idle queues don't take turns.
         for row in np.argsort(-scores, kind="stable")[: top.number].tolist():
             member = candidates.get_object(int(slots[row]))

@@ -78,7 +78,7 @@ def _define_charts(page: Overview, broker_id: int | None, vhost: str) -> Iterato
             Trace(f"q{place}", name.text, get_series_color(place), url=name.url)
             for place, name in enumerate(page.charted_queues[figure.key])
         )
-        top = TopRanking(CHARTED, metric, "last", Kind.QUEUE, broker_id, vhost or None)
+        top = TopRanking(CHARTED, metric, "last", Kind.QUEUE, broker_id, vhost or None, skip_dlq=True)
         yield msgspec.structs.replace(figure, traces=traces), ChartUrl(tops=(top,))
     yield define_confirm_chart(page.counted, broker_id, vhost), build_confirm_chart_url(page.counted, broker_id, vhost)
 
