@@ -73,8 +73,6 @@ class DashboardPage:
             cards={chart.figure.key: build_chart_card(chart, zone) for chart in charts},
             window=self.window,
             points_url="",
-            # Another time range can select other series only if a list has more matches than it shows.
-            ranked=any(chart.count_note for chart in charts),
             marks=self.marks,
         )
 

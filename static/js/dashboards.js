@@ -1,9 +1,12 @@
-// Reorders a dashboard's panels by dragging, arrow keys or menu, and switches to and from full-screen mode.
+// A dashboard's controls: reordering panels, full-screen mode, and following the time range.
 
+import { resubscribe } from "./live.js";
+import { getRangeParams } from "./time_range.js";
 import { showToast } from "./toasts.js";
 
 const STEPS = { ArrowLeft: -1, ArrowUp: -1, ArrowRight: 1, ArrowDown: 1 };
 const main = document.getElementById("main");
+const { dashboard, personal } = JSON.parse(main.dataset.params);
 
 const listPanels = () => [...document.querySelectorAll("[data-panel]")];
 const findPanel = (node) => node.closest?.("[data-panel]");
@@ -60,6 +63,8 @@ function setFullscreen(isOn) {
   else if (document.fullscreenElement) document.exitFullscreen();
 }
 
+// A list's members depend on the range. If they change, so does the page's shape, and live.js refreshes it in place.
+document.addEventListener("warren:window", () => resubscribe("page", { dashboard, personal, ...getRangeParams() }));
 main.addEventListener("click", (event) => {
   const item = event.target.closest("[data-move-by]");
   if (item) {

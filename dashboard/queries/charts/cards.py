@@ -74,7 +74,7 @@ class Charts:
     cards: Mapping[str, ChartCard]
     window: Window
     points_url: str
-    # Whether the series come from a list, and therefore depend on the time range.
+    # Whether a new time range must reload the page, to choose the members of its lists again.
     ranked: bool = False
     marks: tuple[Event, ...] = ()
 

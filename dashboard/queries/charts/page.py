@@ -109,7 +109,7 @@ class ChartPage:
         brokers = [(facts.id, facts.condition, facts.reason_sentence) for facts in self.brokers]
         # Sorted, because members that only swap ranks need no new page.
         lines = sorted((line.key, line.name) for line in self.lines)
-        return hash_static_content(lines, bool(self.count_note), self.problems, self.marks, brokers)
+        return hash_static_content(lines, bool(self.count_note), self.empty_note, self.problems, self.marks, brokers)
 
 
 def build_chart_page(
