@@ -84,8 +84,8 @@ def get_ranking(broker_id: int, kind: Kind, metric: str, by: By, time_range: Has
     with _lock:
         rankings = _rankings[broker_id]
         # The least recently used comes first.
-        for other, ranking in list(rankings.items()):
-            if len(rankings) <= _MOST_RANKINGS and now - ranking.used_at < _UNUSED_S:
+        for other, oldest in list(rankings.items()):
+            if len(rankings) <= _MOST_RANKINGS and now - oldest.used_at < _UNUSED_S:
                 break
             del rankings[other]
         ranking = rankings[key] = rankings.pop(key, None) or Ranking(broker_id, kind, metric, by)

@@ -117,3 +117,15 @@ def test_only_operators_can_acknowledge_a_problem_on_overview() -> None:
     [(action, form)] = re.findall(r'action="([^"]+/acknowledge)">(.*?)</form>', operator.get("/").text, re.DOTALL)
     response = operator.post(action, dict(re.findall(r'name="(\w+)" value="([^"]*)"', form)), follow=True)
     assert [row.status for row in response.context["page"].top_problems] == ["acknowledged"]
+
+
+@pytest.mark.parametrize(("known", "expected"), [(50, 50), (0, None)])
+def test_unknown_nacks_do_not_hide_those_of_another_broker(known: int, expected: int | None) -> None:
+    at_ms = now_ms()
+    for name, rates in (("eu", [known] * 4), ("us", [0, None, None, None])):
+        broker = make_broker(name)
+        for number, rate in enumerate(rates):
+            whole = {"published": number} | ({} if rate is None else {"nack_rate": rate})
+            append_snapshot(broker, {}, whole=whole, at_ms=at_ms - 15_000 + number * 5_000)
+    values = build_overview_view(make_user(None, Role.VIEWER), at_ms).charts["confirms"].values
+    assert values["nack_rate"][-1] == values["nack_rate:latest"][-1] == expected

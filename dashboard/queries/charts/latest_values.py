@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from functools import cache, partial
 
 import numpy as np
+from numpy.typing import NDArray
 
 from brokers.metrics.current_values import PACE, compute_backlog_growth_rate, get_metric_column
 from brokers.metrics.registry import Form, MetricAggregation, get_metric_definition
@@ -45,8 +46,18 @@ def add_latest_line_values(
     for key, line in lines.items():
         targets = line if isinstance(line, tuple) else (line,)
         if targets and key in points.columns:
-            latest[key] = sum(_read_latest_values(get_snapshot(target.broker_id), target)[0] for target in targets)
+            values = [_read_latest_values(get_snapshot(target.broker_id), target)[0] for target in targets]
+            latest[key] = float(sum_over_brokers(targets[0].metrics[0], np.array(values)))
     return _add_columns(points, latest)
+
+
+def sum_over_brokers(metric: str, values: NDArray[np.float64]) -> NDArray[np.float64]:
+    """Sum one row per broker. An unknown value makes the sum unknown, unless that would hide known nacks."""
+    total: NDArray[np.float64] = values.sum(axis=0)
+    if metric != "nack_rate":
+        return total
+    known = np.nansum(values, axis=0)
+    return np.where(known > 0, known, total)
 
 
 def _add_columns(points: ChartPoints, latest: Mapping[str, float]) -> ChartPoints:

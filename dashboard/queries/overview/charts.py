@@ -19,7 +19,7 @@ from dashboard.charts.grid import align_to_grid, build_time_grid, get_length_wit
 from dashboard.charts.points import describe_resolution
 from dashboard.charts.window import Window, parse_window
 from dashboard.queries.charts.cards import ChartCard, Charts, append_query_params, serialize_points
-from dashboard.queries.charts.latest_values import add_latest_line_values
+from dashboard.queries.charts.latest_values import add_latest_line_values, sum_over_brokers
 from dashboard.queries.charts.series import ChartTarget, read_many_series
 from dashboard.queries.charts.window_start import get_earliest_chart_time_ms
 from dashboard.queries.metrics.facts import VisibleBrokerState
@@ -149,11 +149,10 @@ def _sum_broker_series(
 ) -> NDArray[np.float64]:
     """Sum a metric's time series across brokers.
 
-    A gap in any broker's data leaves a gap in the sum. However, a broker whose history starts later than the others
-    counts as zero until its first value.
+    A broker whose history starts later than the others counts as zero until its first value.
     """
     if not series:
         return np.full(len(at_ms), np.nan)
     values = np.stack([align_to_grid(one.times_ms, at_ms, step_ms).resample(one.values[metric]) for one in series])
     begun = np.logical_or.accumulate(~np.isnan(values), axis=1)
-    return np.where(begun.any(axis=0), np.where(begun, values, 0.0).sum(axis=0), np.nan)
+    return np.where(begun.any(axis=0), sum_over_brokers(metric, np.where(begun, values, 0.0)), np.nan)
