@@ -41,6 +41,8 @@ def build_rule_chart(
     spans: Sequence[tuple[int, int]],
     end_ms: int,
     threshold: float | None,
+    *,
+    explore_url: str,
 ) -> RuleChart:
     """Chart a metric of the object `name`, and mark the periods (`spans`) in which the rule would have fired."""
     finite = values[np.isfinite(values)]
@@ -59,6 +61,7 @@ def build_rule_chart(
         marks=[_build_marker(*span) for span in spans],
         threshold=line,
         bounds=(bottom, top),
+        explore_url=explore_url,
     )
     return RuleChart(plot, bottom, top, format_axis_label(rule, highest) if highest > top else "")
 

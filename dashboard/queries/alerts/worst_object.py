@@ -15,13 +15,14 @@ from brokers.alerts.rule_values import MetricSamples, compute_ratios_to_usual_ra
 from brokers.alerts.selection import find_matching_object_ids
 from brokers.alerts.state_machine import Slots
 from brokers.metrics.read import rank_objects_by_metric, read_metrics_by_object
-from brokers.registry.models import Broker
+from brokers.registry.models import Broker, BrokerObject
 from brokers.registry.slots import ObjectIndex
 from brokers.series.metrics import Kind
 from brokers.series.top import By
 from brokers.usual.read import get_usual_range_for_objects
 from dashboard.formats import format_display_name
 from dashboard.queries.alerts.rule_chart import RuleChart, build_rule_chart
+from dashboard.queries.charts.explore_url import build_explore_url
 
 _POINTS = 400
 
@@ -104,7 +105,11 @@ def build_object_chart(
         first = int(np.argmax(np.isfinite(values)))
     times_ms, values = times_ms[first:], values[first:]
     threshold = rule.above if rule.above is not None else rule.below
-    chart = build_rule_chart(compiled, name, times_ms, values, fired, end_ms, threshold)
+    kind, window = compiled.scope.kind, {"from": str(times_ms[0]), "to": str(end_ms)}
+    objects = BrokerObject.objects.filter(broker=broker, kind=kind.value, slot=slot)
+    place = ("", "") if kind is Kind.BROKER else objects.values_list("vhost", "name").first()
+    url = build_explore_url(compiled.measure, kind, broker.pk, *place, window) if place else ""
+    chart = build_rule_chart(compiled, name, times_ms, values, fired, end_ms, threshold, explore_url=url)
     return name, chart, _measure_known_time_ms(times_ms, values, end_ms)
 
 

@@ -20,6 +20,7 @@ from dashboard.accounts.rights import Rights
 from dashboard.cells import ChartPoints
 from dashboard.charts.figures import Axis, ChartDefinition, Trace, get_series_color
 from dashboard.charts.standalone import StandaloneChart
+from dashboard.queries.charts.explore_url import build_explore_url
 
 # The SVG arrows of each step in the sequence diagram, with their style: `go` for a request or message, `back` for a
 # response.
@@ -126,13 +127,14 @@ def compute_daily_probe_stats(rights: Rights, broker: Broker, now_ms: int) -> Da
     totals_ms = sorted(row.took_ms for row in rounds if not row.failed)
     if not totals_ms:
         return None
+    explore_url = build_explore_url("probe_time", Kind.BROKER, broker.pk, "", "", {"range": "24h"})
     return DailyProbeStats(
         rounds=len(rounds),
         failed=sum(bool(row.failed) for row in rounds),
         median=format_milliseconds(median(totals_ms)),
         p95=format_milliseconds(compute_percentile(totals_ms, 0.95)),
         p99=format_milliseconds(compute_percentile(totals_ms, 0.99)),
-        chart=_build_duration_chart(rounds, now_ms),
+        chart=_build_duration_chart(rounds, now_ms, explore_url if rights.can_see_whole_broker(broker.pk) else ""),
     )
 
 
@@ -253,7 +255,7 @@ def _get_step_label_x_position(step: Step) -> int:
     return 116 if step is Step.DELIVER else 256
 
 
-def _build_duration_chart(rounds: Sequence[ProbeRound], now_ms: int) -> StandaloneChart | None:
+def _build_duration_chart(rounds: Sequence[ProbeRound], now_ms: int, explore_url: str) -> StandaloneChart | None:
     """Chart the duration of successful runs. An interval in which all runs failed is a gap."""
     buckets: defaultdict[int, list[float]] = defaultdict(list)
     for row in rounds:
@@ -267,4 +269,6 @@ def _build_duration_chart(rounds: Sequence[ProbeRound], now_ms: int) -> Standalo
     traces = Trace("median", "Median", get_series_color(0)), Trace("p99", "p99", get_series_color(1))
     figure = ChartDefinition("probe", "Probe duration", "ms", Axis.MILLISECONDS, traces, floor=1)
     label = "Median and 99th percentile probe duration, in 15-minute intervals"
-    return StandaloneChart(figure, label, ChartPoints(list(buckets), lines), now_ms - DAY_MS, now_ms)
+    return StandaloneChart(
+        figure, label, ChartPoints(list(buckets), lines), now_ms - DAY_MS, now_ms, explore_url=explore_url
+    )

@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from functools import partial
 
 import numpy as np
-from django.urls import reverse
 
 from brokers.alerts.models import Rule
 from brokers.clock import HOUR_MS, MINUTE_MS
@@ -20,13 +19,13 @@ from dashboard import formats
 from dashboard.cells import ChartPoints
 from dashboard.charts.chart_axes import get_axis_floor
 from dashboard.charts.chart_metrics import get_chartable_metrics
-from dashboard.charts.chart_url import ChartSeries, ChartUrl
 from dashboard.charts.figures import Axis, ChartDefinition, Trace, get_series_color
 from dashboard.charts.standalone import StandaloneChart, Threshold
 from dashboard.charts.window import Window
 from dashboard.queries.alerts import words
 from dashboard.queries.alerts.current_values import get_metric_name_to_display
 from dashboard.queries.alerts.rule_descriptions import has_boolean_metric
+from dashboard.queries.charts.explore_url import build_explore_url
 from dashboard.queries.charts.latest_values import add_latest_line_values
 from dashboard.queries.charts.series import ChartTarget
 from dashboard.queries.problems.problem import Problem
@@ -107,9 +106,7 @@ def build_problem_chart(
 
 def _build_explore_url(problem: Problem, metric: str, start_ms: int, end_ms: int) -> str:
     broker_id, kind, vhost, name, _ = problem.fault
-    place = {Kind.BROKER: ("", ""), Kind.VHOST: (name, "")}.get(Kind(kind), (vhost, name))
-    chart = ChartUrl((ChartSeries(metric, Kind(kind), broker_id, *place),))
-    return f"{reverse('pages:charts')}?{chart.query({'from': str(start_ms), 'to': str(end_ms)})}"
+    return build_explore_url(metric, Kind(kind), broker_id, vhost, name, {"from": str(start_ms), "to": str(end_ms)})
 
 
 def _choose_metric_and_threshold(problem: Problem) -> Rule | None:
