@@ -88,7 +88,7 @@ def get_ranking(broker_id: int, kind: Kind, metric: str, by: By, time_range: Has
             if len(rankings) <= _MOST_RANKINGS and now - oldest.used_at < _UNUSED_S:
                 break
             del rankings[other]
-        ranking = rankings[key] = rankings.pop(key, None) or Ranking(broker_id, kind, metric, by)
+        ranking = rankings[key] = rankings.pop(key) if key in rankings else Ranking(broker_id, kind, metric, by)
         ranking.used_at = now
     return ranking
 
