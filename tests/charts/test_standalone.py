@@ -5,13 +5,18 @@ import json
 import re
 from typing import Any
 
+import pytest
 from django.template import Context, Template
+from django.urls import reverse
 
-from brokers.clock import DAY_MS, HOUR_MS
+from brokers.clock import DAY_MS, HOUR_MS, now_ms
 from brokers.probe.models import ProbeRound
+from dashboard.accounts.models import Role
 from dashboard.charts.standalone import StandaloneChart
 from dashboard.queries.probe.page import _build_duration_chart
 from dashboard.queries.replays.rate_chart import build_rate_chart
+from tests.support.builders import make_broker, make_user
+from tests.support.pages import signed_in
 
 
 def render_config(chart: StandaloneChart | None) -> Any:
@@ -27,4 +32,14 @@ def test_replay_chart_shows_the_rate_limit() -> None:
 
 def test_failed_probes_leave_a_gap() -> None:
     rounds = [ProbeRound(at_ms=hour * HOUR_MS, took_ms=7, failed=step) for hour, step in enumerate(("", "connect", ""))]
-    assert render_config(_build_duration_chart(rounds, DAY_MS))["points"]["values"]["median"] == [7, None, 7]
+    assert render_config(_build_duration_chart(rounds, DAY_MS, ""))["points"]["values"]["median"] == [7, None, 7]
+
+
+@pytest.mark.django_db
+def test_probe_chart_can_be_added_to_a_dashboard() -> None:
+    broker, client = make_broker("eu"), signed_in(make_user(None, Role.VIEWER))
+    for hours in (2, 1):
+        ProbeRound.objects.create(broker=broker, at_ms=now_ms() - hours * HOUR_MS, vhost="/", took_ms=7)
+    page = client.get(reverse("pages:flow_probe", args=[broker.pk])).text
+    [url] = re.findall(r'href="(/dashboards/add-panel\?s=probe_time[^"]+)', page)
+    assert client.post(html.unescape(url), {"name": "Probe"}).status_code == 302
