@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, fields, replace
 from enum import StrEnum
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 from urllib.parse import urlencode
 
 from dashboard.queries.wording import join_as_english_list
@@ -154,7 +154,7 @@ def _find_filters(query: type[ListQuery]) -> Mapping[str, Filter]:
 
 
 # Returns a list's filters by their names in URLs.
-get_filters: Callable[[type[ListQuery]], Mapping[str, Filter]] = cache(_find_filters)
+get_filters = cast("Callable[[type[ListQuery]], Mapping[str, Filter]]", cache(_find_filters))
 
 
 def parse_list_query(query: type[Q], data: Mapping[str, Any], columns: Iterable[str], sortable: Iterable[str]) -> Q:
