@@ -12,7 +12,7 @@ from brokers.lag.exits.nacks import add_nack_rates, estimate_nack_rates, list_re
 from brokers.rabbitmq.channels import ChannelInfo, ChannelStats, Rate
 from brokers.rabbitmq.publish_outcomes import infer_nacked_count
 from brokers.registry.details import QueueDetail
-from brokers.registry.slots import KnownObject
+from brokers.registry.slots import KnownObject, ObjectIndex
 from brokers.series.codec import Snapshot, Table
 from brokers.series.latest_snapshot import LatestMetrics, LatestSnapshot
 from brokers.series.metrics import Kind
@@ -69,7 +69,8 @@ def test_unreadable_vhost_does_not_hide_the_nacks_of_another(monkeypatch) -> Non
     }
     latest = LatestSnapshot(1, 1, 0, 5_000, True, tables, np.empty(0, np.int64), ())
     monkeypatch.setattr("brokers.lag.exits.nacks.get_latest_snapshot", lambda _: latest)
-    polled = add_nack_rates(1, Snapshot(5_000, {kind: Table(table.slots, {}) for kind, table in tables.items()}))
+    index = ObjectIndex(1, by_slot={kind: dict(enumerate(table.objects)) for kind, table in tables.items()})
+    polled = add_nack_rates(index, Snapshot(5_000, {kind: Table(table.slots, {}) for kind, table in tables.items()}))
     assert polled.table(Kind.BROKER).value(0, "nack_rate") == 10
     assert math.isnan(polled.table(Kind.VHOST).value(1, "nack_rate"))
 

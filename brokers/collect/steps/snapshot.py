@@ -54,7 +54,7 @@ def build_poll_snapshot(poll: PollContext, responses: PollResponses) -> BuiltSna
         reading.counters_exposed, built.heads, base.last, count_non_amqp091_traffic(answers)
     )
     frame = derived_columns.add_derived_columns(broker.id, built.frame, labels.directory, facts)
-    built = replace(built, frame=_add_probe_metrics(broker.id, add_nack_rates(broker.id, frame)))
+    built = replace(built, frame=_add_probe_metrics(broker.id, add_nack_rates(labels.directory, frame)))
     poll.unknown = (
         _explain_incomplete_totals(built)
         | _explain_unknown_metrics(poll, responses)

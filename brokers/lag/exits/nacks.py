@@ -7,6 +7,8 @@ queue that is full or down explains them.
 
 from __future__ import annotations
 
+import re
+
 import msgspec
 import numpy as np
 
@@ -14,7 +16,7 @@ from brokers.lag.exits.routes import ExitRoutes, ExitSettings
 from brokers.lag.statistics_interval import Floats
 from brokers.rabbitmq.policy import get_effective_value
 from brokers.registry.details import DOWN, QueueDetail, VhostDetail
-from brokers.registry.slots import KnownObject
+from brokers.registry.slots import KnownObject, ObjectIndex
 from brokers.series.codec import Snapshot, Table
 from brokers.series.current import build_reorder_function
 from brokers.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
@@ -26,25 +28,37 @@ from brokers.series.rates import HOLDS_MS
 _FULL_SHARE, _FILLS_S = 0.7, 15
 # Extra messages of tolerance, for very short queues.
 _SLACK = 5
+# Matches the encoded details of every queue that could reject messages, and of a vhost whose queues are unknown.
+_MAY_REJECT = re.compile(f'reject-publish|"state":"(?:{"|".join(DOWN)})"|"readable":false'.encode())
 
 
-def add_nack_rates(broker_id: int, snapshot: Snapshot) -> Snapshot:
+def add_nack_rates(directory: ObjectIndex, snapshot: Snapshot) -> Snapshot:
     """Return a new poll's snapshot with `nack_rate` for the broker and its vhosts, from the previous poll's rates."""
-    latest = get_latest_snapshot(broker_id)
-    if latest is None or not snapshot.complete or snapshot.at_ms - latest.at_ms > max(HOLDS_MS, 3 * latest.cadence_ms):
-        return snapshot
-    rates = estimate_nack_rates(latest)
-    if not len(rates):
-        return snapshot
     broker, vhosts = snapshot.table(Kind.BROKER), snapshot.table(Kind.VHOST)
-    by_vhost = build_reorder_function(latest.table(Kind.VHOST).slots, vhosts.slots)(rates, np.nan)
+    rates = _load_rates(directory, snapshot) if snapshot.complete and len(vhosts.slots) else None
+    if rates is None:
+        return snapshot
     # A vhost whose rate is unknown must not hide the nacks of the others.
     total = np.nansum(rates) or rates.sum()
     tables = {
-        Kind.VHOST: Table(vhosts.slots, {**vhosts.columns, "nack_rate": by_vhost}),
+        Kind.VHOST: Table(vhosts.slots, {**vhosts.columns, "nack_rate": rates}),
         Kind.BROKER: Table(broker.slots, {**broker.columns, "nack_rate": np.full(len(broker.slots), total)}),
     }
     return Snapshot(snapshot.at_ms, {**snapshot.tables, **tables}, snapshot.complete)
+
+
+def _load_rates(directory: ObjectIndex, snapshot: Snapshot) -> Floats | None:
+    """Return the nack rate of each of the snapshot's vhosts, or None if there is no recent poll to estimate it from."""
+    slots = snapshot.table(Kind.VHOST).slots
+    details = {one.detail for kind in (Kind.QUEUE, Kind.VHOST) for one in directory.by_slot.get(kind, {}).values()}
+    # Most brokers have no such queue, so their polls don't need the rates of all queues.
+    if not any(map(_MAY_REJECT.search, details)):
+        return np.zeros(len(slots))
+    latest = get_latest_snapshot(directory.broker_id)
+    if latest is None or snapshot.at_ms - latest.at_ms > max(HOLDS_MS, 3 * latest.cadence_ms):
+        return None
+    rates = estimate_nack_rates(latest)
+    return build_reorder_function(latest.table(Kind.VHOST).slots, slots)(rates, np.nan) if len(rates) else None
 
 
 def list_rejecting_queues(snapshot: LatestSnapshot) -> list[tuple[KnownObject, float]]:
