@@ -110,7 +110,7 @@ def test_page_shows_the_age_of_its_data_during_a_database_outage(server: FakeSer
     server.sockets[-1].close(code=1013)
     notice = page.locator('[data-live-notice="lost"]')
     expect(notice).to_contain_text("Warren’s database has been unavailable since")
-    shown = page.evaluate("ms => new Date(ms).toLocaleTimeString('en-GB')", polled_ms)
+    shown = page.evaluate("ms => new Date(ms).toLocaleTimeString('en-GB', {timeZone: 'Asia/Tokyo'})", polled_ms)
     expect(notice).to_contain_text(f"Showing data from {shown}.")
     server.wait_for("subscribe")
     server.send("state", cells={"x": make_cell("7")})
