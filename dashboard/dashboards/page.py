@@ -44,6 +44,13 @@ class PanelChart:
     chart: ChartPage
     edit_url: str
 
+    @property
+    def legend_order(self) -> str:
+        """Which values the legend lists first. It is "" for two units, whose values can't be compared."""
+        if self.chart.figure.right:
+            return ""
+        return "lowest" if any(top.lowest for top in self.chart.address.tops) else "highest"
+
 
 @dataclass(frozen=True, slots=True)
 class DashboardPage:

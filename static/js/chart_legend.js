@@ -4,6 +4,9 @@ import { formatChartTime } from "./chart_time.js";
 import { findExtremes, getColumn, getLastValue, hasValue, listShownTraces } from "./chart_values.js";
 import { formatter } from "./chart_words.js";
 
+// A panel's legend shows this many rows without scrolling (static/css/dashboards.css).
+const VISIBLE_ROWS = 3;
+
 /** Handle the input on all legends. `redraw` is called with the chart that has changed. */
 export function watchLegends(chartsByKey, redraw) {
   const listen = (name, handle) =>
@@ -39,10 +42,12 @@ function toggle(chart, trace) {
 
 /** Show the values of the point at `index`, or the latest ones if it is null. `nearest` is the trace to point out. */
 export function updateLegend(chart, index, nearest) {
-  const rows = chart.element.closest(".plot-box").querySelector("[data-chart-legend]").children;
+  const legend = chart.element.closest(".plot-box").querySelector("[data-chart-legend]");
+  const rows = new Map([...legend.children].map((row) => [row.dataset.key, row]));
+  sortRows(chart, legend, rows);
   const shown = listShownTraces(chart);
-  chart.figure.traces.forEach((trace, number) => {
-    const row = rows[number];
+  chart.figure.traces.forEach((trace) => {
+    const row = rows.get(trace.metric);
     const [toggleButton, isolateButton] = row.children;
     row.style.setProperty("--series", `var(${trace.token})`);
     row.toggleAttribute("data-hidden", !shown.includes(trace));
@@ -65,6 +70,22 @@ export function updateLegend(chart, index, nearest) {
       if (cell) setValue(cell, hasValue(value) ? format(value) : null, trace);
     }
   });
+}
+
+// Sort a legend that may scroll by its latest values. Rows stay in place while the user points at them or tabs through.
+function sortRows(chart, legend, rows) {
+  const sign = { highest: -1, lowest: 1 }[legend.closest("[data-legend-order]")?.dataset.legendOrder];
+  if (!sign || !chart.points || rows.size <= VISIBLE_ROWS) return;
+  if (!chart.legendKeys || !legend.matches(":hover, :has(:focus-visible)")) {
+    const rank = (trace) => sign * (getLastValue(chart, trace) ?? sign * Number.MAX_VALUE);
+    chart.legendKeys = [...chart.figure.traces].sort((a, b) => rank(a) - rank(b)).map((trace) => trace.metric);
+  }
+  const sorted = chart.legendKeys.flatMap((key) => rows.get(key) ?? []);
+  if (sorted.every((row, i) => row === legend.children[i])) return;
+  const [focused, { scrollTop }] = [legend.querySelector(":focus"), legend];
+  legend.prepend(...sorted);
+  focused?.focus({ preventScroll: true });
+  legend.scrollTop = scrollTop;
 }
 
 function describeLastTime(chart, trace) {
