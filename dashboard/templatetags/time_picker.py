@@ -55,7 +55,7 @@ class Picker:
             # Empty if the page shows its default range.
             "params": period.query if self._is_chosen() else {},
             "replaces": _REPLACED_PARAMS,
-            "reloads": self.charts is None or self.charts.ranked,
+            "reloads": self.charts is None,
         }
 
     def _is_chosen(self) -> bool:

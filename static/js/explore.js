@@ -3,7 +3,8 @@
 import { renderChartImage } from "./chart_image.js";
 import { chartsByKey } from "./charts.js";
 import { copyText } from "./copy.js";
-import { buildRangeUrl, getTimeRange } from "./time_range.js";
+import { resubscribe } from "./live.js";
+import { buildRangeUrl, getRangeParams, getTimeRange } from "./time_range.js";
 import { showToast } from "./toasts.js";
 
 const RESET_LABEL_MS = 2500;
@@ -11,12 +12,12 @@ const RESET_LABEL_MS = 2500;
 const getChart = () => chartsByKey.get("explore");
 
 // The displayed range as absolute timestamps, for permalinks and exports.
-function getRangeParams() {
+function getFixedParams() {
   const { start, end } = getTimeRange();
   return { from: String(Math.round(start)), to: String(Math.round(end)) };
 }
 
-const buildPermalink = (link) => buildRangeUrl(getRangeParams(), link.href).href;
+const buildPermalink = (link) => buildRangeUrl(getFixedParams(), link.href).href;
 
 async function copyLink(link) {
   const label = link.querySelector("span");
@@ -32,7 +33,7 @@ async function downloadImage(button) {
     const url = await renderChartImage(getChart(), formatTitle());
     const link = document.createElement("a");
     link.href = url;
-    link.download = `warren-${getRangeParams().from}-${getRangeParams().to}.png`;
+    link.download = `warren-${getFixedParams().from}-${getFixedParams().to}.png`;
     link.click();
   } catch (error) {
     showToast(`Could not create the image. ${error.message}`);
@@ -72,7 +73,7 @@ function prefillNoteTime() {
   const form = document.querySelector(".explore-note");
   if (!form) return;
   const { range } = getTimeRange();
-  const { from, to } = getRangeParams();
+  const { from, to } = getFixedParams();
   prefill(form.elements.at, range ? "" : formatInputTime(from));
   prefill(form.elements.end, range || form.elements.kind.value === "deploy" ? "" : formatInputTime(to));
 }
@@ -97,6 +98,12 @@ document.addEventListener("click", (event) => {
 });
 document.addEventListener("change", ({ target }) => {
   if (target.matches(".explore-note [name=kind]")) prefillNoteTime();
+});
+// A list's members depend on the range. If they change, live.js refreshes the page in place.
+document.addEventListener("warren:window", () => {
+  const { address } = JSON.parse(document.getElementById("main").dataset.params);
+  const { searchParams } = buildRangeUrl(getRangeParams(), `?${address}`);
+  if (searchParams.has("top")) resubscribe("page", { address: String(searchParams) });
 });
 document.addEventListener("warren:window", prefillNoteTime);
 prefillNoteTime();

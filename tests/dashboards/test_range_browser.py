@@ -34,3 +34,17 @@ def test_lists_follow_the_range_and_keep_hidden_series(page, dashboard_server, r
     expect(names).to_have_text(["recent", "steady"])
     expect(page.locator("#panel-b")).to_contain_text("No queues match")
     expect(page.locator("#panel-a .plot-legend [data-hidden]")).to_contain_text("steady")
+
+    for path in ("/charts?top=10:ready:max:queue:*", "/dashboards/1?fullscreen=1"):
+        page.goto(f"{dashboard_server.url}{path}&range=1h")
+        card = page.locator(".plot-card").first
+        steady = card.get_by_role("button", name="Show only steady")
+        steady.click()
+        box = card.locator(".nsewdrag").bounding_box()
+        page.mouse.move(box["x"] + 2, box["y"] + 50)
+        page.mouse.down()
+        page.mouse.move(box["x"] + box["width"] / 2, box["y"] + 50, steps=4)
+        page.mouse.up()
+        expect(card.locator("[data-series=isolate]")).to_have_text(["deleted", "steady"])
+        expect(steady).to_have_attribute("aria-pressed", "true")
+    expect(page.locator("#main[data-fullscreen]")).to_be_visible()

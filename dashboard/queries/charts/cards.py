@@ -74,8 +74,6 @@ class Charts:
     cards: Mapping[str, ChartCard]
     window: Window
     points_url: str
-    # Whether a new time range must reload the page, to choose the members of its lists again.
-    ranked: bool = False
     marks: tuple[Event, ...] = ()
 
     @property

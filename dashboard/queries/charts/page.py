@@ -289,7 +289,6 @@ def build_charts_for_page(chart: ChartPage, zone: str) -> Charts:
         cards={KEY: card},
         window=chart.window,
         points_url=card.points_url,
-        ranked=bool(chart.address.tops),
         marks=chart.marks,
     )
 
