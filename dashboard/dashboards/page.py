@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
+from functools import cache, partial
 from typing import Final
 
 import msgspec
@@ -31,7 +32,7 @@ from dashboard.queries.metrics.data_age import (
     load_brokers_with_status_fields,
 )
 from dashboard.queries.metrics.facts import list_broker_states
-from dashboard.queries.timeline import Event, list_chart_markers
+from dashboard.queries.timeline import Event, TimelineTarget, list_chart_markers
 
 UNAVAILABLE_SHAPE: Final = "unavailable"
 
@@ -59,7 +60,6 @@ class DashboardPage:
     dashboard: Dashboard
     panels: tuple[PanelChart, ...]
     window: Window
-    marks: tuple[Event, ...]
     stale: StaleDataWarning
     may_edit: bool
 
@@ -72,16 +72,17 @@ class DashboardPage:
         """A hash of everything except the points. If it changes, open pages are rendered again."""
         panels = [(one.edit_url, one.chart.figure.title, one.chart.content_hash) for one in self.panels]
         header = self.dashboard.name, self.dashboard.shared, self.may_edit, self.hidden_count
-        return hash_static_content(header, panels, self.marks, self.stale.shape)
+        return hash_static_content(header, panels, self.stale.shape)
 
     def build_charts(self, zone: str) -> Charts:
         charts = [panel.chart for panel in self.panels]
-        return Charts(
-            cards={chart.figure.key: build_chart_card(chart, zone) for chart in charts},
-            window=self.window,
-            points_url="",
-            marks=self.marks,
-        )
+        # Panels share most markers, so the page holds each only once.
+        indexes: dict[Event, int] = {}
+        cards = {}
+        for chart in charts:
+            own = tuple(indexes.setdefault(mark, len(indexes)) for mark in chart.marks)
+            cards[chart.figure.key] = replace(build_chart_card(chart, zone), mark_indexes=own)
+        return Charts(cards=cards, window=self.window, points_url="", marks=tuple(indexes))
 
 
 def build_dashboard_page(
@@ -91,6 +92,7 @@ def build_dashboard_page(
     rights, now_ms = viewer.rights, viewer.now_ms
     window_params = {name: params[name] for name in ("range", "from", "to") if name in params}
     brokers = list_broker_states(rights, now_ms)
+    read_markers = cache(partial(_read_markers, rights, zone))
     panels = []
     for panel in viewer.list_panels(dashboard):
         url, revision = replace(panel.chart, window=window_params), compute_revision(panel)
@@ -108,22 +110,27 @@ def build_dashboard_page(
             wait_for_ranking=wait_for_ranking,
         )
         chart = chart if panel.title else _add_filters_to_title(viewer, chart)
+        past_ms = None if chart.window.is_rolling else chart.window.end_ms
+        chart = replace(chart, marks=read_markers(frozenset(chart.timeline_targets), past_ms))
         edit_url = build_chart_page_url(replace(panel.chart, panel=f"{dashboard.key}.{panel.id}.{revision}"))
         panels.append(PanelChart(panel.id, chart, edit_url))
     windows = [one.chart.window for one in panels if one.chart.brokers]
     window = min(windows, key=lambda one: one.start_ms) if windows else parse_window(window_params, now_ms, None)
-    targets = tuple(dict.fromkeys(target for one in panels for target in one.chart.timeline_targets))
-    past_ms = None if window.is_rolling else window.end_ms
-    marks = run_query_or_reuse_stale_result(
-        ("dashboard markers", targets, past_ms),
-        timezone.override(zone)(lambda: list_chart_markers(rights, targets, past_ms)),
-    )
     # A list can cover many brokers. Only those with a line count, unless missing data leaves no lines at all.
     charted = {series.source.broker_id for one in panels for series in one.chart.series}
     charted = charted or {broker.id for one in panels for broker in one.chart.brokers}
     rows = [broker for broker in load_brokers_with_status_fields() if broker.pk in charted]
     stale = build_stale_data_warning(rights, rows, now_ms, include_paused=True)
-    return DashboardPage(dashboard, tuple(panels), window, marks, stale, viewer.may_edit(dashboard))
+    return DashboardPage(dashboard, tuple(panels), window, stale, viewer.may_edit(dashboard))
+
+
+def _read_markers(
+    rights: Rights, zone: dt.tzinfo, targets: frozenset[TimelineTarget], past_ms: int | None
+) -> tuple[Event, ...]:
+    return run_query_or_reuse_stale_result(
+        ("dashboard markers", targets, past_ms),
+        timezone.override(zone)(lambda: list_chart_markers(rights, sorted(targets), past_ms)),
+    )
 
 
 def _add_filters_to_title(viewer: Viewer, chart: ChartPage) -> ChartPage:

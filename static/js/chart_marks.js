@@ -32,6 +32,11 @@ function marksOfPage() {
   return marks;
 }
 
+function listMarks(chart) {
+  const all = chart.marks ?? marksOfPage();
+  return chart.markIndexes?.map((index) => all[index]) ?? all;
+}
+
 /** Call `onChange` when the markers change. */
 export function watchMarks(onChange) {
   const element = document.getElementById(MARKS_ID);
@@ -72,7 +77,7 @@ function fetchMarksOnChange(element, onChange) {
 export function drawMarks(chart) {
   const { area, plot, range } = chart;
   chart.gaps = chart.figure.traces.length ? findGaps(chart) : [];
-  const visible = [...chart.gaps.map((gap) => describeGap(chart, gap)), ...(chart.marks ?? marksOfPage())]
+  const visible = [...chart.gaps.map((gap) => describeGap(chart, gap)), ...listMarks(chart)]
     .map((mark) => ({ ...mark, end: mark.lasts ? Infinity : (mark.end ?? mark.at) }))
     .filter((mark) => mark.at <= range.end && mark.end >= range.start);
   const periods = visible.filter((mark) => mark.end > mark.at);

@@ -42,6 +42,8 @@ class ChartCard:
     # Links to the same series on the Charts page.
     explore_url: str = ""
     usual: UsualRangeLegend | None = None
+    # The positions in `Charts.marks` of the markers to show. None shows them all.
+    mark_indexes: tuple[int, ...] | None = None
 
     @property
     def resolution(self) -> str:
@@ -64,6 +66,7 @@ class ChartCard:
             "points": None if self.points is None else {"times": self.points.times, "values": self.points.values},
             "gap": float(compute_gap_limit_ms(self.cadence_ms)),
             "zone": self.zone,
+            **({} if self.mark_indexes is None else {"markIndexes": self.mark_indexes}),
         }
 
 
