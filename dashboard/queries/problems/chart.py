@@ -8,7 +8,7 @@ from functools import partial
 
 import numpy as np
 
-from brokers.alerts.models import Rule
+from brokers.alerts.models import Alert, Rule
 from brokers.clock import HOUR_MS, MINUTE_MS
 from brokers.metrics.read import read_metrics_by_object
 from brokers.metrics.registry import get_metric_definition
@@ -58,10 +58,10 @@ def compute_chart_window(since_ms: int, ended_ms: int | None, now_ms: int) -> tu
 
 
 def build_problem_chart(
-    problem: Problem, window: tuple[int, int], events: Sequence[Event], now_ms: int
+    problem: Problem, alerts: Sequence[Alert], window: tuple[int, int], events: Sequence[Event], now_ms: int
 ) -> StandaloneChart | None:
     """Return the chart, or None if the problem has no metric or the metric has no history."""
-    rule, slot = _choose_metric_and_threshold(problem), _find_affected_object_id(problem)
+    rule, slot = _choose_metric_and_threshold(problem, alerts), _find_affected_object_id(problem)
     if rule is None or slot is None:
         return None
     (start_ms, end_ms), metric = window, rule.measure
@@ -109,12 +109,14 @@ def _build_explore_url(problem: Problem, metric: str, start_ms: int, end_ms: int
     return build_explore_url(metric, Kind(kind), broker_id, vhost, name, {"from": str(start_ms), "to": str(end_ms)})
 
 
-def _choose_metric_and_threshold(problem: Problem) -> Rule | None:
+def _choose_metric_and_threshold(problem: Problem, alerts: Sequence[Alert]) -> Rule | None:
     """Choose the metric and threshold to plot for a problem, or return None if there is no metric.
 
     The result is an unsaved alert rule that serves only as a container for these values.
     """
-    kind, alert = problem.fault.kind, problem.alert or next(iter(problem.alerts), None)
+    # A resolved problem has no `alert`, and is titled after one of its past alerts.
+    titled = min(alerts, key=lambda one: one.rule.name != problem.title, default=None)
+    kind, alert = problem.fault.kind, problem.alert or titled
     rule = alert.rule if alert and not has_boolean_metric(alert.rule) else None
     metric = get_metric_name_to_display(rule.measure) if rule else _METRICS.get(problem.fault.code, "")
     if not metric and problem.fault.code.startswith(f"{kind}."):

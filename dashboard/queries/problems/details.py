@@ -65,7 +65,7 @@ def build_problem_details(rights: Rights, row: ProblemRow, now_ms: int) -> Probl
     is_checked, alerts = problem.source in CHECKED_SOURCES, _load_alerts(rights, row)
     has_chart = not is_checked and (problem.fault.vhost or rights.can_see_whole_broker(problem.broker.pk))
     return ProblemDetails(
-        chart=build_problem_chart(problem, window, changes, now_ms) if has_chart else None,
+        chart=build_problem_chart(problem, alerts, window, changes, now_ms) if has_chart else None,
         before=None if row.since_before else list_changes_in_preceding_hour(rights, target, start_ms),
         since=tuple(event for event in changes if event.at_ms > start_ms)[:_MOST_SINCE],
         notifications=describe_notifications(problem, [alert.pk for alert in alerts], now_ms),
