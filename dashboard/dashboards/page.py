@@ -109,7 +109,7 @@ def build_dashboard_page(
             brokers=brokers,
             wait_for_ranking=wait_for_ranking,
         )
-        chart = chart if panel.title else _add_filters_to_title(viewer, chart)
+        chart = _add_object_to_subtitle(chart) if panel.title else _add_filters_to_title(viewer, chart)
         past_ms = None if chart.window.is_rolling else chart.window.end_ms
         chart = replace(chart, marks=read_markers(frozenset(chart.timeline_targets), past_ms))
         edit_url = build_chart_page_url(replace(panel.chart, panel=f"{dashboard.key}.{panel.id}.{revision}"))
@@ -131,6 +131,14 @@ def _read_markers(
         ("dashboard markers", targets, past_ms),
         timezone.override(zone)(lambda: list_chart_markers(rights, sorted(targets), past_ms)),
     )
+
+
+def _add_object_to_subtitle(chart: ChartPage) -> ChartPage:
+    """Name the chart's only object if the legend has just the metrics."""
+    if not chart.lines or any(line.name != line.measure.word for line in chart.lines):
+        return chart
+    says = f"{chart.series[0].of} · {chart.figure.says}"
+    return replace(chart, figure=msgspec.structs.replace(chart.figure, says=says))
 
 
 def _add_filters_to_title(viewer: Viewer, chart: ChartPage) -> ChartPage:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
+import html
 import re
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -25,6 +26,7 @@ from dashboard.dashboards.models import MAX_PANELS, Dashboard, Panel
 from dashboard.dashboards.page import UNAVAILABLE_SHAPE
 from dashboard.live.snapshot_watcher import DASHBOARDS, DatabaseState, find_changed_brokers, read_database_state
 from dashboard.live.topics import TOPICS
+from dashboard.queries.queues.urls import build_queue_url
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.pages import Page, signed_in
 
@@ -282,3 +284,14 @@ def test_unusual_charts_survive_export_and_apply(operator):
     assert apply(operator, operator.get("/api/v1/dashboard-file?private=true").text).status_code == 200
     saved, applied = (one.get_panels()[0].chart for one in Dashboard.objects.all())
     assert saved == applied
+
+
+def test_new_panel_keeps_only_a_built_in_title(operator):
+    def find_dialog_url(path):
+        return html.unescape(re.search(r'/dashboards/add-panel[^"]+', operator.get(path).text)[0])
+
+    assert "title=" not in find_dialog_url(f"/charts?{SECRET}")
+    Page.open(operator, find_dialog_url(build_queue_url(1, "mine", "orders"))).press("Add panel", name="New")
+    figure = operator.get(Dashboard.objects.get().get_absolute_url()).context["page"].panels[0].chart.figure
+    assert (figure.title, figure.says) == ("Waiting", "orders · messages")
+    assert "Ready by queue" in operator.get(store(a=f"{MINE}-missing").get_absolute_url()).text

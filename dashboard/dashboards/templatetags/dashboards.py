@@ -11,14 +11,19 @@ from django.urls import reverse
 
 from dashboard.accounts.rights import get_request_rights
 from dashboard.charts.chart_url import ChartUrl
+from dashboard.charts.standalone import StandaloneChart
 from dashboard.dashboards.queries import Viewer
+from dashboard.queries.charts.cards import ChartCard, append_query_params
 
 register = template.Library()
 
 
 @register.simple_tag
-def add_panel_url(explore_url: str) -> str:
-    return f"{reverse('pages:dashboard_add_panel')}?{explore_url.partition('?')[2]}"
+def add_panel_url(card: ChartCard | StandaloneChart) -> str:
+    """Return the URL of the Add to dashboard dialog, which suggests a built-in chart's title."""
+    url = f"{reverse('pages:dashboard_add_panel')}?{card.explore_url.partition('?')[2]}"
+    is_custom = isinstance(card, ChartCard) and card.is_custom
+    return url if is_custom else append_query_params(url, {"title": card.figure.title})
 
 
 @register.simple_tag

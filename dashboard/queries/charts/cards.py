@@ -42,6 +42,8 @@ class ChartCard:
     # Links to the same series on the Charts page.
     explore_url: str = ""
     usual: UsualRangeLegend | None = None
+    # Whether a user composed the chart. Its title may then name objects, so a new panel doesn't copy it.
+    is_custom: bool = False
     # The positions in `Charts.marks` of the markers to show. None shows them all.
     mark_indexes: tuple[int, ...] | None = None
 

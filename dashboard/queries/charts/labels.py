@@ -9,7 +9,7 @@ from django.urls import reverse
 
 from brokers.series.metrics import Kind
 from dashboard.charts.chart_metrics import NEVER, get_chartable_metrics
-from dashboard.charts.chart_url import ChartSeries, TopRanking
+from dashboard.charts.chart_url import ChartSeries, ChartUrl, TopRanking
 from dashboard.charts.figures import Trace
 from dashboard.queries.charts.chart_series import ReadableSeries
 from dashboard.queries.metrics.facts import VisibleBrokerState
@@ -21,12 +21,13 @@ _NEVER = "No data for this time range, or the backlog was not shrinking."
 _METRICS_IN_TITLE = 3
 
 
-def format_chart_title(readable: Sequence[ReadableSeries], tops: Sequence[TopRanking]) -> str:
+def format_chart_title(readable: Sequence[ReadableSeries], address: ChartUrl) -> str:
     """Return what the line names omit, such as `Ready by queue` or `Ready, Unacked · orders`."""
-    parts: list[ChartSeries | TopRanking] = [*(series.source for series in readable), *tops]
+    sources = [series.source for series in readable] or address.sources
+    parts: list[ChartSeries | TopRanking] = [*sources, *address.tops]
     metrics = list(dict.fromkeys(get_chartable_metrics(part.kind)[part.measure].word for part in parts))
     title = ", ".join(metrics) if len(metrics) <= _METRICS_IN_TITLE else f"{len(metrics)} metrics"
-    if not tops and len({(series.of, series.location) for series in readable}) == 1:
+    if not address.tops and len({(series.of, series.location) for series in readable}) == 1:
         return f"{title} · {readable[0].of}"
     if len({part.kind for part in parts}) == 1:
         return f"{title} by {parts[0].kind.value}"

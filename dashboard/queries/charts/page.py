@@ -156,7 +156,7 @@ def build_chart_page(
     figure = msgspec.structs.replace(
         figure,
         key=key,
-        title=title or format_chart_title(readable, address.tops),
+        title=title or format_chart_title(readable, address),
         traces=tuple(add_legend_details(trace, by_key[trace.metric], facts) for trace in figure.traces),
     )
     sentences = (
@@ -263,6 +263,7 @@ def build_chart_card(chart: ChartPage, zone: str) -> ChartCard:
         zone=zone,
         cadence_ms=chart.cadence_ms,
         explore_url=build_chart_page_url(replace(chart.address, panel=""), chart.window.query),
+        is_custom=True,
     )
 
 
