@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from difflib import get_close_matches
 from typing import Annotated, Literal, Self
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, model_validator
@@ -52,7 +53,11 @@ class SeriesDocument(_Document):
     def _check_fields(self) -> Self:
         metrics = get_chartable_metrics(self.kind)
         if self.metric not in metrics:
-            raise ValueError(f"Unknown {self.kind} metric “{self.metric:.80}”. Use one of: {', '.join(metrics)}.")
+            typed = self.metric[:80].lower()
+            containing = [name for name in metrics if typed in name]
+            closest = ", ".join(get_close_matches(typed, containing, cutoff=0) or get_close_matches(typed, metrics))
+            advice = f"Similar names: {closest}." if closest else "The manual lists all metrics."
+            raise ValueError(f"Unknown {self.kind} metric “{self.metric:.80}”. {advice}")
         given = {field for field in ("broker", "vhost", "name") if getattr(self, field) is not None}
         if not self.is_top_list:
             if given != {"broker", *IDENTITY[self.kind]}:

@@ -16,17 +16,16 @@ from django.utils.text import slugify
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
-from brokers.alerts.rule_import import summarize_difference
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
 from dashboard.accounts.rights import get_request_rights
 from dashboard.cells import hash_static_content
-from dashboard.cli.reports import describe_changes_from_file
 from dashboard.dashboards import actions
 from dashboard.dashboards.built_in import CLUSTER_KEY
 from dashboard.dashboards.files import dump_dashboards, parse_panel_chart
 from dashboard.dashboards.forms import AddPanelForm, FileForm, NameForm, PanelTitleForm
 from dashboard.dashboards.models import NAME_LENGTH, Dashboard, Panel
 from dashboard.dashboards.page import UNAVAILABLE_SHAPE, build_dashboard_page
+from dashboard.dashboards.preview import describe_changes
 from dashboard.dashboards.queries import NOT_FOUND, Viewer
 from dashboard.forms.base import Form
 from dashboard.ids import parse_whole_number
@@ -228,8 +227,11 @@ def apply_file(request: HttpRequest) -> HttpResponse:
                 count = actions.apply_dashboards(actor, documents, shared=shared).change_count
                 messages.success(request, f"Applied {count:,} dashboard{pluralize(count)}.")
                 return redirect("pages:dashboards")
-            lines = describe_changes_from_file(summarize_difference(difference) | {"others": []}, prune=False)
-            context |= {"changes": "\n".join(lines), "fingerprint": fingerprint if difference.change_count else ""}
+            context |= {
+                "difference": difference,
+                "changes": describe_changes(difference),
+                "fingerprint": fingerprint if difference.change_count else "",
+            }
         except ActionRefusedError as error:
             for line in str(error).splitlines():
                 form.add_error(None, line)

@@ -238,6 +238,7 @@ def test_documented_file_is_previewed_and_round_trips(operator):
 def test_file_errors_name_their_place(operator):
     for old, new, message in (
         ("time_lag", "lag", "Line 8: panels: Entry 2, series 1: Unknown queue metric"),
+        ("time_lag", "timelag", "Similar names: time_lag"),
         ("compare", "compar", "Line 6: panels: Entry 1, compar: Unknown field"),
         ("vhost: /, ", "", "For one queue, set exactly"),
         ("shop", "shoq", "Checkout: panel 1: There is no broker"),
@@ -295,3 +296,13 @@ def test_new_panel_keeps_only_a_built_in_title(operator):
     figure = operator.get(Dashboard.objects.get().get_absolute_url()).context["page"].panels[0].chart.figure
     assert (figure.title, figure.says) == ("Waiting", "orders · messages")
     assert "Ready by queue" in operator.get(store(a=f"{MINE}-missing").get_absolute_url()).text
+
+
+def test_preview_names_the_affected_panels(operator):
+    def build_file(**tops):
+        panels = [{"title": title, "series": [{"metric": "ready", "top": top}]} for title, top in tops.items()]
+        return str({"name": "Wall", "panels": panels})
+
+    apply(operator, build_file(Kept=1, Edited=2, Old=3), "private=true")
+    text = operator.post("/dashboards/apply", {"text": build_file(New=4, Kept=1, Edited=5)}).text
+    assert re.findall(r"<li>(\w+: .*?)</li>", text) == ["Added: New", "Changed: Edited (series)", "Removed: Old"]
