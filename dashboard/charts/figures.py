@@ -97,7 +97,7 @@ DASHED = "6px,4px"
 DOTTED = "2px,3px"
 
 _READY = Trace("ready", "ready", "--s-ready", area="plain", band=True)
-_UNACKED = Trace("unacked", "unacknowledged", "--s-unacked", area="hatched", stacked=True)
+_UNACKED = Trace("unacked", "unacked", "--s-unacked", area="hatched", stacked=True)
 _PUBLISH = Trace("publish_rate", "publish", "--s-publish", band=True)
 _CONFIRM = Trace("confirm_rate", "confirm", "--s-confirm", dash=DASHED, band=True)
 _DELIVER = Trace("deliver_rate", "deliver", "--s-deliver", band=True)

@@ -7,8 +7,11 @@ const TIME_UNITS = [
   { from: 180, seconds: 60, name: " min" },
 ];
 
-/** Return a y-axis with about `intervals` round steps that reaches at least `floor`. Each label has its unit. */
-export function axisFor(kind, top, floor, bottom = 0, intervals = 4) {
+/**
+ * Return a y-axis with at most about `intervals` round steps that reaches at least `floor`. Each label has its unit.
+ * With `exact`, steps are added at the top until there are `intervals`.
+ */
+export function axisFor(kind, top, floor, bottom = 0, intervals = 4, exact = false) {
   const states = STATE_LABELS[kind];
   if (states) return { start: 0, end: states.length - 0.8, ticks: [...states.keys()], texts: states };
   const largest = Math.max(top, -bottom, floor, 1);
@@ -16,7 +19,8 @@ export function axisFor(kind, top, floor, bottom = 0, intervals = 4) {
   // Round sizes in their display unit. A round 2,000,000 bytes would be shown as 1.9 MiB.
   const powers = kind === "bytes" ? Math.min(4, Math.floor(Math.log2(largest) / 10)) : 0;
   const unit = time ? time.seconds : 1024 ** powers;
-  const ticks = listRoundTicks(Math.max(top * 1.02, floor) / unit, bottom / unit, intervals, floor / unit > 2);
+  const padded = kind === "share" && top <= 1 ? Math.min(top * 1.02, 1) : top * 1.02;
+  const ticks = listRoundTicks(Math.max(padded, floor) / unit, bottom / unit, intervals, floor / unit > 2, exact);
   const scale = kind === "share" ? 100 : 1;
   const format = (tick) => {
     if (kind === "bytes") return formatBytes(tick * unit).replace(",", "");
@@ -28,13 +32,13 @@ export function axisFor(kind, top, floor, bottom = 0, intervals = 4) {
 }
 
 // The axis extends below zero only for negative values.
-function listRoundTicks(top, bottom, intervals, whole) {
+function listRoundTicks(top, bottom, intervals, whole, exact) {
   const rough = (top - bottom) / intervals;
   const power = 10 ** Math.floor(Math.log10(rough));
   const steps = [1, 2, 2.5, 5, 10].map((factor) => factor * power);
   const step = steps.find((value) => value >= rough && (!whole || Number.isInteger(value))) ?? 1;
   const below = Math.ceil(-bottom / step - 1e-9);
-  const above = Math.max(1, Math.ceil(top / step - 1e-9));
+  const above = Math.max(1, exact ? intervals - below : 0, Math.ceil(top / step - 1e-9));
   return Array.from({ length: above + below + 1 }, (_, i) => Number(((i - below) * step).toPrecision(12)));
 }
 

@@ -20,7 +20,7 @@ const getAxisWidth = (kind) => (kind in STATE_LABELS ? 120 : 58);
  */
 export function figureOf(chart, { width, height, bands = false }) {
   const { figure } = chart;
-  const axes = (figure.right ? [false, true] : [false]).map((right) => computeAxis(chart, right, height));
+  const axes = computeAxes(chart, height > 300 ? 8 : 5);
   const right = figure.right ? getAxisWidth(figure.right) : 12;
   const plot = { left: getAxisWidth(figure.axis), right, top: 10, bottom: STRIP + 18, width, height, axes };
   const layout = {
@@ -42,10 +42,23 @@ export function figureOf(chart, { width, height, bands = false }) {
   return { data: buildTraces(chart, { bands }), layout, plot };
 }
 
-function computeAxis(chart, right, height) {
+// Two axes share their gridlines. States and percentages have a natural end, so the other axis adapts to them.
+function computeAxes(chart, intervals) {
+  const { right } = chart.figure;
+  const rightLeads = right === "share" || right in STATE_LABELS;
+  const leader = computeAxis(chart, rightLeads, intervals);
+  const axes = right ? [leader, computeAxis(chart, !rightLeads, leader.ticks.length - 1, true)] : [leader];
+  if (chart.bounds) return axes;
+  // Without headroom, a line at 100% would be clipped.
+  const least = [chart.figure.axis, right].includes("share") ? 1.01 : 1;
+  const stretch = Math.max(least, (leader.end - leader.start) / (leader.ticks.at(-1) - leader.start));
+  for (const axis of axes) axis.end = axis.start + stretch * (axis.ticks.at(-1) - axis.start);
+  return rightLeads ? axes.reverse() : axes;
+}
+
+function computeAxis(chart, right, intervals, exact = false) {
   const { figure, bounds, threshold } = chart;
   const [kind, floor] = right ? [figure.right, figure.right_floor] : [figure.axis, figure.floor];
-  const intervals = height > 300 ? 8 : 5;
   if (bounds) return { ...axisFor(kind, bounds[1], 0, bounds[0], intervals), start: bounds[0], end: bounds[1] };
   const columns = listShownTraces(chart)
     .filter((trace) => Boolean(trace.right) === right)
@@ -55,7 +68,7 @@ function computeAxis(chart, right, height) {
     ]);
   const { low = 0, high = 0 } = findExtremes(chart, columns);
   const level = threshold?.value ?? 0;
-  return axisFor(kind, Math.max(high, level, 0), floor, Math.min(low, level, 0), intervals);
+  return axisFor(kind, Math.max(high, level, 0), floor, Math.min(low, level, 0), intervals, exact);
 }
 
 const AXIS = { type: "linear", tickmode: "array", ticklabeloverflow: "allow", ticks: "", automargin: false };

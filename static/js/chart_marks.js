@@ -142,7 +142,7 @@ function fillFlag(button, shared) {
   button.setAttribute("aria-label", tip);
   badge.replaceChildren(single ? createIcon(shared[0].icon) : shared.length > 9 ? "9+" : String(shared.length));
   const [first, ...others] = new Set(shared.map((mark) => mark.label));
-  label.textContent = [`${first} ${shared[0].summary ?? ""}`.trim(), ...others].join(" · ");
+  label.textContent = [shared[0].summary ? `${first}: ${shared[0].summary}` : first, ...others].join(" · ");
 }
 
 function createFlag() {

@@ -168,4 +168,4 @@ def test_png_export_labels_each_axis_with_its_unit(show: Show) -> None:
     }""")
     assert url.startswith("data:image/png")
     titles = page.evaluate("[image.layout.yaxis.title.text, image.layout.yaxis2.title.text]")
-    assert titles == ["messages", "messages per second"]
+    assert titles == ["messages", "messages/s"]

@@ -128,7 +128,7 @@ def test_chart_is_limited_to_two_units(viewer: Client) -> None:
     queue = ("queue", broker, "mine", "orders")
     series = [format_series(measure, *queue) for measure in ("ready", "memory", "publish_rate", "unacked")]
     shown = fetch_page(viewer, *series, range="5m")
-    assert "1 series (messages per second) is not shown, because both axes are in use (messages and bytes)" in shown
+    assert "1 series (messages/s) is not shown, because both axes are in use (messages and bytes)" in shown
     assert {key.partition(":")[0] for key in fetch_points(viewer, *series, range="5m")["values"]} == {"s0", "s1", "s3"}
     assert "Remove Published: orders" in shown
 

@@ -31,7 +31,7 @@ def define_confirm_chart(all_facts: Sequence[VisibleBrokerState], broker_id: int
     )
     right = Axis.STOCK if has_count else None
     return ChartDefinition(
-        "confirms", "Publisher confirms", "messages per second", Axis.FLOW, traces, 1, right=right, right_floor=100
+        "confirms", "Publisher confirms", "messages/s", Axis.FLOW, traces, 1, right=right, right_floor=100
     )
 
 
