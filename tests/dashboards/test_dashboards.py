@@ -306,3 +306,10 @@ def test_preview_names_the_affected_panels(operator):
     apply(operator, build_file(Kept=1, Edited=2, Old=3), "private=true")
     text = operator.post("/dashboards/apply", {"text": build_file(New=4, Kept=1, Edited=5)}).text
     assert re.findall(r"<li>(\w+: .*?)</li>", text) == ["Added: New", "Changed: Edited (series)", "Removed: Old"]
+
+
+def test_legend_names_the_vhost_if_a_visible_namesake_matches(shop, limited, operator):
+    queues = [snapshot_queue("mine", "orders", ready=70), snapshot_queue("secret-vhost", "orders", ready=1)]
+    append_snapshot(shop, {Kind.QUEUE: queues}, at_ms=clock.now_ms() + 1000)
+    for client, name in ((operator, "orders · mine"), (signed_in(limited), "orders")):
+        assert f"<bdi>{name}</bdi>" in client.get("/charts?top=1:ready:max:queue:*").text

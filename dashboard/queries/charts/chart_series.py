@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from brokers.registry.models import BrokerObject
@@ -96,8 +96,11 @@ def get_object_name(source: ChartSeries, broker: str) -> str:
     return format_display_name(source.vhost if source.kind is Kind.VHOST else source.name)
 
 
-def build_chart_lines(readable: Sequence[ReadableSeries]) -> list[ChartLine]:
-    """Return a chart line for each series. A name has only the parts that are needed to tell the lines apart."""
+def build_chart_lines(readable: Sequence[ReadableSeries], ambiguous: Container[ChartSeries]) -> list[ChartLine]:
+    """Return a chart line for each series. A name has only the parts that are needed to tell the lines apart.
+
+    The series in `ambiguous` always get their vhost.
+    """
     has_many_metrics = len({series.source.measure for series in readable}) > 1
     has_one_object = len({_get_object_lookup_key(series.source) for series in readable}) == 1
     lines = []
@@ -108,7 +111,7 @@ def build_chart_lines(readable: Sequence[ReadableSeries]) -> list[ChartLine]:
         if series.is_listed or not (has_many_metrics and has_one_object):
             parts.append(series.of)
         namesakes = [other.source for other in readable if other.of == series.of]
-        if any(other.vhost != source.vhost for other in namesakes):
+        if source in ambiguous or any(other.vhost != source.vhost for other in namesakes):
             parts.append(format_display_name(source.vhost))
         if any(other.broker_id != source.broker_id for other in namesakes):
             parts.append(series.broker)

@@ -43,6 +43,10 @@ class _Catalog:
         names = [one.name.casefold() for one in self.objects]
         return np.array(sorted(range(len(names)), key=names.__getitem__), np.intp)
 
+    @cached_property
+    def name_hashes(self) -> NDArray[np.int64]:
+        return np.array([hash(one.name) for one in self.objects], np.int64)
+
     def get_mask(self, key: Hashable, test: Callable[[list[KnownObject]], Iterable[bool]]) -> NDArray[np.bool_]:
         mask = self.masks.get(key)
         if mask is None:
@@ -64,6 +68,10 @@ class Candidates:
     def list_by_name(self, limit: int | None = None) -> list[KnownObject]:
         rows = self.catalog.rows_by_name
         return [self.catalog.objects[row] for row in rows[self.mask[rows]][:limit].tolist()]
+
+    def has_namesake(self, name: str) -> bool:
+        """Return whether objects with this name match in several vhosts."""
+        return bool(np.count_nonzero(self.mask & (self.catalog.name_hashes == hash(name))) > 1)
 
     def get_object(self, slot: int) -> KnownObject:
         return self.catalog.objects[int(self.catalog.slots.searchsorted(slot))]

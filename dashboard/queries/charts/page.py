@@ -149,7 +149,7 @@ def build_chart_page(
     )
     listed = dict.fromkeys(members) | {source: slot for one in lists for source, slot in one.slots.items()}
     readable, problems = resolve_requested_series(rights, facts, address.sources, listed)
-    lines = build_chart_lines(readable)
+    lines = build_chart_lines(readable, {source for one in lists for source in one.ambiguous})
     shift_ms = compute_comparison_offset_ms(address.compare, window.end_ms, zone) if address.compare else 0
     figure = build_chart_definition(lines, then=COMPARES[address.compare][0] if address.compare else "")
     by_key = {line.key: series for line, series in zip(lines, readable, strict=True)}

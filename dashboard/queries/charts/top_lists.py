@@ -33,6 +33,8 @@ class ListMembers:
     match_count: int
     # The history is still being ranked, so current values chose the members.
     is_provisional: bool = False
+    # The series whose name also matches in another vhost.
+    ambiguous: frozenset[ChartSeries] = frozenset()
 
     @property
     def is_truncated(self) -> bool:
@@ -77,7 +79,10 @@ def find_list_members(
             member = candidates.get_object(int(slots[row]))
             leaders.append((float(scores[row]), build_series(top, candidates.broker.id, member), member.slot))
     leaders.sort(key=lambda leader: -leader[0])
-    return ListMembers(top, {series: slot for _, series, slot in leaders[: top.number]}, match_count, is_provisional)
+    members = {series: slot for _, series, slot in leaders[: top.number]}
+    by_id = {candidates.broker.id: candidates for candidates in by_broker}
+    ambiguous = frozenset(series for series in members if by_id[series.broker_id].has_namesake(series.name))
+    return ListMembers(top, members, match_count, is_provisional, ambiguous)
 
 
 def _get_ranked_kind(broker: VisibleBrokerState, top: TopRanking) -> Kind:
