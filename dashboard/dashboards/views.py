@@ -40,7 +40,7 @@ _require_get_or_post = require_http_methods(["GET", "HEAD", "POST"])
 def list_dashboards(request: HttpRequest) -> HttpResponse:
     viewer = _get_viewer(request)
     dashboards = [*viewer.list_saved(), *viewer.list_built_in()]
-    return render(request, "dashboards/list.html", {"dashboards": dashboards, "cluster_key": CLUSTER_KEY})
+    return render(request, "dashboards/list.html", {"dashboards": dashboards})
 
 
 @never_cache

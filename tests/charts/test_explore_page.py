@@ -229,7 +229,7 @@ def test_ranking_produces_a_chart_of_the_top_queues(viewer: Client) -> None:
     assert "Top 2 by Ready (average)" in shown
     assert "Ready by queue: secret, orders" in shown
     assert "2 of 3 queues" in shown
-    assert '"reloads": true' in shown
+    assert '"reloads": false' in shown
     client = signed_in(make_user("v", (Role.VIEWER, broker, "mine")))
     limited = fetch_page(client, top=f"5:ready:max:queue:{broker.pk}", range="5m")
     assert "secret" not in limited

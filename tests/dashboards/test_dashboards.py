@@ -13,6 +13,7 @@ import pytest
 from django.db import connection
 
 from brokers import clock
+from brokers.alerts.models import Rule
 from brokers.registry.details import NodeDetail, VhostDetail
 from brokers.series.metrics import Kind
 from brokers.teams.models import Team
@@ -27,6 +28,7 @@ from dashboard.dashboards.page import UNAVAILABLE_SHAPE
 from dashboard.live.snapshot_watcher import DASHBOARDS, DatabaseState, find_changed_brokers, read_database_state
 from dashboard.live.topics import TOPICS
 from dashboard.queries.queues.urls import build_queue_url
+from tests.charts.test_explore_marks import build_alert
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.pages import Page, signed_in
 
@@ -313,3 +315,11 @@ def test_legend_names_the_vhost_if_a_visible_namesake_matches(shop, limited, ope
     append_snapshot(shop, {Kind.QUEUE: queues}, at_ms=clock.now_ms() + 1000)
     for client, name in ((operator, "orders · mine"), (signed_in(limited), "orders")):
         assert f"<bdi>{name}</bdi>" in client.get("/charts?top=1:ready:max:queue:*").text
+
+
+def test_panel_marks_only_its_own_alerts(shop, operator):
+    rule = Rule.objects.create(name="Backlog", measure="ready", kind="queue", above=1, changed_ms=0)
+    build_alert(shop, rule, clock.now_ms(), None).save()
+    charts = operator.get(store(a=MINE, b=SECRET, c=f"{MINE}&{SECRET}").get_absolute_url()).context["charts"]
+    assert [mark.summary for mark in charts.marks] == ["Backlog"]
+    assert [card.chart_config["markIndexes"] for card in charts.cards.values()] == [(0,), (), (0,)]

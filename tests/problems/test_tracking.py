@@ -86,6 +86,7 @@ def test_notification_link_works_after_the_problem_is_resolved() -> None:
     for later_ms in (0, GRACE_MS):
         record_new_and_resolved_problems(now + later_ms)
     text = Page.open(client, url).text
+    assert "Threshold 100" in text
     assert "Resolved at" in text
     assert "Acknowledge" not in text
     assert "Long orders" in Page.open(client, "/problems", status="resolved").text
