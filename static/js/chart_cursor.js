@@ -1,11 +1,15 @@
 // The cursor that a page's charts share. It is an HTML overlay, so moving it redraws no plot.
 
+import { HALF_CHARACTER } from "./chart_figure.js";
 import { updateLegend } from "./chart_legend.js";
 import { formatChartTime } from "./chart_time.js";
 import { findIndexAt, getHeights, hasValue, listShownTraces, toPercent } from "./chart_values.js";
 
 // The legend points out a line that is this close to the pointer, as a fraction of the plot's height.
 const NEAR = 0.08;
+// The space around the cursor's time, and how far its center stays from the right edge (static/css/plots.css).
+const LABEL_MARGIN_PX = 14;
+const LABEL_INSET_PX = 40;
 
 // The chart that has the cursor, with the pointer's `x` and `y` as fractions of the plot, or the `time` set by a key.
 let cursor = null;
@@ -68,8 +72,19 @@ export function showCursor(chart) {
   }
   line.style.setProperty("--at", `${toPercent(chart.range, time)}%`);
   line.firstElementChild.textContent = formatChartTime(chart, time);
+  hideCoveredLabels(chart, time, line.firstElementChild.textContent);
   const index = findIndexAt(chart, time);
   updateLegend(chart, index, cursor.chart === chart ? findNearestTrace(chart, index) : undefined);
+}
+
+// Widths are estimated, because measuring would force a layout for each chart on every pointer move.
+function hideCoveredLabels({ element, plot, range }, time, text) {
+  const width = plot.width - plot.left - plot.right;
+  const center = plot.left + Math.min((toPercent(range, time) / 100) * width, width - LABEL_INSET_PX);
+  for (const label of element.querySelectorAll(".xtick text[transform]")) {
+    const reach = (text.length + label.textContent.length) * HALF_CHARACTER + LABEL_MARGIN_PX;
+    label.toggleAttribute("data-covered", Math.abs(label.transform.baseVal[0].matrix.e - center) < reach);
+  }
 }
 
 function findNearestTrace(chart, index) {

@@ -9,7 +9,7 @@ import { STATE_LABELS } from "./chart_words.js";
 
 // The height of the event strip between the plot and the time labels, in px.
 const STRIP = 22;
-const HALF_CHARACTER = 2.9;
+export const HALF_CHARACTER = 2.9;
 
 // All numeric axes are equally wide, so that stacked charts align.
 const getAxisWidth = (kind) => (kind in STATE_LABELS ? 120 : 58);

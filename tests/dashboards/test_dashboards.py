@@ -296,7 +296,7 @@ def test_new_panel_keeps_only_a_built_in_title(operator):
     assert "title=" not in find_dialog_url(f"/charts?{SECRET}")
     Page.open(operator, find_dialog_url(build_queue_url(1, "mine", "orders"))).press("Add panel", name="New")
     figure = operator.get(Dashboard.objects.get().get_absolute_url()).context["page"].panels[0].chart.figure
-    assert (figure.title, figure.says) == ("Waiting", "orders · messages")
+    assert (figure.title, figure.says) == ("Depth", "orders · messages")
     assert "Ready by queue" in operator.get(store(a=f"{MINE}-missing").get_absolute_url()).text
 
 

@@ -40,6 +40,11 @@ def test_lists_follow_the_range_and_keep_hidden_series(page, dashboard_server, r
         card = page.locator(".plot-card").first
         steady = card.get_by_role("button", name="Show only steady")
         steady.click()
+        label = card.locator(".xtick text").nth(1)
+        label_box = label.bounding_box()
+        page.mouse.move(label_box["x"], label_box["y"] - 60)
+        expect(label).to_be_hidden()
+        expect(card.locator(".xtick text").last).to_be_visible()
         box = card.locator(".nsewdrag").bounding_box()
         page.mouse.move(box["x"] + 2, box["y"] + 50)
         page.mouse.down()
