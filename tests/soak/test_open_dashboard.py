@@ -83,6 +83,8 @@ def test_open_dashboard_survives_a_restart_and_memory_levels_off(
     # The range is full after a sixth of the run. From then on, more memory can't be explained by more points.
     page.goto(f"{server.url}/dashboards/1?fullscreen=1&range={round(MINUTES * 10)}s")
     page.evaluate(WATCH_PANELS)
+    # The first locator loads Playwright's own script into the page, which must not count as growth.
+    expect(page.locator("[data-panel]")).to_have_count(len(SERIES))
     wait_for_new_points(page, any_broker, vhost)
     devtools, began, samples = page.context.new_cdp_session(page), time.monotonic(), []
     print("\nMinute", *(f"{name:>16}" for name in (*BROWSER_COLUMNS, *SERVER_COLUMNS)))
@@ -115,8 +117,8 @@ def test_open_dashboard_survives_a_restart_and_memory_levels_off(
     expect(page.locator("[data-panel]").first).to_contain_text(temporary[-1], timeout=120_000)
 
     def compute_growth(name: str, first: int) -> float:
-        # A page refresh between the collection and the reading inflates a sample. Only a leak raises the lowest one.
-        return min(one[name] for one in samples[-5:]) / min(one[name] for one in samples[first : first + 5]) - 1
+        # Some samples are about 1.5 MB lower than their neighbors, and not every sixth has one, so compare the peaks.
+        return max(one[name] for one in samples[-5:]) / max(one[name] for one in samples[first : first + 5]) - 1
 
     # The last sixth is compared with the sixth before it, and for the browser also with the first half's end.
     recent = {name: compute_growth(name, -10) for name in samples[0]}
