@@ -206,7 +206,7 @@ function scheduleDraw(chart, urgent = true) {
 const redrawAll = () => listCharts().forEach((chart) => scheduleDraw(chart));
 
 function requestFrame() {
-  if (pending.size) animationFrame ||= requestAnimationFrame(drawPending);
+  if (pending.size && !document.hidden) animationFrame ||= requestAnimationFrame(drawPending);
 }
 
 function drawPending() {
@@ -271,6 +271,7 @@ for (const name of ["pointerup", "pointercancel"]) {
     requestFrame();
   });
 }
+document.addEventListener("visibilitychange", requestFrame);
 document.addEventListener("warren:window", () => {
   for (const chart of listCharts()) if (getTimeRange().range && chart.live) chart.points = chart.live;
   redrawAll();
