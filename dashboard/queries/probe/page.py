@@ -18,9 +18,9 @@ from brokers.series.metrics import Kind
 from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.cells import ChartPoints
+from dashboard.charts.explore_url import build_explore_url
 from dashboard.charts.figures import Axis, ChartDefinition, Trace, get_series_color
 from dashboard.charts.standalone import StandaloneChart
-from dashboard.queries.charts.explore_url import build_explore_url
 
 # The SVG arrows of each step in the sequence diagram, with their style: `go` for a request or message, `back` for a
 # response.

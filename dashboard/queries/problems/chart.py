@@ -19,13 +19,13 @@ from dashboard import formats
 from dashboard.cells import ChartPoints
 from dashboard.charts.chart_axes import get_axis_floor
 from dashboard.charts.chart_metrics import get_chartable_metrics
+from dashboard.charts.explore_url import build_explore_url
 from dashboard.charts.figures import Axis, ChartDefinition, Trace, get_series_color
 from dashboard.charts.standalone import StandaloneChart, Threshold
 from dashboard.charts.window import Window
 from dashboard.queries.alerts import words
 from dashboard.queries.alerts.current_values import get_metric_name_to_display
 from dashboard.queries.alerts.rule_descriptions import has_boolean_metric
-from dashboard.queries.charts.explore_url import build_explore_url
 from dashboard.queries.charts.latest_values import add_latest_line_values
 from dashboard.queries.charts.series import ChartTarget
 from dashboard.queries.problems.problem import Problem
