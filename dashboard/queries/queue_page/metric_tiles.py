@@ -29,6 +29,9 @@ _SPARKLINES = {
     "ack": ("ack_rate", 0, False),
     "consumers": ("consumers", 4, False),
     "lag": ("time_lag", 5, True),
+    # No tile shows these two, but they are part of the released live protocol.
+    "deliver": ("deliver_rate", 0, False),
+    "redeliver": ("redeliver_rate", 0, False),
 }
 STRIP_METRICS = tuple(metric for metric, *_ in _SPARKLINES.values())
 DERIVED = ("time_lag", "lag_source", "drain_time", "drain_time_recent", "growth", "prefetch_used")
