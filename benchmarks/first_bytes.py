@@ -43,12 +43,12 @@ class Version:
         return page
 
     def crawl(self) -> None:
-        """Follow links from the home page, to one URL of each kind."""
+        """Follow links from the home page, to one URL of each kind, except for the manual's static files."""
         paths, kinds = ["/"], {"/"}
         for path in paths:
             for link in (urljoin(path, html.unescape(target)) for target in _LINK.findall(self.fetch(path).text)):
                 kind = re.sub(r"/\d+", "/", urlsplit(link).path)
-                if link.startswith("/") and kind not in kinds:
+                if link.startswith("/") and not link.startswith("/manual/") and kind not in kinds:
                     kinds.add(kind)
                     paths.append(link)
 
