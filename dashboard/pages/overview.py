@@ -32,6 +32,7 @@ from dashboard.shell.scope import Scope
 
 @never_cache
 @require_safe
+@share_results_within_request()
 def overview_view(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
     """Show the Overview page. Respond with 404 if the user isn't allowed to see the requested broker."""
     rights, now_ms, vhost = get_request_rights(request), clock.now_ms(), request.GET.get("vhost", "")

@@ -76,7 +76,7 @@ def build_overview(
     rights: Rights, broker_id: int | None, vhost: str, now_ms: int, *, live: bool = False
 ) -> Overview | None:
     """Return the data for the Overview page, or None if the broker doesn't exist or the user can't see it."""
-    problems = list_open_problems(rights, broker_id, vhost, now_ms, live=live).select(recommendations=False)
+    problems = list_open_problems(rights, broker_id, vhost, now_ms, live=True).select(recommendations=False)
     if broker_id is not None and not problems.facts:
         return None
     counted = list_brokers_for_totals(problems, vhost)

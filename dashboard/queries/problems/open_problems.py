@@ -113,7 +113,7 @@ def list_open_problems(
     """Return the open problems of one broker or of all brokers.
 
     If `vhost` is given, return only that vhost's problems and those that affect a whole broker. Long lists are slow to
-    build, so live updates can pass `live=True` to accept a recently cached list.
+    build, so live pages can pass `live=True` to accept a recently cached list.
     """
     key, entries = (rights.scopes, vhost or ""), _long_lists[broker_id or 0]
     if live and (entry := entries.get(key)) and clock.monotonic() < entry[0] and entry[1] == _get_last_audit_entry_id():
