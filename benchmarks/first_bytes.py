@@ -13,6 +13,7 @@ import re
 import statistics
 import time
 from dataclasses import dataclass, field
+from http import HTTPStatus
 from urllib.parse import urljoin, urlsplit
 
 import requests
@@ -36,6 +37,11 @@ class Version:
     def fetch(self, path: str) -> requests.Response:
         """Request a page. The recorded time includes redirects."""
         page = self.session.get(self.url + path, timeout=60)
+        if page.status_code == HTTPStatus.NOT_FOUND:
+            # The versions can detect different problems, and a problem can end during the run.
+            print(f"Not found, so not measured: {page.url}", flush=True)
+            self.took.pop(path, None)
+            return page
         assert page.ok, f"{path}: {page.status_code}"
         if "html" in page.headers["Content-Type"]:
             seconds = sum(response.elapsed.total_seconds() for response in (*page.history, page))
@@ -54,7 +60,7 @@ class Version:
 
     def compute_medians(self) -> dict[str, float]:
         """Return each page's median, without the first request, which loads templates."""
-        return {path: statistics.median(times[1:]) for path, times in self.took.items()}
+        return {path: statistics.median(times[1:]) for path, times in self.took.items() if times[1:]}
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -76,7 +82,7 @@ def _measure_pages(versions: list[Version], rounds: int) -> list[Version]:
         ours.fetch(path)
     for number in range(rounds):
         time.sleep(PAUSE_S)
-        for path in ours.took:
+        for path in list(ours.took):
             # Alternate which version goes first.
             for version in versions[:: -1 if number % 2 else 1]:
                 if path in version.took:
@@ -87,6 +93,7 @@ def _measure_pages(versions: list[Version], rounds: int) -> list[Version]:
 def _print_report(ours: Version, other: Version | None = None) -> None:
     medians, baseline = ours.compute_medians(), other.compute_medians() if other else {}
     print(f"{len(medians)} pages; half of them take less than {statistics.median(medians.values()):.0f} ms")
+    baseline = {path: ms for path, ms in baseline.items() if path in medians}
     if baseline:
         ratios = [medians[path] / ms for path, ms in baseline.items()]
         total = sum(medians[path] for path in baseline) / sum(baseline.values())
