@@ -151,10 +151,10 @@ def test_printed_times() -> None:
 @pytest.mark.browser
 def test_values_printed_by_javascript(bare_page: Callable[..., Page]) -> None:
     units = {"flow": "/s", "bytes": "bytes", "seconds": "s", "share": "ratio", "count": "messages"}
-    printed = bare_page("", script="chart_figure.js").evaluate(
+    printed = bare_page("", script="chart_axis.js").evaluate(
         """async ([kinds, values]) => {
             const { formatter } = await import('/static/js/chart_words.js');
-            const { axisFor } = await import('/static/js/chart_figure.js');
+            const { axisFor } = await import('/static/js/chart_axis.js');
             const { duration } = await import('/static/js/duration.js');
             return JSON.stringify(values.flatMap((value) => kinds.flatMap((kind) => {
                 const { ticks, texts } = axisFor(kind, value, 1);
