@@ -21,11 +21,14 @@ export function axisFor(kind, top, floor, bottom = 0, intervals = 4, exact = fal
   const unit = time ? time.seconds : 1024 ** powers;
   const padded = kind === "share" && top <= 1 ? Math.min(top * 1.02, 1) : top * 1.02;
   const ticks = listRoundTicks(Math.max(padded, floor) / unit, bottom / unit, intervals, floor / unit > 2, exact);
-  const scale = kind === "share" ? 100 : 1;
   const format = (tick) => {
     if (kind === "bytes") return formatBytes(tick * unit).replace(",", "");
-    const number = formatCompact(tick * scale, ticks.at(-1) * scale);
-    return number + (time ? time.name : (SUFFIXES[kind] ?? ""));
+    const size = Math.abs(tick);
+    // Labels such as "10k%" and "10k h" can't be typed into a rule.
+    const isPlain = kind !== "flow" && kind in SUFFIXES;
+    const largestTick = Math.max(size, ticks.at(-1));
+    const number = isPlain ? formatPlain(kind === "share" ? size * 100 : size) : formatCompact(size, largestTick);
+    return (tick < 0 ? "\u2212" : "") + number + (time ? time.name : (SUFFIXES[kind] ?? ""));
   };
   const values = ticks.map((tick) => tick * unit);
   return { start: values[0], end: values.at(-1), ticks: values, texts: ticks.map(format) };
@@ -43,9 +46,12 @@ function listRoundTicks(top, bottom, intervals, whole, exact) {
 }
 
 function formatCompact(value, top) {
-  if (value < 0) return `\u2212${formatCompact(-value, Math.max(top, -value))}`;
   if (value >= 1e9) return `${Number((value / 1e9).toPrecision(3))}G`;
   if (value >= 1e6) return `${Number((value / 1e6).toPrecision(3))}M`;
   if (value >= 1e3 && top >= 1e4) return `${Number((value / 1e3).toPrecision(3))}k`;
+  return formatPlain(value);
+}
+
+function formatPlain(value) {
   return value.toLocaleString("en-US", { maximumSignificantDigits: 4 });
 }
