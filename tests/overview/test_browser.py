@@ -64,6 +64,9 @@ def test_user_can_navigate_to_a_stalled_consumer_by_keyboard(
     sign_in_page(page, server)
     page.goto(f"{server.url}/?vhost={vhost}")
     expect(page.locator("#needs li", has_text=stalled)).to_contain_text("Stalled", timeout=2 * SLOW_MS)
+    page.set_viewport_size({"width": 360, "height": 800})
+    assert page.locator("#needs li > div", has_text=stalled).bounding_box()["width"] > 250
+    page.set_viewport_size({"width": 1440, "height": 900})
     tab_to(page, stalled)
     page.keyboard.press("Enter")
     says = "nightly-mailer on 127.0.0.1 has 20 unacked messages and is not acking."
