@@ -32,7 +32,8 @@ const FALLBACK_FAILURES = 3;
 const FALLBACK_REFRESH_MS = 10_000;
 // Brokers are polled at least once a minute, so a socket that is idle for longer may have died without closing.
 const IDLE_TIMEOUT_MS = 75_000;
-const RESPONSE_TIMEOUT_MS = 5_000;
+// Counted in runs of the one-second timer, because a page that is busy drawing can't receive the response.
+const RESPONSE_TIMEOUT_S = 6;
 const SESSION_RETRY_MS = 1_000;
 // If the one-second timer takes this long, the computer was asleep and the connection is probably dead.
 const SLEEP_THRESHOLD_MS = 10_000;
@@ -49,7 +50,8 @@ let lostAt = 0;
 let noDatabase = false;
 let httpWorks = false;
 let lastFrameAt = 0;
-let requestedAt = 0;
+// Seconds left for the server to respond, or 0 if no response is expected.
+let responseCountdown = 0;
 let lastCheckAt = Date.now();
 let lastSeq = 0;
 let timer = 0;
@@ -139,9 +141,9 @@ function subscribeAll() {
   startResponseTimeout();
 }
 
-/** Treat the connection as dead unless a frame arrives within RESPONSE_TIMEOUT_MS. */
+/** Treat the connection as dead unless a frame arrives within RESPONSE_TIMEOUT_S. */
 function startResponseTimeout() {
-  requestedAt = document.hidden || !subscriptions.size ? 0 : performance.now();
+  responseCountdown = document.hidden || !subscriptions.size ? 0 : RESPONSE_TIMEOUT_S;
 }
 
 /** Resubscribe to everything. The response proves that the connection is alive, and makes up for missed updates. */
@@ -239,7 +241,7 @@ function handleReconnect() {
 
 function handleFrame(frame) {
   lastFrameAt = performance.now();
-  requestedAt = 0;
+  responseCountdown = 0;
   if (frame.op === "refused") {
     handleRejection(frame);
     return;
@@ -373,7 +375,7 @@ function reapply() {
 document.addEventListener("visibilitychange", () => {
   send({ op: document.hidden ? "hide" : "show" });
   if (document.hidden) {
-    requestedAt = 0;
+    responseCountdown = 0;
     if (socket) setStatus("paused", "Paused");
   } else {
     lastFrameAt = performance.now();
@@ -402,11 +404,10 @@ setInterval(() => {
   lastCheckAt = Date.now();
   showDisconnected();
   if (document.hidden || socket?.readyState !== WebSocket.OPEN) return;
-  const now = performance.now();
-  if (requestedAt && now - requestedAt > RESPONSE_TIMEOUT_MS) {
-    requestedAt = 0;
-    handleDisconnect(0);
-  } else if (!requestedAt && (slept || now - lastFrameAt > IDLE_TIMEOUT_MS)) {
+  if (responseCountdown) {
+    responseCountdown -= 1;
+    if (!responseCountdown) handleDisconnect(0);
+  } else if (slept || performance.now() - lastFrameAt > IDLE_TIMEOUT_MS) {
     checkConnection();
   }
 }, 1000);

@@ -166,6 +166,16 @@ def test_page_reconnects_when_the_server_stays_silent(server: FakeServer, bare_p
     assert len(server.sockets) == 2
 
 
+def test_busy_page_keeps_its_connection(server: FakeServer, bare_page: Show) -> None:
+    page = bare_page(render_main('<b data-live="x">…</b>'))
+    server.wait_for("subscribe")
+    # Timers run only once, as they do after a long task.
+    page.clock.fast_forward(8_000)
+    server.send("state", cells={"x": make_cell("5")})
+    expect(page.locator("#live-state")).to_have_text("Live")
+    assert len(server.sockets) == 1
+
+
 def test_page_resubscribes_after_system_sleep(server: FakeServer, bare_page: Show) -> None:
     page = bare_page(render_main('<b data-live="x">…</b>'))
     server.wait_for("subscribe")
