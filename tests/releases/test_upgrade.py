@@ -12,6 +12,7 @@ import pytest
 
 from tests.releases.catalog import ENGINES, RELEASES, read_data
 from tests.releases.installation import Installation
+from tests.series.histories import METRICS
 from tests.support.postgres import MISSING, find_binaries
 
 pytestmark = [pytest.mark.slow, pytest.mark.parametrize("engine", ENGINES)]
@@ -104,7 +105,17 @@ def expected(release: str, files: dict[str, bytes]) -> dict[str, Any]:
             for first_queue, _ in series["capacity"]:
                 assert first_queue[-1] is None
                 first_queue[-1] = previous
+    if release in {"d5c33e8", "bebf8b8"}:
+        remove_late_poll_gap(values["long_history"]["raw"])
     return values
+
+
+def remove_late_poll_gap(series: dict[str, Any]) -> None:
+    """Remove the empty point that the release inserted between two polls 56 s apart. A late poll is not a gap."""
+    index = series["times"].index(1_700_611_047_959)
+    del series["times"][index]
+    for values in (series["sum"], *(queue for name in METRICS for part in series[name] for queue in part)):
+        assert values.pop(index) is None
 
 
 @pytest.fixture
