@@ -177,13 +177,16 @@ def test_demo_incident_appears_on_the_timeline(demo: DashboardServer) -> None:
     # The server closes a connection that is idle between two attempts.
     session.headers["Connection"] = "close"
 
-    def get(path: str) -> str:
-        return session.get(f"{demo.url}/brokers/1/{path}?vhost=shop&name=payments.capture", timeout=20).text
+    def get(path: str, **params: str) -> str:
+        url = f"{demo.url}/brokers/1/{path}?vhost=shop&name=payments.capture"
+        return session.get(url, params=params, timeout=20).text
 
     reconnected = "Consumers reconnected with capture-worker 2.15.0"
     wait_until(lambda: reconnected in get("queue/activity"), 240, "the bad deploy", lambda: demo.log[-4000:])
-    page = get("queue")
-    for text in ("delivery-limit 20", "Deploy: capture-worker 2.15.0", "Payments", "Usually", "Demo data"):
+    page, markers = get("queue"), get("queue/points", part="markers")
+    for text in ("delivery-limit 20", "Deploy: capture-worker 2.15.0"):
+        assert text in markers
+    for text in ("Payments", "Usually", "Demo data"):
         assert text in page
 
 
