@@ -16,7 +16,7 @@ from brokers.alerts.models import OPEN, Alert, Watch
 from brokers.alerts.problems import PROBLEMS, compute_problem_flags
 from brokers.alerts.record import load_evaluation_state, to_storable_float
 from brokers.alerts.rule_values import LINE_STEP_MS, MetricSamples, RuleSampleReader, compute_ratios_to_usual_range
-from brokers.alerts.selection import build_scope_matcher
+from brokers.alerts.selection import RuleScope, build_scope_matcher
 from brokers.metrics.current_values import get_metric_column
 from brokers.metrics.read import read_metrics_by_object
 from brokers.registry.models import Broker
@@ -32,6 +32,10 @@ _NOW_MS = 120_000
 # For these metrics, the number of ready messages is more informative than the raw value.
 _SHOWN_FOR = {"consumer_state": "ready", "losing_messages": "ready", "down": "ready"}
 
+_Selection = tuple[NDArray[np.uint32], tuple[KnownObject | None, ...]]
+# The objects in a scope, by snapshot ID and scope.
+ScopeCache = dict[tuple[int, RuleScope], _Selection]
+
 
 @dataclass(frozen=True, slots=True)
 class RuleMatches:
@@ -43,7 +47,9 @@ class RuleMatches:
     met: NDArray[np.bool_]
 
 
-def evaluate_rule_now(rule: CompiledRule, brokers: Iterable[Broker], now_ms: int) -> Iterator[RuleMatches]:
+def evaluate_rule_now(
+    rule: CompiledRule, brokers: Iterable[Broker], now_ms: int, scopes: ScopeCache
+) -> Iterator[RuleMatches]:
     """Evaluate an alert rule against the latest metrics, yielding one result per broker.
 
     Each result lists the objects that the rule covers, and whether each object meets the rule's condition.
@@ -54,14 +60,14 @@ def evaluate_rule_now(rule: CompiledRule, brokers: Iterable[Broker], now_ms: int
         snapshot = get_latest_snapshot(broker.pk) if rule.scope.matches_broker(broker.name) else None
         if snapshot is None:
             continue
-        slots, objects = _find_objects_in_rule_scope(rule, snapshot)
+        if (key := (snapshot.snapshot_id, rule.scope)) not in scopes:
+            scopes[key] = _find_objects_in_rule_scope(rule, snapshot)
+        slots, objects = scopes[key]
         values = _read_current_metric_values(rule, snapshot, slots, now_ms)
         yield RuleMatches(broker, objects, values, rule.condition.is_met(values))
 
 
-def _find_objects_in_rule_scope(
-    rule: CompiledRule, snapshot: LatestSnapshot
-) -> tuple[NDArray[np.uint32], tuple[KnownObject | None, ...]]:
+def _find_objects_in_rule_scope(rule: CompiledRule, snapshot: LatestSnapshot) -> _Selection:
     if rule.scope.kind is Kind.BROKER:
         return np.zeros(1, np.uint32), (None,)
     table, test = snapshot.table(rule.scope.kind), build_scope_matcher(rule.scope)

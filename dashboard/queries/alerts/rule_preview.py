@@ -14,7 +14,7 @@ from brokers.alerts.templates import NUMBERED_TEMPLATES, TEMPLATES
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.formats import format_display_name
-from dashboard.queries.alerts.current_values import RuleMatches, evaluate_rule_now
+from dashboard.queries.alerts.current_values import RuleMatches, ScopeCache, evaluate_rule_now
 from dashboard.queries.alerts.firing import format_alert_value
 from dashboard.queries.alerts.rule_descriptions import (
     PLURALS,
@@ -72,12 +72,12 @@ class RulePreview:
         return f"{format_object_count(self.kind, self.hit)}: {format_truncated_list(named, self.hit)}"
 
 
-def preview_rule(rule: Rule, brokers: Iterable[Broker], now_ms: int) -> RulePreview:
-    """Evaluate a saved or unsaved rule against the current metrics."""
+def preview_rule(rule: Rule, brokers: Iterable[Broker], now_ms: int, scopes: ScopeCache | None = None) -> RulePreview:
+    """Evaluate a saved or unsaved rule against the current metrics. Several previews can share `scopes`."""
     count = unknown = hit = 0
     names: list[str] = []
     hits: list[tuple[str, str]] = []
-    for watched in evaluate_rule_now(compile_rule(rule), brokers, now_ms):
+    for watched in evaluate_rule_now(compile_rule(rule), brokers, now_ms, {} if scopes is None else scopes):
         count += len(watched.objects)
         unknown += int(np.isnan(watched.values).sum())
         hit += int(watched.met.sum())
@@ -118,11 +118,12 @@ def suggest_rule_templates(brokers: Iterable[Broker], now_ms: int) -> list[Templ
     """
     used, brokers = set(Rule.objects.values_list("name", flat=True)), list(brokers)
     unused = []
+    scopes: ScopeCache = {}
     for number, template in enumerate(NUMBERED_TEMPLATES):
         document = template.document
         if template in TEMPLATES and document.name not in used:
             rule = document_to_rule(document)
-            outlook = preview_rule(rule, brokers, now_ms)
+            outlook = preview_rule(rule, brokers, now_ms, scopes)
             fires = format_rule_condition(rule)
             unused.append(
                 TemplateSuggestion(
