@@ -180,4 +180,9 @@ def test_a_nightly_backup_restores_an_empty_broker(own_broker, admin, api):
     assert broker_state(names) == expected
     downloaded = admin.get(f"/brokers/{shop.pk}/definitions/export", {"backup": backup.pk}).json()
     assert post(api, shop, "diff", downloaded)["drift"] is False
-    assert post(api, shop, "diff", rabbit.api("GET", "definitions"))["drift"] is False
+    # From 4.2.9 and 4.3.3 on, RabbitMQ's own export omits internal exchanges.
+    exported = rabbit.api("GET", "definitions")
+    omitted = {"hidden"} - {row["name"] for row in exported["exchanges"]}
+    diff = post(api, shop, "diff", exported)
+    assert [(row["status"], row["name"]) for row in diff["differences"]] == [("extra", name) for name in omitted]
+    assert diff["drift"] is bool(omitted)
