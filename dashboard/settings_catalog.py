@@ -123,7 +123,7 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
     "Outbound proxy": (
         Setting(
             "WARREN_OUTBOUND_PROXY",
-            "The [proxy](outbound-proxy.md) for notifications, audit webhooks and identity providers: "
+            "The [proxy](infrastructure.md#outbound-proxy) for notifications, audit webhooks and identity providers: "
             "`http://user:password@host:port`",
         ),
         Setting(
@@ -132,7 +132,7 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
         Setting(
             "WARREN_OUTBOUND_PROXY_DOMAINS",
             "Domains that webhooks and Alertmanager channels may use although Warren "
-            "[can't check their addresses](outbound-proxy.md#private-networks)",
+            "[can't check their addresses](infrastructure.md#private-networks)",
         ),
     ),
     "Sign-in": (
@@ -142,13 +142,13 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
         ),
         Setting(
             "WARREN_REQUIRE_SECOND_FACTOR",
-            "The lowest role that requires a [second factor](second-factor.md): `viewer`, `operator` or "
+            "The lowest role that requires a [second factor](members.md#second-factor): `viewer`, `operator` or "
             "`administrator`",
             "Optional for everyone",
         ),
         Setting(
             "WARREN_SESSION_MAX_HOURS",
-            "Hours from sign-in until a [session](second-factor.md#sessions) ends",
+            "Hours from sign-in until a [session](members.md#sessions) ends",
             "336 (14 days)",
         ),
         Setting(

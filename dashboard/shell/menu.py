@@ -138,7 +138,7 @@ DEAD_LETTERS = Section(
         REPLAYS,
     ),
     on_phone=True,
-    manual="guides/dead-letters.html",
+    manual="dead-letters.html",
 )
 SETTINGS = Section(
     "Settings",
@@ -183,7 +183,7 @@ SETTINGS = Section(
 SECTIONS = (
     OVERVIEW,
     PROBLEMS,
-    Section("Alert rules", "threshold", "r", (ALERT_RULES,), manual="guides/alerts.html"),
+    Section("Alert rules", "threshold", "r", (ALERT_RULES,), manual="alerts.html"),
     Section(
         "Queues",
         "queue",
@@ -191,7 +191,7 @@ SECTIONS = (
         (_build_list_page("Queues", "queues", "queue", "queue_*", "messages", "publish*", "new_queue"),),
         on_phone=True,
         gap_above=True,
-        manual="guides/queues.html",
+        manual="queues.html",
     ),
     Section(
         "Exchanges", "exchange", "e", (_build_list_page("Exchanges", "exchanges", "exchange"),), manual="changes.html"
@@ -203,9 +203,9 @@ SECTIONS = (
         (
             _build_list_page("Connections", "connections", "connection"),
             _build_list_page("Channels", "channels"),
-            Page("Publishers", "publishers", "broker_publishers", manual="publishers.html"),
+            Page("Publishers", "publishers", "broker_publishers", manual="overview.html#publishers"),
         ),
-        manual="guides/queues.html#find-the-client",
+        manual="queues.html#find-the-client",
     ),
     DEAD_LETTERS,
     Section(
@@ -237,18 +237,24 @@ SECTIONS = (
             Page("Findings", "", "access_findings", allowed=can_view_permissions),
             Page("Usage", "", "access_usage", ("access_usage_*",), _is_broker_operator, manual="usage.html"),
             Page("Reviews", "", "access_reviews", allowed=can_view_permissions, manual="access-reviews.html"),
-            Page("Trials", "", "access_trials", allowed=_is_broker_operator, manual="permission-trials.html"),
+            Page(
+                "Trials",
+                "",
+                "access_trials",
+                allowed=_is_broker_operator,
+                manual="access-reviews.html#permission-trials",
+            ),
             Page("History", "", "access_history", allowed=_is_broker_operator),
         ),
         own_tabs=True,
-        manual="guides/permissions.html",
+        manual="access.html",
     ),
     Section(
         "Dashboards",
         "dashboard",
         "b",
         (Page("Dashboards", "dashboards", subpages=("dashboard*",)),),
-        manual="dashboards.html",
+        manual="charts.html#dashboards",
     ),
     Section(
         "Charts",
@@ -278,7 +284,7 @@ SECTIONS = (
                 manual="probe.html#load-test",
             ),
         ),
-        manual="guides/queues.html#check-the-cluster",
+        manual="queues.html#check-the-cluster",
     ),
     SETTINGS,
 )

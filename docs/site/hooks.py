@@ -1,4 +1,4 @@
-"""MkDocs hooks that add files from outside docs/, so that one link works both in the repository and on the site."""
+"""MkDocs hooks that add redirects and files from outside docs/, and make repository links work on the site."""
 
 from __future__ import annotations
 
@@ -22,12 +22,32 @@ OUTSIDE_DOCS = (
     "static/img/mark.svg",
     "static/js/before_paint.js",
 )
+# Pages of earlier releases that were moved or merged. Their URLs may be in bookmarks and notifications.
+REDIRECTS = {
+    "assistants.html": "gateway.html#ai-assistants",
+    "guides/alerts.html": "../alerts.html",
+    "guides/dead-letters.html": "../dead-letters.html",
+    "guides/permissions.html": "../access.html",
+    "guides/queues.html": "../queues.html",
+    "second-factor.html": "members.html#second-factor",
+    "sso-providers.html": "sso.html#provider-guides",
+    "usual-range.html": "alerts.html#the-usual-range",
+}
+REDIRECT_PAGE = """<!doctype html>
+<html lang="en">
+<title>Page moved</title>
+<meta http-equiv="refresh" content="0; url={url}">
+<a href="{url}">This page has moved.</a>
+</html>
+"""
 RELATIVE_LINK = re.compile(r"\[(?P<text>[^\]]*)\]\((?![a-z]+:)(?P<path>[^)#\s]+)(?P<anchor>#[^)\s]*)?\)")
 
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
     for path in OUTSIDE_DOCS:
         files.append(File.generated(config, _to_site_path(path), abs_src_path=str(ROOT / path)))
+    for path, url in REDIRECTS.items():
+        files.append(File.generated(config, path, content=REDIRECT_PAGE.format(url=url)))
     return files
 
 

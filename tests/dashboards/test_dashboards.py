@@ -34,7 +34,7 @@ from tests.support.pages import Page, signed_in
 
 pytestmark = pytest.mark.django_db
 MINE, SECRET = "s=ready:queue:1:mine:orders", "s=ready:queue:1:secret-vhost:secret-queue"
-EXAMPLE = (Path(__file__).parents[2] / "docs/dashboards.md").read_text().split("```yaml\n")[1].split("```")[0]
+EXAMPLE = (Path(__file__).parents[2] / "docs/charts.md").read_text().split("```yaml\n")[1].split("```")[0]
 
 
 @pytest.fixture(autouse=True)

@@ -150,13 +150,13 @@ def test_demo_dead_letters_have_several_causes(demo: DashboardServer, folder: Pa
         wait_until(lambda: causes() == wanted, 240, "payouts have failed for each cause", lambda: demo.log[-4000:])
 
 
-def test_commands_in_the_tour_and_guides_succeed(demo, folder, tmp_path):
+def test_the_manuals_demo_commands_succeed(demo, folder, tmp_path):
     wait_for_condition(folder, BROKER, Condition.LIVE, 120, lambda: demo.log[-4000:])
-    pages = [BASE_DIR / "docs/tour.md", *sorted(BASE_DIR.glob("docs/guides/*.md"))]
-    commands = [command for page in pages for command in re.findall(r"^warren (.+)", page.read_text(), re.MULTILINE)]
+    text = "".join((BASE_DIR / f"docs/{page}.md").read_text() for page in ("tour", "access", "alerts", "dead-letters"))
+    commands = re.findall(r"^warren (.*demo-shop.*|rules (?:export|apply) rules\.yaml.*)", text, re.MULTILINE)
     assert commands
     for command in commands:
-        demo.manage(*shlex.split(command.replace("rules.yaml", str(tmp_path / "rules.yaml"))))
+        demo.manage(*shlex.split(command.replace("rules.yaml", str(tmp_path / "rules.yaml")), comments=True))
 
 
 def test_demo_dead_letters_can_be_replayed(demo: DashboardServer, folder: Path) -> None:
