@@ -133,7 +133,7 @@ def test_invalid_values_are_rejected(tools: Tools) -> None:
         ({"commonLabels": {"app.kubernetes.io/name": "x"}}, "Remove it from commonLabels"),
         ({"url": "warren.example.org"}, "/url"),
         ({"url": "https://tools.example.org/.warren"}, "/url"),
-        ({"image": {"repository": "registry.example.org:5000/warren:1.0.0"}}, "Remove the tag"),
+        ({"image": {"repository": "registry.example.org:5000/warren:1.1.0"}}, "Remove the tag"),
         ({"ingress": {"enabled": True}}, "Set url"),
         ({"database": {"existingSecret": "db"}, "redis": {"url": "redis://redis"}}, "Set secretKeys.existingSecret"),
         ({"metrics": {"serviceMonitor": {"enabled": True}}}, "Set metrics.serviceMonitor.existingSecret"),
