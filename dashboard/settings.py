@@ -161,6 +161,7 @@ INSTALLED_APPS = [
 MIDDLEWARE = [
     "django.middleware.security.SecurityMiddleware",
     "dashboard.security.ContentSecurityPolicyMiddleware",
+    "dashboard.security.NeverCacheMiddleware",
     "dashboard.api.middleware.ApiMiddleware",
     "dashboard.static_files.StaticFilesMiddleware",
     "dashboard.in_place.DialogRedirectMiddleware",

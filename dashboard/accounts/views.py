@@ -15,7 +15,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 from django.utils.decorators import method_decorator
 from django.utils.encoding import iri_to_uri
-from django.views.decorators.cache import never_cache
 from django.views.decorators.debug import sensitive_post_parameters
 from django.views.decorators.http import require_http_methods
 
@@ -90,7 +89,6 @@ def redirect_to_external_site(request: HttpRequest, url: str) -> HttpResponse:
 
 @login_not_required
 @sensitive_post_parameters()
-@never_cache
 @require_http_methods(["GET", "POST"])
 def accept_invitation(request: HttpRequest, secret: str) -> HttpResponse:
     """Let an invited member choose a password, and sign them in.
@@ -119,7 +117,6 @@ def accept_invitation(request: HttpRequest, secret: str) -> HttpResponse:
 
 @allow_temporary_password
 @sensitive_post_parameters()
-@never_cache
 @require_http_methods(["GET", "POST"])
 def change_password(request: HttpRequest) -> HttpResponse:
     """Change the current user's password and end their other sessions."""
@@ -144,7 +141,6 @@ def change_password(request: HttpRequest) -> HttpResponse:
     )
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def token_list(request: HttpRequest) -> HttpResponse:
     """List the user's API tokens, or create one on POST. A new token's secret is shown only once."""

@@ -13,7 +13,6 @@ from django.template.defaultfilters import pluralize
 from django.urls import reverse
 from django.utils import timezone
 from django.utils.text import slugify
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
@@ -35,7 +34,6 @@ from dashboard.pages.responses import build_download_response
 _require_get_or_post = require_http_methods(["GET", "HEAD", "POST"])
 
 
-@never_cache
 @require_safe
 def list_dashboards(request: HttpRequest) -> HttpResponse:
     viewer = _get_viewer(request)
@@ -43,7 +41,6 @@ def list_dashboards(request: HttpRequest) -> HttpResponse:
     return render(request, "dashboards/list.html", {"dashboards": dashboards})
 
 
-@never_cache
 @require_safe
 def show_dashboard(request: HttpRequest, key: str) -> HttpResponse:
     viewer = _get_viewer(request)
@@ -77,7 +74,6 @@ def _list_cluster_links(viewer: Viewer) -> list[tuple[str, str]]:
     return [(CLUSTER_KEY, "All brokers"), *links] if len(links) > 1 else []
 
 
-@never_cache
 @require_safe
 def export_dashboard(request: HttpRequest, key: str) -> HttpResponse:
     viewer = _get_viewer(request)
@@ -86,14 +82,12 @@ def export_dashboard(request: HttpRequest, key: str) -> HttpResponse:
     return build_download_response(dump_dashboards(viewer, [dashboard]), "text/yaml; charset=utf-8", name)
 
 
-@never_cache
 @_require_get_or_post
 def create_dashboard(request: HttpRequest) -> HttpResponse:
     form = NameForm(_get_data(request))
     return _run_dialog(request, "new", form, lambda actor: actions.create_dashboard(actor, form.cleaned_data["name"]))
 
 
-@never_cache
 @_require_get_or_post
 def duplicate_dashboard(request: HttpRequest, key: str) -> HttpResponse:
     viewer = _get_viewer(request)
@@ -106,7 +100,6 @@ def duplicate_dashboard(request: HttpRequest, key: str) -> HttpResponse:
     return _run_dialog(request, "duplicate", form, save, dashboard)
 
 
-@never_cache
 @_require_get_or_post
 def rename_dashboard(request: HttpRequest, key: str) -> HttpResponse:
     dashboard = _get_viewer(request).get_editable_or_404(key)
@@ -118,7 +111,6 @@ def rename_dashboard(request: HttpRequest, key: str) -> HttpResponse:
     return _run_dialog(request, "rename", form, save, dashboard)
 
 
-@never_cache
 @_require_get_or_post
 def share_dashboard(request: HttpRequest, key: str, *, shared: bool) -> HttpResponse:
     dashboard = _get_viewer(request).get_editable_or_404(key)
@@ -129,7 +121,6 @@ def share_dashboard(request: HttpRequest, key: str, *, shared: bool) -> HttpResp
     return _run_dialog(request, "share" if shared else "unshare", Form(_get_data(request)), save, dashboard)
 
 
-@never_cache
 @_require_get_or_post
 def delete_dashboard(request: HttpRequest, key: str) -> HttpResponse:
     dashboard = _get_viewer(request).get_editable_or_404(key)
@@ -142,7 +133,6 @@ def delete_dashboard(request: HttpRequest, key: str) -> HttpResponse:
     return _run_dialog(request, "delete", Form(_get_data(request)), save, dashboard)
 
 
-@never_cache
 @_require_get_or_post
 def add_panel(request: HttpRequest) -> HttpResponse:
     """Add the chart in the query string to a dashboard. `?dashboard=` preselects the dashboard."""
@@ -176,7 +166,6 @@ def save_panel(request: HttpRequest, key: str, panel_id: str) -> HttpResponse:
     return _run_dialog(request, "panel_not_saved", Form(request.POST), save, dashboard)
 
 
-@never_cache
 @_require_get_or_post
 def rename_panel(request: HttpRequest, key: str, panel_id: str) -> HttpResponse:
     viewer = _get_viewer(request)
@@ -199,7 +188,6 @@ def move_panel(request: HttpRequest, key: str, panel_id: str) -> HttpResponse:
     return HttpResponse(status=204)
 
 
-@never_cache
 @_require_get_or_post
 def remove_panel(request: HttpRequest, key: str, panel_id: str) -> HttpResponse:
     viewer = _get_viewer(request)
@@ -212,7 +200,6 @@ def remove_panel(request: HttpRequest, key: str, panel_id: str) -> HttpResponse:
     return _run_dialog(request, "remove_panel", Form(_get_data(request)), save, dashboard, panel=panel)
 
 
-@never_cache
 @_require_get_or_post
 def apply_file(request: HttpRequest) -> HttpResponse:
     """Preview a file's changes, and apply the file if they are still the changes that the user confirmed."""

@@ -9,7 +9,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
 from brokers import clock
@@ -35,7 +34,6 @@ from dashboard.queries.access_edits.history import count_changes_made_outside_wa
 _PATIENCE_S = 0.1
 
 
-@never_cache
 @require_safe
 def permissions_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show the permission matrix, and the result of a permission check if one was submitted. Requires the operator
@@ -67,7 +65,6 @@ def permissions_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "access/page.html", context)
 
 
-@never_cache
 @require_safe
 def render_autocomplete_suggestions(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Render autocomplete suggestions for a field of the permission check form."""

@@ -9,7 +9,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from brokers import clock
@@ -38,7 +37,6 @@ from dashboard.queries.access_edits.refusal_watch import check_refusal_watch
 from dashboard.queries.access_edits.trial import summarize_trial
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def edit_users_and_permissions(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show the form for editing RabbitMQ users and permissions. On POST, create a plan to preview.
@@ -78,7 +76,6 @@ def edit_users_and_permissions(request: HttpRequest, broker_id: int) -> HttpResp
     return render(request, "access_edits/edit.html", context, status=status)
 
 
-@never_cache
 @require_safe
 def change_plan_detail(request: HttpRequest, broker_id: int, plan_id: int) -> HttpResponse:
     """Show a planned set of permission changes and, once it is applied, the outcome."""
@@ -88,7 +85,6 @@ def change_plan_detail(request: HttpRequest, broker_id: int, plan_id: int) -> Ht
     return render_plan(request, get_plan_or_404(broker, plan_id))
 
 
-@never_cache
 @require_POST
 def apply_change_plan(request: HttpRequest, broker_id: int, plan_id: int) -> HttpResponse:
     """Apply a planned set of permission changes. Any generated passwords are shown only once, in this response."""
@@ -139,7 +135,6 @@ def undo_change_plan(request: HttpRequest, broker_id: int, plan_id: int) -> Http
     return redirect("pages:access_plan", broker.pk, plan.pk)
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def undo_single_permission_change(request: HttpRequest, broker_id: int, plan_id: int, number: int) -> HttpResponse:
     """Show the page for undoing a single permission change."""
@@ -161,7 +156,6 @@ def undo_single_permission_change(request: HttpRequest, broker_id: int, plan_id:
     return render(request, "access_edits/undo_step.html", context, status=status)
 
 
-@never_cache
 @require_safe
 def access_history(request: HttpRequest, broker_id: int) -> HttpResponse:
     """List the changes to RabbitMQ users and permissions.

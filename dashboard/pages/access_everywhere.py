@@ -6,7 +6,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_POST, require_safe
 
 from brokers import clock
@@ -25,7 +24,6 @@ from dashboard.queries.access.all_brokers import (
 )
 
 
-@never_cache
 @require_safe
 def all_brokers_access_page(request: HttpRequest) -> HttpResponse:
     """Show the page for checking a permission on all brokers.

@@ -9,7 +9,6 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from brokers import clock
@@ -41,7 +40,6 @@ _PATIENCE_S = 1.5
 _LONGEST_S = 60
 
 
-@never_cache
 @require_safe
 def security_findings_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """List the open findings of the selected vhost, most severe first."""
@@ -62,7 +60,6 @@ def security_findings_page(request: HttpRequest, broker_id: int) -> HttpResponse
     return render(request, "access/findings.html", build_tab_context(request, access, unaccepted) | context)
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def accept_risk(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Accept a security finding as a known risk for a limited time.

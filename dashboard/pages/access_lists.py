@@ -6,7 +6,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
 from dashboard.accounts.guards import get_broker_or_404
@@ -18,7 +17,6 @@ from dashboard.queries.access.usage import get_last_seen_times
 from dashboard.queries.access.visible_permissions import PermissionsUnavailableError, load_visible_permissions
 
 
-@never_cache
 @require_safe
 def user_list(request: HttpRequest, broker_id: int) -> HttpResponse:
     """List the broker's users."""
@@ -32,7 +30,6 @@ def user_list(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "access/users.html", build_tab_context(request, access, findings) | context)
 
 
-@never_cache
 @require_safe
 def vhost_list(request: HttpRequest, broker_id: int) -> HttpResponse:
     """List all vhosts of the broker, even if one is selected in the URL."""
@@ -47,7 +44,6 @@ def vhost_list(request: HttpRequest, broker_id: int) -> HttpResponse:
     )
 
 
-@never_cache
 @require_safe
 def render_broker_summary_row(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Render a broker's row for /access. Each row loads separately, so a slow broker doesn't delay the page."""

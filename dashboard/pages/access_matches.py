@@ -6,7 +6,6 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
 from dashboard.accounts.guards import get_broker_or_404
@@ -20,7 +19,6 @@ from dashboard.queries.access.visible_permissions import PermissionsUnavailableE
 _TEMPLATE = "access/pattern_preview.html"
 
 
-@never_cache
 @require_safe
 def show_pattern_preview(request: HttpRequest, broker_id: int) -> HttpResponse:
     """List what `pattern` would match as a `permission` of `user` in `vhost`. Requires the operator role there."""
@@ -36,7 +34,6 @@ def show_pattern_preview(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, _TEMPLATE, {"preview": preview, "vhost": vhost})
 
 
-@never_cache
 @require_safe
 def show_match_counts(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Render a cell of the permission table that wasn't counted in time for the page."""

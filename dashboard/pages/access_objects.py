@@ -6,7 +6,6 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
 from brokers import clock
@@ -30,7 +29,6 @@ from dashboard.queries.operations.vhost import fetch_vhost_settings
 from dashboard.queries.queue_page.visible_queue import find_queue
 
 
-@never_cache
 @require_safe
 def user_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show a broker user's permissions in each vhost."""
@@ -76,7 +74,6 @@ def _render_user_permissions_in_vhost(request: HttpRequest, access: VisibleAcces
     return render(request, "access/objects.html", context)
 
 
-@never_cache
 @require_safe
 def vhost_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show the users with access to a vhost, and their permissions."""
@@ -100,7 +97,6 @@ def vhost_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "access/vhost.html", context)
 
 
-@never_cache
 @require_safe
 def queue_or_exchange_access_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show each user's permissions on a queue or an exchange."""

@@ -6,7 +6,6 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
 from dashboard.accounts.rights import get_request_rights
@@ -25,7 +24,6 @@ from dashboard.queries.reviews.rows import (
 from dashboard.queries.reviews.visible import get_review_or_404
 
 
-@never_cache
 @require_safe
 def show_report(request: HttpRequest, broker_id: int, review_id: int) -> HttpResponse:
     """Show the report of an access review, or download it as JSON or CSV.

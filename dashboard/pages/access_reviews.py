@@ -14,7 +14,6 @@ from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.utils import timezone
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from brokers.registry.models import BrokerObject
@@ -56,7 +55,6 @@ _PAGE_SIZE = 50
 _dialog = require_http_methods(["GET", "POST"])
 
 
-@never_cache
 @require_safe
 def list_reviews(request: HttpRequest, broker_id: int) -> HttpResponse:
     """List the access reviews that cover the selected vhost."""
@@ -75,7 +73,6 @@ def list_reviews(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "reviews/list.html", context)
 
 
-@never_cache
 @_dialog
 def start_review(request: HttpRequest, broker_id: int) -> HttpResponse:
     rights = get_request_rights(request)
@@ -92,7 +89,6 @@ def start_review(request: HttpRequest, broker_id: int) -> HttpResponse:
     return _render_form(request, "start", form, broker=broker)
 
 
-@never_cache
 @require_safe
 def review_detail(request: HttpRequest, broker_id: int, review_id: int) -> HttpResponse:
     """Show the entries of an access review, undecided ones first. The `q` query parameter filters them by user name."""
@@ -134,7 +130,6 @@ def review_detail(request: HttpRequest, broker_id: int, review_id: int) -> HttpR
     return render(request, "reviews/review.html", context)
 
 
-@never_cache
 @_dialog
 def record_decision_for_entry(request: HttpRequest, broker_id: int, review_id: int, entry_id: int) -> HttpResponse:
     """Show one user's entry in an access review, and save the reviewer's decision."""
@@ -165,7 +160,6 @@ def record_decision_for_entry(request: HttpRequest, broker_id: int, review_id: i
     return _render_form(request, "decide", form, broker=review.broker, review=review, **context)
 
 
-@never_cache
 @_dialog
 def record_remaining_decisions(request: HttpRequest, broker_id: int, review_id: int) -> HttpResponse:
     """Record a decision for all undecided entries of an access review at once."""
@@ -231,7 +225,6 @@ def create_change_plan_from_review(request: HttpRequest, broker_id: int, review_
         return redirect(_build_review_url(review))
 
 
-@never_cache
 @_dialog
 def close_review(request: HttpRequest, broker_id: int, review_id: int) -> HttpResponse:
     """Close a review after a confirmation."""
@@ -239,7 +232,6 @@ def close_review(request: HttpRequest, broker_id: int, review_id: int) -> HttpRe
     return _confirm_review_action(request, review, "close", acting.close_review, _build_review_url(review))
 
 
-@never_cache
 @_dialog
 def delete_review(request: HttpRequest, broker_id: int, review_id: int) -> HttpResponse:
     """Delete an open review after a confirmation."""

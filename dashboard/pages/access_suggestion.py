@@ -8,7 +8,6 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
 from dashboard import formats
@@ -26,7 +25,6 @@ from dashboard.queries.reviews.visible import (
 )
 
 
-@never_cache
 @require_safe
 def show_permission_suggestion(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Suggest narrower permissions for one `user` in one `vhost`."""

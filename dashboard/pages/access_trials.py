@@ -9,7 +9,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from brokers.access.models import Trial
@@ -23,7 +22,6 @@ from dashboard.queries.access_edits.plan import format_plan_title
 from dashboard.queries.access_edits.trial import get_running_trial_or_404, summarize_trial
 
 
-@never_cache
 @require_safe
 def list_trials(request: HttpRequest, broker_id: int) -> HttpResponse:
     broker = get_broker_and_require_role(get_request_rights(request), broker_id, Role.OPERATOR)
@@ -32,7 +30,6 @@ def list_trials(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "access_edits/trials.html", {"broker": broker, "rows": rows})
 
 
-@never_cache
 @require_safe
 def show_trial(request: HttpRequest, broker_id: int, trial_id: int) -> HttpResponse:
     """Show a trial with its current plan, or only the results if the page is refreshing them."""
@@ -83,7 +80,6 @@ def refresh_trial(request: HttpRequest, broker_id: int, trial_id: int) -> HttpRe
     return redirect("pages:access_trial", broker_id, trial_id)
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def stop_trial(request: HttpRequest, broker_id: int, trial_id: int) -> HttpResponse:
     trial = _get_editable_trial(request, broker_id, trial_id)

@@ -9,7 +9,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers.usage.operations import UsageOperation
@@ -22,7 +21,6 @@ from dashboard.forms.usage import ListenerForm
 from dashboard.queries.access.usage import list_recent_access_failures, load_usage_status
 
 
-@never_cache
 @require_safe
 def permission_usage_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show how permission usage is collected, gaps in the data, and recent failures.
@@ -41,7 +39,6 @@ def permission_usage_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "usage/page.html", context)
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def enable_event_listener(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Enable the listener that collects permission usage from the broker's events."""
@@ -63,7 +60,6 @@ def enable_event_listener(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "usage/enable.html", context, status=status)
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def disable_event_listener(request: HttpRequest, broker_id: int) -> HttpResponse:
     broker = get_broker_and_require_role(get_request_rights(request), broker_id, Role.ADMINISTRATOR)

@@ -8,7 +8,6 @@ from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.utils import timezone
-from django.views.decorators.cache import never_cache
 from django.views.decorators.debug import sensitive_post_parameters
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
@@ -25,7 +24,6 @@ from dashboard.pages.responses import redirect_with_full_page_load
 from dashboard.queries.alerts.channel_list import list_channel_rows
 
 
-@never_cache
 @require_safe
 def channels_page(request: HttpRequest) -> HttpResponse:
     """List the channels."""
@@ -38,7 +36,6 @@ def channels_page(request: HttpRequest) -> HttpResponse:
     return render(request, "alerts/channels.html", context)
 
 
-@never_cache
 @sensitive_post_parameters()
 @require_http_methods(["GET", "HEAD", "POST"])
 @require_global_admin
@@ -48,7 +45,6 @@ def new_channel(request: HttpRequest) -> HttpResponse:
     return _handle_channel_form(request, kind, None)
 
 
-@never_cache
 @sensitive_post_parameters()
 @require_http_methods(["GET", "HEAD", "POST"])
 @require_global_admin

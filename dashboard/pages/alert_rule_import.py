@@ -13,7 +13,6 @@ from django.shortcuts import redirect, render
 from django.template.defaultfilters import pluralize
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods
 
 from brokers.alerts import rule_import
@@ -28,7 +27,6 @@ from dashboard.actions import alert_rules as acting
 from dashboard.queries.alerts.import_preview import build_import_rows
 
 
-@never_cache
 @require_http_methods(["GET", "HEAD", "POST"])
 def import_page(request: HttpRequest) -> HttpResponse:
     """Ask for a file, show what importing it would change, and import it once that is confirmed."""

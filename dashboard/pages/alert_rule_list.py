@@ -7,7 +7,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_POST, require_safe
 
 from brokers import clock
@@ -25,7 +24,6 @@ from dashboard.queries.alerts.rule_preview import suggest_rule_templates
 from dashboard.shell.scope import parse_scope_from_url
 
 
-@never_cache
 @require_safe
 def rules_page(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
     """List the alert rules for the selected broker and vhost, and the built-in rules that are not in use yet."""

@@ -8,7 +8,6 @@ from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.utils import timezone
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 from django_htmx.http import trigger_client_event
 
@@ -48,7 +47,6 @@ _SPAN = "7d"
 _SPANS = [(name, word) for name, (word, _, _) in SPANS.items()]
 
 
-@never_cache
 @require_http_methods(["GET", "HEAD", "POST"])
 def new_rule(request: HttpRequest) -> HttpResponse:
     """Create a rule. The query string can prefill `measure`, `kind`, `broker`, `vhost`, `object` and `above`."""
@@ -59,7 +57,6 @@ def new_rule(request: HttpRequest) -> HttpResponse:
     return _render_rule_form(request, RuleForm(access, _apply_defaults_for_new_rule(access, query, scope)), None)
 
 
-@never_cache
 @require_http_methods(["GET", "HEAD", "POST"])
 def edit_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
     access = _get_alert_rule_permissions(request)
@@ -158,7 +155,6 @@ def _build_channel_context(rights: Rights, rule: Rule | None) -> dict[str, objec
     return {"channels": list_selectable_channels(rights, rule), "has_fallback": has_fallback}
 
 
-@never_cache
 @require_safe
 def rule_preview_fragment(request: HttpRequest) -> HttpResponse:
     """Render a preview of the rule being edited: which objects it matches, and whether it would fire now."""
@@ -178,7 +174,6 @@ def _build_preview_context(form: RuleForm) -> dict[str, object]:
     }
 
 
-@never_cache
 @require_safe
 def render_rule_condition_fields(request: HttpRequest) -> HttpResponse:
     """Render the rule form's condition fields again after the user changes the object type, metric or comparison."""
@@ -194,7 +189,6 @@ def render_rule_condition_fields(request: HttpRequest) -> HttpResponse:
     return trigger_client_event(answer, "warren:compared", after="settle")
 
 
-@never_cache
 @require_safe
 def backtest_rule(request: HttpRequest) -> HttpResponse:
     """Show when the edited rule would have fired in the past. The `span` parameter selects the period."""
@@ -234,7 +228,6 @@ def delete_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
     return redirect(EditorScope.from_request(request, access).list_url)
 
 
-@never_cache
 @require_safe
 def new_rule_from_template(request: HttpRequest, number: int) -> HttpResponse:
     """Show the form for a new rule, prefilled from the built-in template with the given number."""

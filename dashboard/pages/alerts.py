@@ -7,7 +7,6 @@ from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.utils import timezone
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 from django.views.generic import RedirectView
 
@@ -30,7 +29,6 @@ from dashboard.shell.menu import OPEN_PROBLEMS
 from dashboard.shell.scope import parse_scope_from_url
 
 
-@never_cache
 @require_safe
 def silences_page(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
     """List the silences that affect the selected broker and vhost."""
@@ -45,7 +43,6 @@ def silences_page(request: HttpRequest, broker_id: int | None = None) -> HttpRes
     return render(request, "alerts/silences.html", context)
 
 
-@never_cache
 @require_safe
 def alert_history_page(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
     """List when alerts fired and resolved. The `before` parameter (Unix milliseconds) selects an older page."""
@@ -68,7 +65,6 @@ def _get_brokers_in_scope(request: HttpRequest, broker_id: int | None) -> dict[i
     return get_visible_brokers(rights) if broker_id is None else {broker_id: get_broker_or_404(rights, broker_id)}
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def create_silence(request: HttpRequest) -> HttpResponse:
     """Show and process the form that silences all alerts matching a pattern, for example during maintenance."""

@@ -10,7 +10,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers.jobs.services import JobError
@@ -45,7 +44,6 @@ from dashboard.queries.messages.selected import ScanSelection, find_selected_mes
 from dashboard.queries.queues.urls import build_dead_letters_url
 
 
-@never_cache
 @require_safe
 def archive_page(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
     """List the queues that have archived messages, or one queue's archived messages if the URL names a queue."""
@@ -68,7 +66,6 @@ def download_archived_message(request: HttpRequest, letter_id: int) -> HttpRespo
     return build_download_response(encode_message_as_json(exported), "application/json", f"message-{row.pk}.json")
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def move_queue_to_archive(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show a dialog that archives all of a queue's ready messages, without peeking at them first."""
@@ -101,7 +98,6 @@ def _show_archived_messages(request: HttpRequest, broker: Broker) -> HttpRespons
     return render_archived_groups_page(request, broker, vhost, read_param(request.GET, "name"))
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def act_on_archive(request: HttpRequest, broker_id: int, power: Power) -> HttpResponse:
     """Show a dialog that puts back or deletes the selected archived messages. Deleting works without the broker."""

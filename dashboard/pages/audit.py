@@ -11,7 +11,6 @@ from django.shortcuts import render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.utils.http import urlencode
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
 from brokers import clock
@@ -74,7 +73,6 @@ class AuditRow:
         return first is not None and first.verb == "Changed" and len(first.fields) <= _INLINE_FIELDS
 
 
-@never_cache
 @require_safe
 def audit_log_page(request: HttpRequest) -> HttpResponse:
     """List the entries that the user may see."""

@@ -10,7 +10,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers.auto_scans.models import AutoScanRule
@@ -24,7 +23,6 @@ from dashboard.forms.auto_scans import AutoScanRuleForm
 from dashboard.queries.messages.auto_scans import list_covered_queues
 
 
-@never_cache
 @require_safe
 @require_global_admin
 def auto_scans_page(request: HttpRequest) -> HttpResponse:
@@ -34,7 +32,6 @@ def auto_scans_page(request: HttpRequest) -> HttpResponse:
     return render(request, "auto_scans/settings.html", context)
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 @require_global_admin
 def add_rule(request: HttpRequest) -> HttpResponse:
@@ -60,7 +57,6 @@ def add_rule(request: HttpRequest) -> HttpResponse:
     return render(request, "auto_scans/add.html", {"form": form}, status=status)
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 @require_global_admin
 def delete_rule(request: HttpRequest, rule_id: int) -> HttpResponse:

@@ -14,7 +14,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.debug import sensitive_post_parameters
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
@@ -50,7 +49,6 @@ class BrokerRow:
     reason: str
 
 
-@never_cache
 @require_safe
 def broker_list(request: HttpRequest) -> HttpResponse:
     """List the brokers that the user administers."""
@@ -67,7 +65,6 @@ def broker_list(request: HttpRequest) -> HttpResponse:
     return render(request, "pages/broker_settings.html", {"listed": listed, "may_add": rights.is_global_admin})
 
 
-@never_cache
 @_secret
 @_any_method
 def add_broker(request: HttpRequest) -> HttpResponse:
@@ -93,7 +90,6 @@ def add_broker(request: HttpRequest) -> HttpResponse:
     return redirect_with_full_page_load(request, reverse("pages:broker", args=[broker.pk]))
 
 
-@never_cache
 @_secret
 @_any_method
 def edit_broker(request: HttpRequest, broker_id: int) -> HttpResponse:
@@ -115,7 +111,6 @@ def edit_broker(request: HttpRequest, broker_id: int) -> HttpResponse:
     return redirect_with_full_page_load(request, reverse("pages:brokers"))
 
 
-@never_cache
 @_secret
 @require_POST
 def check_broker_connection(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
@@ -154,7 +149,6 @@ def toggle_broker_polling(request: HttpRequest, broker_id: int) -> HttpResponse:
     return redirect("pages:brokers")
 
 
-@never_cache
 @_any_method
 def remove_broker(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Ask for a confirmation, then remove a broker with its history and its archived messages."""

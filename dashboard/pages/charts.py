@@ -10,7 +10,6 @@ from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.utils import timezone
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers import clock
@@ -56,7 +55,6 @@ from dashboard.queries.teams.directory import VisibleTeams
 from dashboard.shell.scope import parse_scope_from_url
 
 
-@never_cache
 @require_http_methods(["GET", "HEAD", "POST"])
 def charts_view(request: HttpRequest) -> HttpResponse:
     """Show a chart, or add a note to it on POST.
@@ -114,7 +112,6 @@ def charts_view(request: HttpRequest) -> HttpResponse:
     return render(request, "pages/charts.html", context, status=422 if form.errors else 200)
 
 
-@never_cache
 @require_safe
 def search_chart_series(request: HttpRequest) -> HttpResponse:
     """Render the series that match the search text and can be added to the chart."""
@@ -123,14 +120,12 @@ def search_chart_series(request: HttpRequest) -> HttpResponse:
     return render(request, "pages/charts_picked.html", {"picked": picked})
 
 
-@never_cache
 @require_safe
 def chart_points_json(request: HttpRequest) -> HttpResponse:
     """Return the chart's points as JSON, for the time range in the URL."""
     return JsonResponse(build_points_response(_load_chart_page(request)))
 
 
-@never_cache
 @require_safe
 def export_chart_csv(request: HttpRequest) -> HttpResponse:
     """Download the chart's series as CSV, with exact values and their original timestamps.

@@ -10,7 +10,6 @@ from django.shortcuts import render
 from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.utils import timezone
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
 from brokers import clock
@@ -27,7 +26,6 @@ from dashboard.queries.metrics.facts import VisibleBrokerState, list_broker_stat
 from dashboard.queries.queues.urls import build_queue_list_url
 
 
-@never_cache
 @require_safe
 def cluster_view(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show a broker's nodes, health checks, vhosts, traffic and polling."""
@@ -56,7 +54,6 @@ def cluster_view(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "cluster/page.html", context)
 
 
-@never_cache
 @require_safe
 def traffic_points_json(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Return the points of the traffic charts as JSON, for the time range in the URL."""
@@ -65,7 +62,6 @@ def traffic_points_json(request: HttpRequest, broker_id: int) -> HttpResponse:
     )
 
 
-@never_cache
 @require_safe
 def node_view(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show a node's memory breakdown, limits, listeners and plugins."""

@@ -6,7 +6,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
 from brokers import clock
@@ -14,7 +13,6 @@ from dashboard.accounts.rights import get_request_rights
 from dashboard.queries.collector.page import build_collector_page
 
 
-@never_cache
 @require_safe
 def polling_status_page(request: HttpRequest) -> HttpResponse:
     """Show the polling status of each broker. Brokers where the user can access only some vhosts are left out."""

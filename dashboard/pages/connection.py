@@ -8,7 +8,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
 from brokers.rabbitmq.operations.table import OPERATIONS
@@ -21,7 +20,6 @@ from dashboard.queries.connections.reading import CONNECTED
 from dashboard.queries.connections.urls import build_client_url
 
 
-@never_cache
 @require_safe
 def connection_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show a client connection. If the user isn't allowed to see it, respond as if it were closed."""

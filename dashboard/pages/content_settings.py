@@ -13,7 +13,6 @@ from django.shortcuts import get_object_or_404, redirect, render
 from django.template.defaultfilters import pluralize
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods
 
 from brokers.content.models import BodySchema, DecodingRule, FailureMapping, MaskingRule
@@ -30,7 +29,6 @@ from dashboard.queries.messages.message_view import render_body
 _get_or_post = require_http_methods(["GET", "POST"])
 
 
-@never_cache
 @_get_or_post
 @require_global_admin
 def masking_page(request: HttpRequest) -> HttpResponse:
@@ -48,7 +46,6 @@ def masking_page(request: HttpRequest) -> HttpResponse:
     return render(request, "content/masking.html", context)
 
 
-@never_cache
 @_get_or_post
 @require_global_admin
 def add_masking_rule(request: HttpRequest) -> HttpResponse:
@@ -61,7 +58,6 @@ def add_masking_rule(request: HttpRequest) -> HttpResponse:
     return _render_form(request, "content/add_masking_rule.html", form)
 
 
-@never_cache
 @_get_or_post
 @require_global_admin
 def add_recommended_masking_rules(request: HttpRequest) -> HttpResponse:
@@ -79,7 +75,6 @@ def add_recommended_masking_rules(request: HttpRequest) -> HttpResponse:
     return render(request, "content/recommended.html", context)
 
 
-@never_cache
 @_get_or_post
 @require_global_admin
 def delete_masking_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
@@ -94,7 +89,6 @@ def delete_masking_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
     )
 
 
-@never_cache
 @_get_or_post
 @require_global_admin
 def decoding_page(request: HttpRequest) -> HttpResponse:
@@ -108,7 +102,6 @@ def decoding_page(request: HttpRequest) -> HttpResponse:
     return render(request, "content/decoding.html", context)
 
 
-@never_cache
 @_get_or_post
 @require_global_admin
 def upload_schema(request: HttpRequest) -> HttpResponse:
@@ -122,7 +115,6 @@ def upload_schema(request: HttpRequest) -> HttpResponse:
     return _render_form(request, "content/upload_schema.html", form)
 
 
-@never_cache
 @_get_or_post
 @require_global_admin
 def delete_schema(request: HttpRequest, schema_id: int) -> HttpResponse:
@@ -137,7 +129,6 @@ def delete_schema(request: HttpRequest, schema_id: int) -> HttpResponse:
     )
 
 
-@never_cache
 @_get_or_post
 @require_global_admin
 def add_decoding_rule(request: HttpRequest) -> HttpResponse:
@@ -153,7 +144,6 @@ def add_decoding_rule(request: HttpRequest) -> HttpResponse:
     return _render_form(request, "content/add_decoding_rule.html", form)
 
 
-@never_cache
 @_get_or_post
 @require_global_admin
 def delete_decoding_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
@@ -168,7 +158,6 @@ def delete_decoding_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
     )
 
 
-@never_cache
 @_get_or_post
 @require_global_admin
 def edit_failure_mapping(request: HttpRequest, mapping_id: int | None = None) -> HttpResponse:
@@ -186,7 +175,6 @@ def edit_failure_mapping(request: HttpRequest, mapping_id: int | None = None) ->
     return _render_form(request, "content/failure_mapping.html", form)
 
 
-@never_cache
 @_get_or_post
 @require_global_admin
 def delete_failure_mapping(request: HttpRequest, mapping_id: int) -> HttpResponse:

@@ -9,7 +9,6 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods
 
 from brokers import clock
@@ -23,7 +22,6 @@ from dashboard.queries.queues.urls import build_queue_url
 _CHOICES = {"auto": None, "yes": True, "no": False}
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def dead_letter_override_dialog(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show whether Warren considers a queue a dead-letter queue, and let the user override that."""

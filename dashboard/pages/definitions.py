@@ -15,7 +15,6 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.utils import timezone
 from django.utils.http import urlencode
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers import clock
@@ -46,7 +45,6 @@ _LEFT_OUT_SHOWN: Final = 200
 _FAILURES_SHOWN: Final = 5
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def definitions_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Compare a vhost's definitions with a file, a backup or another broker, and import the selected differences.
@@ -220,7 +218,6 @@ def _build_page_url(broker: Broker, vhost: str) -> str:
     return f"{reverse('pages:definitions', args=[broker.pk])}?{urlencode({'vhost': vhost})}"
 
 
-@never_cache
 @require_safe
 def export_definitions(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Download the current definitions of a vhost or broker, or a stored backup of them."""
@@ -251,7 +248,6 @@ def _build_file_name(broker: str, vhost: str, at: dt.datetime) -> str:
     return f"definitions-{'-'.join(parts)}-{timezone.localdate(at)}.json"
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def import_progress_page(request: HttpRequest, broker_id: int, job_id: int) -> HttpResponse:
     """Show the progress of a large import. A POST cancels it."""

@@ -9,7 +9,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods
 
 from brokers import clock
@@ -45,7 +44,6 @@ _TITLE = "Edit and replay"
 _NAMING_PROPERTIES = {"message_id": "Message ID", "correlation_id": "Correlation ID", "type": "Type"}
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Edit and replay the scanned or archived message that the query string identifies."""

@@ -8,7 +8,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
 from brokers.rabbitmq.operations.table import OPERATIONS
@@ -20,7 +19,6 @@ from dashboard.queries.exchange.page import fetch_exchange_page
 from dashboard.queries.timeline import TimelineTarget
 
 
-@never_cache
 @require_safe
 def exchange_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show the exchange identified by the `vhost` and `name` query parameters."""

@@ -13,7 +13,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from brokers import clock
@@ -50,7 +49,6 @@ from dashboard.queries.queues.urls import build_queue_url
 from dashboard.queries.replays.checks import run_replay_checks
 
 
-@never_cache
 @require_safe
 @retry_if_rescanned
 def failure_group_page(request: HttpRequest, broker_id: int) -> HttpResponse:
@@ -83,7 +81,6 @@ def failure_group_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "letters/group.html", context)
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def add_group_note(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Add a note to a group of similar dead letters."""

@@ -9,7 +9,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods
 
 from brokers import clock
@@ -26,7 +25,6 @@ from dashboard.queries.probe.page import build_latest_probe_diagrams, compute_da
 _ORDER = ("critical", "warning", "ok")
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def flow_probe_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show the results of a broker's flow probe, which times a test message through the broker.

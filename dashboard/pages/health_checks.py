@@ -9,7 +9,6 @@ from django.contrib.auth.decorators import login_not_required
 from django.http import HttpRequest, HttpResponse, JsonResponse
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.gzip import gzip_page
 from django.views.decorators.http import require_safe
 from prometheus_client.exposition import choose_encoder
@@ -37,7 +36,6 @@ class ReadinessCheck:
 
 
 @login_not_required
-@never_cache
 @require_safe
 def healthz(_request: HttpRequest) -> HttpResponse:
     """Return 200 to show that the process is alive, without checking any dependencies."""
@@ -45,7 +43,6 @@ def healthz(_request: HttpRequest) -> HttpResponse:
 
 
 @login_not_required
-@never_cache
 @require_safe
 def readyz(_request: HttpRequest) -> HttpResponse:
     """Return the readiness checks as JSON, with status 200 if the process can serve requests, or else 503.
@@ -63,7 +60,6 @@ def readyz(_request: HttpRequest) -> HttpResponse:
 
 
 @login_not_required
-@never_cache
 @require_safe
 @gzip_page
 def prometheus_metrics(request: HttpRequest) -> HttpResponse:

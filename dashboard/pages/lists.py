@@ -12,7 +12,6 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.utils import timezone
 from django.utils.cache import patch_vary_headers
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_POST, require_safe
 
 from brokers import clock
@@ -32,7 +31,6 @@ from dashboard.pages.responses import CSV, build_download_response
 def build_list_view(listing: Listing[Any, Any, Any]) -> Callable[..., HttpResponse]:
     """Return a Django view that renders the given list, such as the queue list."""
 
-    @never_cache
     @require_safe
     def list_view(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
         rights = get_request_rights(request)

@@ -11,7 +11,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_GET, require_http_methods
 
 from brokers.probe.load.runs import LoadTestRun, list_load_test_jobs
@@ -37,7 +36,6 @@ _FIRST_LOAD = LoadTestSettings(rate=1000, window=200, prefetch=200)
 _PAGE_SIZE, _MOST_COMPARED = 50, 6
 
 
-@never_cache
 @require_GET
 def load_test_list(request: HttpRequest, broker_id: int) -> HttpResponse:
     """List past load tests, and show the form for a new one, prefilled from the URL or the last test."""
@@ -52,7 +50,6 @@ def load_test_list(request: HttpRequest, broker_id: int) -> HttpResponse:
     return _render_load_test_list(request, broker, LoadTestForm(list_visible_vhosts(rights, broker), initial=initial))
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def new_load_test(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Ask the user to confirm the load test described by the URL, and start it on POST."""
@@ -73,7 +70,6 @@ def new_load_test(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "load_tests/confirm.html", context, status=HTTPStatus.CONFLICT if problem else HTTPStatus.OK)
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def load_test_detail(request: HttpRequest, broker_id: int, run_id: int) -> HttpResponse:
     """Show a load test's results, or download them as CSV. A POST stops the test."""
@@ -99,7 +95,6 @@ def load_test_detail(request: HttpRequest, broker_id: int, run_id: int) -> HttpR
     return render(request, "load_tests/run.html", context)
 
 
-@never_cache
 @require_GET
 def compare_load_tests(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show the selected load tests side by side."""

@@ -10,7 +10,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods
 
 from dashboard.accounts import invitations
@@ -22,7 +21,6 @@ from dashboard.accounts.rights import load_rights
 from dashboard.actions import people as acting
 
 
-@never_cache
 @require_global_admin
 @require_http_methods(["GET", "POST"])
 def reset_password(request: HttpRequest, pk: int) -> HttpResponse:
@@ -40,7 +38,6 @@ def reset_password(request: HttpRequest, pk: int) -> HttpResponse:
     return redirect("pages:user", pk)
 
 
-@never_cache
 @require_global_admin
 @require_http_methods(["GET", "POST"])
 def renew_invitation(request: HttpRequest, pk: int) -> HttpResponse:
@@ -56,7 +53,6 @@ def renew_invitation(request: HttpRequest, pk: int) -> HttpResponse:
     return redirect("pages:user", pk)
 
 
-@never_cache
 @require_global_admin
 @require_http_methods(["GET", "POST"])
 def create_token(request: HttpRequest, pk: int) -> HttpResponse:
@@ -83,12 +79,12 @@ def create_token(request: HttpRequest, pk: int) -> HttpResponse:
 
 
 def render_temporary_password_page(request: HttpRequest, member: User, password: str, *, new: bool) -> HttpResponse:
-    """Render the page that shows a temporary password. The calling view must be decorated with `never_cache`."""
+    """Render the page that shows a temporary password."""
     return render(request, "pages/users_password.html", {"person": member, "password": password, "new": new})
 
 
 def render_invitation_link_page(request: HttpRequest, member: User, secret: str) -> HttpResponse:
-    """Render the page that shows an invitation link. The calling view must be decorated with `never_cache`."""
+    """Render the page that shows an invitation link."""
     context = {
         "person": member,
         "url": invitations.build_invitation_url(request, secret),

@@ -8,7 +8,6 @@ from django.http import HttpRequest, HttpResponseBase
 from django.shortcuts import render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
 from brokers.messages.content import load_content_reader
@@ -24,7 +23,6 @@ from dashboard.queries.messages.selected import find_selected_messages, read_par
 from dashboard.queries.queues.urls import build_dead_letters_url
 
 
-@never_cache
 @require_safe
 def export_selection(request: HttpRequest, broker_id: int) -> HttpResponseBase:
     rights = get_request_rights(request)

@@ -10,7 +10,6 @@ from django.http import HttpRequest, HttpResponseBase
 from django.shortcuts import render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
 from brokers.messages.scans.export import ScanExport
@@ -26,7 +25,6 @@ from dashboard.queries.messages.visible_scans import ScanScope
 _PAGE_SIZE: Final = 25
 
 
-@never_cache
 @require_safe
 @retry_if_rescanned
 def message_search_page(request: HttpRequest, broker_id: int | None = None) -> HttpResponseBase:

@@ -8,7 +8,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods
 
 from brokers import clock
@@ -29,7 +28,6 @@ from dashboard.queries.queues.urls import build_queue_list_url, build_queue_url
 _DECLARE = OPERATIONS["queue.declare"]
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def new_queue(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show the form for a new queue, prefilled from the query string, and declare the queue on POST."""

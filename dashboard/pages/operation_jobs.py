@@ -7,7 +7,6 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods
 
 from brokers.jobs import services as jobs
@@ -21,7 +20,6 @@ from dashboard.actions import batch_operations, undo
 from dashboard.pages.responses import sanitize_local_path
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def operation_job_page(request: HttpRequest, broker_id: int, job_id: int) -> HttpResponse:
     """Show a job's progress. A POST cancels the job."""

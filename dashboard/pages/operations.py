@@ -12,7 +12,6 @@ from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.utils.http import url_has_allowed_host_and_scheme
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers import clock
@@ -43,7 +42,6 @@ from dashboard.queries.operations.suggestions import suggest_form_field_values
 _UNDER_ACCESS = frozenset({"user", "permission", "topic_permission"})
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def operation_form_page(request: HttpRequest, broker_id: int, name: str) -> HttpResponse:
     """Show an operation's form, and run the operation on POST.
@@ -136,7 +134,6 @@ def _list_read_only_fields(
     ]
 
 
-@never_cache
 @require_safe
 def operation_list_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """List the operations that create or change objects.
@@ -157,7 +154,6 @@ def operation_list_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "operations/index.html", {"broker": broker, "offered": offered})
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def undo_operation(request: HttpRequest, broker_id: int, entry_id: int) -> HttpResponse:
     """Show what undoing an action from the audit log would do, and undo it on POST.

@@ -10,7 +10,6 @@ from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.utils import timezone
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_POST, require_safe
 
 from brokers import clock
@@ -30,7 +29,6 @@ from dashboard.shell.menu import TIMELINE
 from dashboard.shell.scope import Scope
 
 
-@never_cache
 @require_safe
 @share_results_within_request()
 def overview_view(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
@@ -57,7 +55,6 @@ def overview_view(request: HttpRequest, broker_id: int | None = None) -> HttpRes
     return render(request, "overview/page.html", context)
 
 
-@never_cache
 @require_safe
 @share_results_within_request()
 def overview_points_json(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:

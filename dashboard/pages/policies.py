@@ -9,7 +9,6 @@ from django.http import HttpRequest, HttpResponse, QueryDict
 from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers import clock
@@ -52,7 +51,6 @@ def _get_policy_kind(params: QueryDict) -> str:
     return "operator_policy" if params.get("kind") == "operator" else "policy"
 
 
-@never_cache
 @require_safe
 def policy_list(request: HttpRequest, broker_id: int) -> HttpResponse:
     """List the policies in the selected vhost, or in all vhosts.
@@ -92,7 +90,6 @@ def policy_list(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "policies/list.html", context)
 
 
-@never_cache
 @require_safe
 def policy_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show a policy, its recent changes, and the objects that it applies to."""
@@ -118,7 +115,6 @@ def policy_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "policies/page.html", context, status=status)
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def edit_policy(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show the policy form with a preview of its effect, and save the policy on POST.

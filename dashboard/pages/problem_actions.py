@@ -11,7 +11,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST
 
 from brokers import clock
@@ -36,7 +35,6 @@ from dashboard.queries.wording import format_quantity
 _GONE = "These problems have changed or are resolved. Nothing was changed."
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def acknowledge(request: HttpRequest, broker_id: int, key: str = "", group: str = "") -> HttpResponse:
     """Acknowledge a problem or a group of problems on POST.
@@ -75,7 +73,6 @@ def unacknowledge(request: HttpRequest, broker_id: int, key: str = "", group: st
     return _redirect_back(request, broker_id)
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def silence(request: HttpRequest, broker_id: int, key: str = "", group: str = "") -> HttpResponse:
     """Silence notifications for one problem, or for all problems that share its object, vhost or broker."""

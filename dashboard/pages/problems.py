@@ -6,7 +6,6 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
 from brokers import clock
@@ -27,7 +26,6 @@ from dashboard.shell.scope import Scope
 _SEVERITIES = [(severity.value, severity.value.capitalize()) for severity in Severity]
 
 
-@never_cache
 @require_safe
 def problem_list_page(
     request: HttpRequest, broker_id: int | None = None, *, recommendations: bool = False
@@ -77,7 +75,6 @@ def problem_list_page(
     return render(request, "problems/page.html", context)
 
 
-@never_cache
 @require_safe
 def problem_detail_page(request: HttpRequest, broker_id: int, key: str) -> HttpResponse:
     """Show one problem, even after it is resolved. Notifications link to this page."""

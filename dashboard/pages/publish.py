@@ -12,7 +12,6 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.csrf import csrf_exempt, csrf_protect
 from django.views.decorators.http import require_http_methods
 
@@ -37,7 +36,6 @@ from dashboard.queries.replays.replay_targets import list_target_queue_names
 from dashboard.queries.topology.page import parse_headers_json
 
 
-@never_cache
 @csrf_exempt  # `_handle_post` checks the token, because the CSRF middleware would reject a large form with a bare 400
 @require_http_methods(["GET", "POST"])
 def publish_page(request: HttpRequest, broker_id: int) -> HttpResponse:

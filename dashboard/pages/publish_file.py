@@ -14,7 +14,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods
 
 from brokers.messages.files.read import check_file_size
@@ -45,7 +44,6 @@ _STATUS_LABELS: Final = {
 }
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def publish_file_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show the form. A POST previews the file, or publishes it if the request has the preview's token."""

@@ -7,7 +7,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
 from brokers import clock
@@ -19,7 +18,6 @@ from dashboard.queries.publishers.page import fetch_publishers_page
 _ROWS = 50
 
 
-@never_cache
 @require_safe
 def publishers_page(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
     broker_ids = None if broker_id is None else [broker_id]

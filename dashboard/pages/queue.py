@@ -10,7 +10,6 @@ from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.utils import timezone
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from brokers import clock
@@ -54,7 +53,6 @@ from dashboard.queries.queues.urls import build_queue_list_url, build_queue_url
 from dashboard.queries.timeline import TimelineTarget, list_chart_markers
 
 
-@never_cache
 @require_safe
 @share_results_within_request()
 def queue_view(request: HttpRequest, broker_id: int) -> HttpResponse:
@@ -87,7 +85,6 @@ def queue_view(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "pages/queue.html", context)
 
 
-@never_cache
 @require_safe
 def queue_details_fragment(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Return the parts of the Overview tab that are read from the broker: consumers and bindings."""
@@ -100,7 +97,6 @@ def queue_details_fragment(request: HttpRequest, broker_id: int) -> HttpResponse
     return render(request, "pages/queue_asked.html", context)
 
 
-@never_cache
 @require_safe
 def queue_routing_tab(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show the Routing tab: bindings, publishers and dead-lettering."""
@@ -117,7 +113,6 @@ def queue_routing_tab(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "pages/queue_routing.html", context)
 
 
-@never_cache
 @require_safe
 def queue_settings_tab(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show a queue's Settings tab: how the queue was declared, its effective settings, and where each comes from."""
@@ -139,7 +134,6 @@ def queue_settings_tab(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "pages/queue_settings.html", context)
 
 
-@never_cache
 @require_safe
 def queue_activity_tab(request: HttpRequest, broker_id: int) -> HttpResponse:
     queue = _get_queue_or_404(request, broker_id)
@@ -163,7 +157,6 @@ def set_whether_drops_are_expected(request: HttpRequest, broker_id: int) -> Http
     return redirect(get_dialog_parent_url(request) or build_queue_url(broker_id, queue.vhost, queue.name))
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def close_consumer_connection(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Ask for confirmation, then close the connection of one of the queue's consumers."""
@@ -197,7 +190,6 @@ def close_consumer_connection(request: HttpRequest, broker_id: int) -> HttpRespo
     return redirect(get_dialog_parent_url(request) or back)
 
 
-@never_cache
 @require_safe
 def queue_points_json(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Return chart points as JSON, for the time range in the URL. With `part=markers`, return the markers."""

@@ -15,7 +15,6 @@ from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.utils import timezone
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from brokers import clock
@@ -59,7 +58,6 @@ _TAKE_AT_MOST_S = 45.0
 _TAKE_AT_ONCE = 2_000
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def queue_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show a queue's Messages tab.
@@ -91,7 +89,6 @@ def queue_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     return _render_messages_tab(request, broker, queue, callout(), messages, problem)
 
 
-@never_cache
 @require_safe
 def peek_progress_view(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Report how many messages have been read so far. Respond with 204 if the queue isn't being read."""

@@ -11,7 +11,6 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods
 
 from brokers import clock
@@ -32,7 +31,6 @@ from dashboard.queries.teams.unowned import find_indexes_of_unowned_queues, list
 _PAGE_SIZE = 50
 
 
-@never_cache
 @require_http_methods(["GET", "HEAD", "POST"])
 def unowned_queues_page(request: HttpRequest) -> HttpResponse:
     """List the queues that have no owner. On POST, assign the selected queues to a team."""
@@ -98,7 +96,6 @@ def _assign_selected_queues_to_teams(request: HttpRequest, directory: VisibleTea
         )
 
 
-@never_cache
 @require_http_methods(["GET", "HEAD", "POST"])
 def edit_queue_owner(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Edit a queue's owner, description and runbook."""

@@ -7,7 +7,6 @@ from django.shortcuts import render
 from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.utils import timezone
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
 from brokers.readiness import releases
@@ -19,7 +18,6 @@ from dashboard.queries.readiness.page import STATUS_TONES, build_finding_cards, 
 from dashboard.queries.readiness.report import InvalidUpgradeTargetError, ReadinessError, check_upgrade_readiness
 
 
-@never_cache
 @require_safe
 def readiness_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show what upgrading RabbitMQ to the selected version would affect, or download that report as CSV."""

@@ -11,7 +11,6 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST
 
 from brokers.jobs.services import JobError
@@ -30,7 +29,6 @@ from dashboard.queries.replays.visible_replays import Replay, can_pause_replay, 
 _PAGE_SIZE: Final = 500
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def unconfirmed_messages_page(request: HttpRequest, replay_id: int) -> HttpResponse:
     """List the replayed messages whose delivery is unconfirmed. A POST filters the list by message ID."""

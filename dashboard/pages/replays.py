@@ -16,7 +16,6 @@ from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.utils import timezone
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from brokers import clock
@@ -47,7 +46,6 @@ _SALT = "dry run summary"
 _SHOWS = ((Show.ALL, "All"), (Show.LIVE, "In progress"), (Show.FAILED, "Failed"))
 
 
-@never_cache
 @require_safe
 def replay_list_page(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
     """List the replays whose source queue is in the selected broker and vhost."""
@@ -64,7 +62,6 @@ def replay_list_page(request: HttpRequest, broker_id: int | None = None) -> Http
     return render(request, "replays/list.html", {"broker": broker, "list": page, "live": page.cells, "shows": _SHOWS})
 
 
-@never_cache
 @require_safe
 def replay_detail(request: HttpRequest, replay_id: int) -> HttpResponse:
     """Show a replay, optionally listing only its unconfirmed messages."""
@@ -107,7 +104,6 @@ def pause_resume_or_cancel_replay(request: HttpRequest, replay_id: int) -> HttpR
     return redirect("pages:replay", replay_id)
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def new_replay(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show the replay form. On POST, do a dry run or start the replay.

@@ -10,7 +10,6 @@ from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.utils import timezone
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST
 
 from brokers.registry.models import Broker
@@ -24,7 +23,6 @@ from dashboard.forms.retention import RetentionForm
 from dashboard.queries.retention.page import ResolutionDiskUsage, build_retention_plan
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def retention_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show a broker's retention settings, and save them on POST."""
@@ -42,7 +40,6 @@ def retention_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "pages/retention.html", context, status=422 if form.is_bound else 200)
 
 
-@never_cache
 @require_POST
 def preview_retention_change(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Render the effect of the entered retention periods without saving them."""

@@ -9,7 +9,6 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods
 
 from brokers import clock
@@ -35,7 +34,6 @@ from dashboard.queries.topology.diagram import NodeStyle, build_diagram
 from dashboard.queries.topology.node_styles import NodeStyler
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def retry_setup_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Preview the retry topology entered in the form. A POST either tests the topology or creates it."""

@@ -10,7 +10,6 @@ from django.shortcuts import render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.utils import timezone
-from django.views.decorators.cache import never_cache
 from django.views.decorators.debug import sensitive_variables
 from django.views.decorators.http import require_http_methods
 
@@ -33,7 +32,6 @@ from dashboard.queries.messages.messages_page import convert_archive_row_to_raw_
 from dashboard.queries.messages.peek_callout import parse_peek_count
 
 
-@never_cache
 @sensitive_variables()
 @require_http_methods(["GET", "POST"])
 def reveal_message(request: HttpRequest, broker_id: int) -> HttpResponse:

@@ -13,7 +13,6 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 from django_htmx.http import HttpResponseClientRefresh
 
@@ -158,7 +157,6 @@ def cancel_scan(request: HttpRequest, broker_id: int) -> HttpResponse:
     return redirect(_get_back_url(request, *place))
 
 
-@never_cache
 @require_POST
 def start_scan(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Start scanning a queue. If the scan has side effects, ask the user to confirm them first."""
@@ -181,7 +179,6 @@ def start_scan(request: HttpRequest, broker_id: int) -> HttpResponse:
     return redirect(back_url)
 
 
-@never_cache
 @require_safe
 def scan_progress(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Return the progress of a queue's scan for htmx, or reload the page if the scan has ended."""
@@ -192,7 +189,6 @@ def scan_progress(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "letters/scan_progress_text.html", {"progress": get_scan_progress(job)})
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def discard_scan(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Delete a queue's stored scan before it expires."""
@@ -205,7 +201,6 @@ def discard_scan(request: HttpRequest, broker_id: int) -> HttpResponse:
     return redirect(get_dialog_parent_url(request) or build_dead_letters_url(broker.pk, vhost, name))
 
 
-@never_cache
 @require_safe
 @retry_if_rescanned
 def scanned_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:

@@ -6,7 +6,6 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
 from brokers import clock
@@ -17,7 +16,6 @@ from dashboard.shell.navigation import Navigation
 from dashboard.shell.scope import Scope, parse_scope_from_url
 
 
-@never_cache
 @require_safe
 def choose_broker(request: HttpRequest, menu_page: str) -> HttpResponse:
     """Ask which broker to open a page for. If only one broker is available, redirect straight to its page."""
@@ -32,7 +30,6 @@ def choose_broker(request: HttpRequest, menu_page: str) -> HttpResponse:
     return render(request, "pages/choose_broker.html", {"nav": nav, "brokers": brokers, "rights": rights})
 
 
-@never_cache
 @require_safe
 def search_vhosts(request: HttpRequest) -> HttpResponse:
     """Return the entries of the top bar's vhost menu that match a search."""

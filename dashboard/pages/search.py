@@ -6,7 +6,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
 from brokers import clock
@@ -33,7 +32,6 @@ _KEYWORDS = {
 }
 
 
-@never_cache
 @require_safe
 def search_page(request: HttpRequest) -> HttpResponse:
     """List the objects that match the search text.
@@ -46,7 +44,6 @@ def search_page(request: HttpRequest) -> HttpResponse:
     return render(request, "pages/find.html", {"found": results})
 
 
-@never_cache
 @require_safe
 def command_palette_results_view(request: HttpRequest) -> HttpResponse:
     """Render the command palette's results for the search text `q`."""

@@ -8,7 +8,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
@@ -20,7 +19,6 @@ from dashboard.actions import sign_in_security
 from dashboard.second_factor.summary import summarize_factors
 
 
-@never_cache
 @require_safe
 def security_page(request: HttpRequest, pk: int | None = None) -> HttpResponse:
     """Show the sign-in security page of the current member, or of the member with ID `pk`."""
@@ -56,7 +54,6 @@ def revoke_sessions(request: HttpRequest, pk: int | None = None) -> HttpResponse
     return redirect("pages:security") if pk is None else redirect("pages:user_security", pk)
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def reset_second_factor(request: HttpRequest, pk: int) -> HttpResponse:
     """Confirm and reset a member's second factor."""
@@ -70,7 +67,6 @@ def reset_second_factor(request: HttpRequest, pk: int) -> HttpResponse:
     return redirect("pages:user_security", pk)
 
 
-@never_cache
 @require_safe
 def session_keepalive_view(_request: HttpRequest) -> HttpResponse:
     """Return 204 to the ping that the browser sends while the user is active.

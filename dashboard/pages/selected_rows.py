@@ -11,7 +11,6 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_POST
 
 from brokers import clock
@@ -38,7 +37,6 @@ _NAMED = 12
 def _build_bulk_action_view(listing: Listing[Any, Any, Any]) -> Any:
     """Return a view that runs an operation on the rows selected in a list."""
 
-    @never_cache
     @require_POST
     def bulk_action_view(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
         operation = OPERATIONS.get(request.POST.get("operation", ""))

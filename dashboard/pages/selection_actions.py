@@ -14,7 +14,6 @@ from django.http import HttpRequest, HttpResponse, QueryDict
 from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers import clock
@@ -66,7 +65,6 @@ _SELECTION_FIELDS: Final = (
 )
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def replay_archive_or_delete_dialog(request: HttpRequest, broker_id: int, away: Away) -> HttpResponse:
     """Show a dialog to replay, archive or delete the selected messages, and start the job once the user confirms."""
@@ -149,7 +147,6 @@ def _preview_or_start_job(
     }
 
 
-@never_cache
 @require_safe
 def render_pre_replay_checks(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Render the "Before you replay" checks, using the vhost's bindings to find where the messages would go.
@@ -169,7 +166,6 @@ def render_pre_replay_checks(request: HttpRequest, broker_id: int) -> HttpRespon
     return render(request, "replays/checks.html", {"checks": _run_pre_replay_checks(request, broker, found, targets)})
 
 
-@never_cache
 @require_safe
 def render_redelivery_warning(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Render the warning that an action uses up redeliveries in a queue, or nothing if it doesn't."""

@@ -11,7 +11,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers.teams.models import Team
@@ -28,7 +27,6 @@ from dashboard.sso.oidc import OidcClient, build_redirect_uri
 _SUGGESTED_GROUPS = 500
 
 
-@never_cache
 @require_global_admin
 @require_safe
 def sso_settings_page(request: HttpRequest) -> HttpResponse:
@@ -60,7 +58,6 @@ def sso_settings_page(request: HttpRequest) -> HttpResponse:
     return render(request, "sso/settings.html", context)
 
 
-@never_cache
 @require_global_admin
 @require_http_methods(["GET", "POST"])
 def check_identity_provider(request: HttpRequest) -> HttpResponse:
@@ -80,7 +77,6 @@ def check_identity_provider(request: HttpRequest) -> HttpResponse:
     return redirect("pages:sso")
 
 
-@never_cache
 @require_global_admin
 @require_http_methods(["GET", "POST"])
 def add_group_mapping(request: HttpRequest, *, to_team: bool = False) -> HttpResponse:
@@ -96,7 +92,6 @@ def add_group_mapping(request: HttpRequest, *, to_team: bool = False) -> HttpRes
     return render(request, "sso/mapping_form.html", context, status=422 if form.errors else 200)
 
 
-@never_cache
 @require_global_admin
 @require_http_methods(["GET", "POST"])
 def delete_group_mapping(request: HttpRequest, pk: int) -> HttpResponse:

@@ -9,7 +9,6 @@ from django.http import HttpRequest, HttpResponse, QueryDict
 from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from brokers.alerts.models import Channel
@@ -33,7 +32,6 @@ _ASSIGNED_SHOWN = 100
 _dialog = require_http_methods(["GET", "HEAD", "POST"])
 
 
-@never_cache
 @require_safe
 def teams_page(request: HttpRequest) -> HttpResponse:
     """List the teams that the user can see."""
@@ -46,7 +44,6 @@ def teams_page(request: HttpRequest) -> HttpResponse:
     return render(request, "teams/list.html", context)
 
 
-@never_cache
 @require_safe
 def team_page(request: HttpRequest, team_id: int) -> HttpResponse:
     """Show a team's queues, members and channels."""
@@ -72,7 +69,6 @@ def team_page(request: HttpRequest, team_id: int) -> HttpResponse:
     return render(request, "teams/team.html", context)
 
 
-@never_cache
 @_dialog
 @require_global_admin
 def create_team(request: HttpRequest) -> HttpResponse:
@@ -85,7 +81,6 @@ def create_team(request: HttpRequest) -> HttpResponse:
     return _render_team_dialog(request, "edit", form, None, channels=Channel.objects.order_by("name"))
 
 
-@never_cache
 @_dialog
 @require_global_admin
 def edit_team(request: HttpRequest, team_id: int) -> HttpResponse:
@@ -97,7 +92,6 @@ def edit_team(request: HttpRequest, team_id: int) -> HttpResponse:
     return _render_team_dialog(request, "edit", form, team, channels=Channel.objects.order_by("name"))
 
 
-@never_cache
 @_dialog
 @require_global_admin
 def add_pattern(request: HttpRequest, team_id: int) -> HttpResponse:
@@ -115,7 +109,6 @@ def add_pattern(request: HttpRequest, team_id: int) -> HttpResponse:
     return _render_team_dialog(request, "add_pattern", form, team)
 
 
-@never_cache
 @_dialog
 @require_global_admin
 def add_member(request: HttpRequest, team_id: int) -> HttpResponse:
@@ -147,7 +140,6 @@ def remove_member_or_pattern(request: HttpRequest, team_id: int) -> HttpResponse
     return redirect("pages:team", team_id)
 
 
-@never_cache
 @_dialog
 @require_global_admin
 def delete_team(request: HttpRequest, team_id: int) -> HttpResponse:
@@ -161,7 +153,6 @@ def delete_team(request: HttpRequest, team_id: int) -> HttpResponse:
     return redirect("pages:teams")
 
 
-@never_cache
 @require_safe
 @require_global_admin
 def export_teams(_request: HttpRequest) -> HttpResponse:

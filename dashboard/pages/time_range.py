@@ -5,14 +5,12 @@ from __future__ import annotations
 from django.http import HttpRequest, JsonResponse
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
 from brokers import clock
 from dashboard.forms.time_range import TimeRangeForm
 
 
-@never_cache
 @require_safe
 def describe_time_range(request: HttpRequest) -> JsonResponse:
     """Return a range's URL parameters, label and field values, or the error message for each invalid field."""

@@ -13,7 +13,6 @@ from django.shortcuts import redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.utils import timezone
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers import clock
@@ -34,7 +33,6 @@ from dashboard.shell.menu import TIMELINE
 from dashboard.shell.scope import Scope
 
 
-@never_cache
 @require_safe
 def timeline_view(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
     """Show the timeline for the selected broker and vhost."""
@@ -88,7 +86,6 @@ def build_activity_context(
     }
 
 
-@never_cache
 @require_http_methods(["GET", "POST"])
 def add_note(request: HttpRequest) -> HttpResponse:
     """Add a note to the timeline, for example about a deployment or an incident."""

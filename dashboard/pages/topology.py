@@ -8,7 +8,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
 from brokers import clock
@@ -38,7 +37,6 @@ from dashboard.queries.topology.page import (
 )
 
 
-@never_cache
 @require_safe
 def topology_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show the topology diagram of the selected vhost, which defaults to the vhost with the most queues."""

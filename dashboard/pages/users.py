@@ -13,7 +13,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 from django.urls import path
 from django.urls.resolvers import URLPattern
-from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers import clock
@@ -40,7 +39,6 @@ MATCHES_SHOWN = 20
 _any_method = require_http_methods(["GET", "POST"])
 
 
-@never_cache
 @require_global_admin
 @require_safe
 def user_list(request: HttpRequest) -> HttpResponse:
@@ -63,7 +61,6 @@ def user_list(request: HttpRequest) -> HttpResponse:
     return render(request, "pages/users.html", {"listed": listed, "page": page, "wanted": search, "sort": sort})
 
 
-@never_cache
 @require_global_admin
 @_any_method
 def add_user(request: HttpRequest) -> HttpResponse:
@@ -92,7 +89,6 @@ def add_user(request: HttpRequest) -> HttpResponse:
     return render(request, "pages/users_add.html", context, status=422 if form.errors else 200)
 
 
-@never_cache
 @require_global_admin
 @require_safe
 def user_page(request: HttpRequest, pk: int) -> HttpResponse:
@@ -175,7 +171,6 @@ def activate_or_deactivate_user(request: HttpRequest, pk: int) -> HttpResponse:
     return _apply_member_change(request, person, apply_change)
 
 
-@never_cache
 @require_global_admin
 @_any_method
 def remove_user(request: HttpRequest, pk: int) -> HttpResponse:
@@ -213,7 +208,6 @@ def revoke_user_token(request: HttpRequest, pk: int, token_pk: int) -> HttpRespo
     return redirect("pages:user", pk)
 
 
-@never_cache
 @require_global_admin
 @require_safe
 def preview_vhost_pattern(request: HttpRequest) -> HttpResponse:

@@ -23,7 +23,6 @@ from django.contrib import messages
 from django.db import transaction
 from django.http import Http404, HttpRequest, HttpResponse, QueryDict
 from django.shortcuts import get_object_or_404, redirect, render
-from django.views.decorators.cache import never_cache
 from django.views.decorators.debug import sensitive_post_parameters
 from django.views.decorators.http import require_http_methods, require_safe
 
@@ -64,11 +63,10 @@ def _password_required(view: Callable[..., HttpResponse]) -> Callable[..., HttpR
             data = None
         return view(request, user, data, **kwargs)
 
-    return sensitive_post_parameters()(never_cache(require_http_methods(["GET", "POST"])(wrapper)))
+    return sensitive_post_parameters()(require_http_methods(["GET", "POST"])(wrapper))
 
 
 @allow_during_two_factor_setup
-@never_cache
 @require_safe
 def choose_second_factor(request: HttpRequest) -> HttpResponse:
     """Show the second-factor options to a user whose role requires one."""

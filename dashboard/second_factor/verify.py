@@ -14,7 +14,6 @@ from django.contrib import messages
 from django.contrib.auth.decorators import login_not_required
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
-from django.views.decorators.cache import never_cache
 from django.views.decorators.debug import sensitive_post_parameters
 from django.views.decorators.http import require_http_methods
 
@@ -32,7 +31,6 @@ _SIGN_IN_METHODS = {
 
 @login_not_required
 @sensitive_post_parameters()
-@never_cache
 @require_http_methods(["GET", "POST"])
 def verify_second_factor(request: HttpRequest) -> HttpResponse:
     """Accept a code or a passkey from a user who has entered the correct password."""

@@ -15,7 +15,6 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render, resolve_url
 from django.urls import path, reverse
 from django.utils.http import url_has_allowed_host_and_scheme
-from django.views.decorators.cache import never_cache
 from django.views.decorators.debug import sensitive_post_parameters
 from django.views.decorators.http import require_GET, require_http_methods
 
@@ -60,7 +59,6 @@ class LinkForm(forms.Form):
 
 
 @login_not_required
-@never_cache
 @require_GET
 def sign_in(request: HttpRequest) -> HttpResponse:
     """Redirect to the identity provider.
@@ -82,7 +80,6 @@ def sign_in(request: HttpRequest) -> HttpResponse:
 
 
 @login_not_required
-@never_cache
 @require_GET
 def callback(request: HttpRequest) -> HttpResponse:
     """Handle the redirect back from the identity provider, which completes either a sign-in or an account link."""
@@ -133,7 +130,6 @@ def _finish_consent(request: HttpRequest, config: OidcConfig, state: dict[str, A
 
 
 @sensitive_post_parameters()
-@never_cache
 @require_http_methods(["GET", "POST"])
 def link(request: HttpRequest) -> HttpResponse:
     """Let a local member replace their password with single sign-on."""
