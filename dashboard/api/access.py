@@ -18,7 +18,7 @@ from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.confirmation import PreviewOut
 from dashboard.api.message_schemas import Previewed
 from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import build_json_response, reject_unknown_params
+from dashboard.api.schemas import build_json_response
 from dashboard.base_path import API_ROOT
 
 router = Router(tags=["access"])
@@ -35,7 +35,6 @@ def plan_access(request: HttpRequest, response: HttpResponse, broker_id: int, bo
 
     Requires the administrator role on the broker.
     """
-    reject_unknown_params(request)
     broker = get_broker_and_require_role(get_api_rights(request), broker_id, Role.ADMINISTRATOR)
     try:
         edits = parse_edits([edit.model_dump(exclude_unset=True) for edit in body.edits])
@@ -56,7 +55,6 @@ def plan_access(request: HttpRequest, response: HttpResponse, broker_id: int, bo
 )
 def get_access_plan(request: HttpRequest, broker_id: int, plan_id: int) -> PlanItem:
     """Return a plan of permission changes, with its effects and outcome. Requires the operator role on the broker."""
-    reject_unknown_params(request)
     return serialize_plan(
         _get_plan_or_404(request, broker_id, plan_id, Role.OPERATOR), member=get_api_actor(request).who
     )
@@ -81,7 +79,6 @@ def apply_access_plan(
     Returns 409 if the broker changed after the plan was created, or if the plan needs confirmation and `confirm` is
     missing or wrong.
     """
-    reject_unknown_params(request)
     plan = _get_plan_or_404(request, broker_id, plan_id, Role.ADMINISTRATOR)
     user, body = get_api_actor(request), body or Confirmation(confirm="")
     if body.dry_run:
@@ -109,7 +106,6 @@ def undo_access_plan(request: HttpRequest, response: HttpResponse, broker_id: in
 
     Requires the administrator role on the broker.
     """
-    reject_unknown_params(request)
     plan = acting.create_undo_plan(
         get_api_actor(request), _get_plan_or_404(request, broker_id, plan_id, Role.ADMINISTRATOR)
     )

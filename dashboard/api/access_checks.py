@@ -24,7 +24,6 @@ from dashboard.api.schemas import (
     Text,
     build_page,
     format_timestamp,
-    reject_unknown_params,
 )
 from dashboard.queries.access.findings import filter_findings, split_open_and_accepted_findings
 from dashboard.queries.access.findings_cache import wait_for_findings
@@ -151,7 +150,6 @@ def check_permissions(request: HttpRequest, broker_id: int, body: QuestionsGiven
 
     Requires the operator role on the broker or on one of its vhosts.
     """
-    reject_unknown_params(request)
     access = _load_permissions_visible_to_user(request, broker_id)
     index = access.index
     answers = []
@@ -178,7 +176,6 @@ def list_who_can(request: HttpRequest, broker_id: int, query: Query[WhoQuery]) -
 
     Requires the operator role in the vhost. Only an administrator of all brokers gets Warren's accounts and tokens.
     """
-    reject_unknown_params(request, WhoQuery)
     access, fields = _load_permissions_visible_to_user(request, broker_id), query.model_dump(exclude_none=True)
     try:
         parse_access_question({"user": "", **fields})
@@ -218,7 +215,6 @@ def list_access_findings(request: HttpRequest, broker_id: int, query: Query[Find
     Problems that were marked as accepted risks are omitted. Requires the operator role on the broker or on one of its
     vhosts.
     """
-    reject_unknown_params(request, FindingsQuery)
     access = _load_permissions_visible_to_user(request, broker_id)
     every = wait_for_findings(access.index, _LONGEST_S)
     if every is None:

@@ -29,7 +29,7 @@ from dashboard.api.access_review_schemas import (
 from dashboard.api.access_schemas import PlanItem, serialize_plan
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import Page, PageQuery, build_page, reject_unknown_params
+from dashboard.api.schemas import Page, PageQuery, build_page
 from dashboard.base_path import API_ROOT
 from dashboard.queries.access.levels import PERMISSIONS
 from dashboard.queries.reviews.current_report import export_review_members, read_report
@@ -59,7 +59,6 @@ def list_permission_suggestions(request: HttpRequest, broker_id: int, query: Que
 
     Requires the operator role on the vhost.
     """
-    reject_unknown_params(request, SuggestionQuery)
     broker = get_reviewable_broker(get_api_rights(request), broker_id)
     snapshots = acting.read_permission_suggestions(
         get_api_rights(request), broker, query.vhost, query.user, query.days
@@ -71,7 +70,6 @@ def list_permission_suggestions(request: HttpRequest, broker_id: int, query: Que
 @router.get(_REVIEWS, response=Page[AccessReview], summary="List access reviews", operation_id="list_access_reviews")
 def list_reviews(request: HttpRequest, broker_id: int, query: Query[PageQuery]) -> dict[str, Any]:
     """List access reviews, newest first. A review is included only if you are an operator in one of its vhosts."""
-    reject_unknown_params(request, PageQuery)
     reviews = list_visible_reviews(get_api_rights(request), get_reviewable_broker(get_api_rights(request), broker_id))
     return build_page(
         request,
@@ -91,7 +89,6 @@ def start_review(
 
     Requires the administrator role on the broker.
     """
-    reject_unknown_params(request)
     with _convert_field_errors_to_422():
         review = acting.start_review(
             get_api_actor(request),
@@ -128,7 +125,6 @@ def list_access_review_entries(
 
     Only the vhosts in which you are an operator are included.
     """
-    reject_unknown_params(request, PageQuery)
     entries = list_review_entries(
         get_api_rights(request), get_review_or_404(get_api_rights(request), broker_id, review_id)
     )
@@ -240,7 +236,6 @@ def get_review_members(request: HttpRequest, broker_id: int, review_id: int) -> 
 
 
 def _get_review_or_404(request: HttpRequest, broker_id: int, review_id: int) -> Review:
-    reject_unknown_params(request)
     return get_review_or_404(get_api_rights(request), broker_id, review_id)
 
 

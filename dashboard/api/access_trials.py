@@ -15,7 +15,7 @@ from dashboard.accounts.rights import Role
 from dashboard.actions import access_trials as acting
 from dashboard.api.access_trial_schemas import AccessTrial, AllowedOperation, serialize_trial
 from dashboard.api.auth import get_api_actor, get_api_rights
-from dashboard.api.schemas import Page, PageQuery, build_page, reject_unknown_params
+from dashboard.api.schemas import Page, PageQuery, build_page
 from dashboard.base_path import API_ROOT
 from dashboard.queries.access_edits.trial import get_running_trial_or_404
 
@@ -35,7 +35,6 @@ def start_trial(request: HttpRequest, response: HttpResponse, broker_id: int, pl
 
     Requires the administrator role on the broker.
     """
-    reject_unknown_params(request)
     broker = get_broker_and_require_role(get_api_rights(request), broker_id, Role.ADMINISTRATOR)
     trial = acting.start_trial(get_api_actor(request), get_plan_or_404(broker, plan_id))
     response.headers["Location"] = f"{API_ROOT}/brokers/{broker.pk}/access/trials/{trial.pk}"
@@ -45,7 +44,6 @@ def start_trial(request: HttpRequest, response: HttpResponse, broker_id: int, pl
 @router.get(_TRIALS, response=Page[AccessTrial], summary="List trials", operation_id="list_access_trials")
 def list_trials(request: HttpRequest, broker_id: int, query: Query[PageQuery]) -> dict[str, Any]:
     """List the running trials, newest first. Requires the operator role on the broker."""
-    reject_unknown_params(request, PageQuery)
     broker = get_broker_and_require_role(get_api_rights(request), broker_id, Role.OPERATOR)
     trials = select_running_trials().filter(plan__broker=broker)
     return build_page(request, query, [serialize_trial(trial) for trial in trials[query.page_slice]], trials.count())
@@ -90,5 +88,4 @@ def stop_trial(request: HttpRequest, broker_id: int, trial_id: int) -> Status[No
 
 
 def _get_trial(request: HttpRequest, broker_id: int, trial_id: int, role: Role = Role.ADMINISTRATOR) -> Trial:
-    reject_unknown_params(request)
     return get_running_trial_or_404(get_broker_and_require_role(get_api_rights(request), broker_id, role), trial_id)

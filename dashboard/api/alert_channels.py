@@ -22,7 +22,7 @@ from dashboard.actions import alert_channels as acting
 from dashboard.api.alert_schemas import ChannelChange, ChannelItem, ChannelTest, NewChannel, serialize_channel
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import Page, PageQuery, build_page, reject_unknown_params
+from dashboard.api.schemas import Page, PageQuery, build_page
 from dashboard.base_path import API_ROOT
 
 router = Router(tags=["alerts"])
@@ -33,7 +33,6 @@ router = Router(tags=["alerts"])
 )
 def list_channels(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
     """List notification channels, sorted by name, with the result of each channel's last delivery."""
-    reject_unknown_params(request, PageQuery)
     require_role(get_api_rights(request), Role.ADMINISTRATOR)
     channels = list(Channel.objects.order_by("name"))
     return build_page(
@@ -49,7 +48,6 @@ def list_channels(request: HttpRequest, query: Query[PageQuery]) -> dict[str, An
 )
 def add_channel(request: HttpRequest, response: HttpResponse, body: NewChannel) -> Status[ChannelItem]:
     """Add a notification channel. To check that it works, call the channel's `/test` endpoint."""
-    reject_unknown_params(request)
     columns = body.model_dump(exclude_none=True, exclude={"name", "kind", "settings"}, mode="json")
     try:
         channel = acting.save_channel(get_api_actor(request), body.name, body.kind, body.settings, columns)
@@ -67,7 +65,6 @@ def add_channel(request: HttpRequest, response: HttpResponse, body: NewChannel) 
 )
 def get_channel(request: HttpRequest, channel_id: int) -> ChannelItem:
     """Return a notification channel."""
-    reject_unknown_params(request)
     return _serialize_channel_with_settings(_get_channel_or_404(request, channel_id))
 
 
@@ -81,7 +78,6 @@ def change_channel(request: HttpRequest, channel_id: int, body: ChannelChange) -
     """Update a notification channel. If you change where it sends notifications, you must also provide its secrets
     again.
     """
-    reject_unknown_params(request)
     channel = _get_channel_or_404(request, channel_id)
     columns = body.model_dump(exclude_none=True, exclude={"name", "settings"}, mode="json")
     name = body.name or channel.name
@@ -101,7 +97,6 @@ def change_channel(request: HttpRequest, channel_id: int, body: ChannelChange) -
 )
 def delete_channel(request: HttpRequest, channel_id: int) -> Status[None]:
     """Delete a notification channel. This fails if a rule or team still uses the channel."""
-    reject_unknown_params(request)
     acting.delete_channel(get_api_actor(request), _get_channel_or_404(request, channel_id))
     return Status(HTTPStatus.NO_CONTENT, None)
 
@@ -114,7 +109,6 @@ def delete_channel(request: HttpRequest, channel_id: int) -> Status[None]:
 )
 def test_channel(request: HttpRequest, channel_id: int) -> ChannelTest:
     """Send a test notification and return the result. This can take up to 10 seconds."""
-    reject_unknown_params(request)
     attempt = acting.send_test_notification(get_api_actor(request), _get_channel_or_404(request, channel_id))
     return ChannelTest(delivered=attempt.is_delivered, says=attempt.sentence, has_link=bool(settings.PUBLIC_URL))
 

@@ -30,7 +30,6 @@ from dashboard.api.schemas import (
     PageQuery,
     build_page,
     format_timestamp,
-    reject_unknown_params,
     serialize_number_or_infinity,
 )
 from dashboard.base_path import API_ROOT
@@ -46,7 +45,6 @@ _EPISODES = 1000
 )
 def list_rules(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
     """List alert rules, sorted by name. Only the rules for brokers and vhosts that you can access are included."""
-    reject_unknown_params(request, PageQuery)
     rules = list(filter(RuleAccess.from_rights(get_api_rights(request)).may_view, Rule.objects.order_by("name")))
     return build_page(request, query, [serialize_rule(rule) for rule in rules[query.page_slice]], len(rules))
 
@@ -56,7 +54,6 @@ def list_rules(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
 )
 def add_rule(request: HttpRequest, response: HttpResponse, body: RuleDocument) -> Status[dict[str, Any]]:
     """Add an alert rule. Requires the operator role on every broker and vhost that the rule can match."""
-    reject_unknown_params(request)
     rule = acting.save_rule(get_api_actor(request), body)
     response.headers["Location"] = f"{API_ROOT}/alerts/rules/{rule.pk}"
     return Status(HTTPStatus.CREATED, serialize_rule(rule) | {"warnings": list_rule_warnings(body)})
@@ -70,7 +67,6 @@ def backtest_rule(request: HttpRequest, body: RuleDocument, query: Query[Backtes
 
     Requires the viewer role on the brokers and vhosts that the rule applies to.
     """
-    reject_unknown_params(request, BacktestQuery)
     access = RuleAccess.from_rights(get_api_rights(request))
     if not access.may_view(document_to_rule(body)):
         raise RefusedError(access.describe_missing_role_for_rule(Role.VIEWER))
@@ -96,7 +92,6 @@ def backtest_rule(request: HttpRequest, body: RuleDocument, query: Query[Backtes
 )
 def get_rule(request: HttpRequest, rule_id: int) -> dict[str, Any]:
     """Return an alert rule."""
-    reject_unknown_params(request)
     return serialize_rule(_get_rule_or_404(request, rule_id))
 
 
@@ -109,7 +104,6 @@ def get_rule(request: HttpRequest, rule_id: int) -> dict[str, Any]:
 )
 def change_rule(request: HttpRequest, rule_id: int, body: RuleDocument) -> dict[str, Any]:
     """Replace an alert rule. If you change what the rule monitors or its condition, its open alerts are resolved."""
-    reject_unknown_params(request)
     rule = acting.save_rule(get_api_actor(request), body, _get_rule_or_404(request, rule_id))
     return serialize_rule(rule) | {"warnings": list_rule_warnings(body)}
 
@@ -119,7 +113,6 @@ def change_rule(request: HttpRequest, rule_id: int, body: RuleDocument) -> dict[
 )
 def delete_rule(request: HttpRequest, rule_id: int) -> Status[None]:
     """Delete a rule with its alerts and their history."""
-    reject_unknown_params(request)
     acting.delete_rule(get_api_actor(request), _get_rule_or_404(request, rule_id))
     return Status(HTTPStatus.NO_CONTENT, None)
 

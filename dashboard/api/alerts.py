@@ -25,7 +25,7 @@ from dashboard.api.alert_schemas import (
 )
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import Page, PageQuery, build_page, reject_unknown_params
+from dashboard.api.schemas import Page, PageQuery, build_page
 from dashboard.base_path import API_ROOT
 from dashboard.queries.alerts.current_values import refresh_alert_values
 from dashboard.queries.alerts.silence_list import can_view_silence
@@ -40,7 +40,6 @@ def list_alerts(request: HttpRequest, query: Query[AlertsQuery]) -> dict[str, An
 
     If an alert's condition cleared before the alert started firing, its state is `ended`.
     """
-    reject_unknown_params(request, AlertsQuery)
     chosen = {"severity": query.severity, "broker_id": query.broker_id, "rule_id": query.rule_id}
     filters = {name: value for name, value in chosen.items() if value is not None}
     alerts = Alert.objects.filter(state__in=[query.state] if query.state else OPEN).order_by("-began_ms", "-id")
@@ -55,7 +54,6 @@ def list_alerts(request: HttpRequest, query: Query[AlertsQuery]) -> dict[str, An
 @router.get("/alerts/{id:alert_id}", operation_id="get_alert", response=AlertItem, summary="Get an alert")
 def get_alert(request: HttpRequest, alert_id: int) -> AlertItem:
     """Return an open or resolved alert."""
-    reject_unknown_params(request)
     return _serialize_alert_with_current_value(_get_alert_or_404(request, alert_id))
 
 
@@ -67,7 +65,6 @@ def get_alert(request: HttpRequest, alert_id: int) -> AlertItem:
 )
 def acknowledge_alert(request: HttpRequest, alert_id: int, body: Acknowledgement) -> AlertItem:
     """Acknowledge an alert to stop repeat notifications. Requires the operator role on its vhost or broker."""
-    reject_unknown_params(request)
     if not acting.acknowledge_alerts(get_api_actor(request), [_get_alert_or_404(request, alert_id)], body.comment):
         raise ProblemError(409, "This alert is already resolved.")
     return _serialize_alert_with_current_value(_get_alert_or_404(request, alert_id))
@@ -76,7 +73,6 @@ def acknowledge_alert(request: HttpRequest, alert_id: int, body: Acknowledgement
 @router.get("/alerts/silences", operation_id="list_silences", response=Page[SilenceItem], summary="List silences")
 def list_silences(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
     """List active and scheduled silences, sorted by end time."""
-    reject_unknown_params(request, PageQuery)
     person = get_api_rights(request)
     silences = [
         silence
@@ -96,7 +92,6 @@ def add_silence(request: HttpRequest, response: HttpResponse, body: NewSilence) 
     When the silence ends, notifications are sent for any alerts that are still firing. Requires the operator role on
     the silence's scope: a vhost, a broker or all brokers.
     """
-    reject_unknown_params(request)
     document = acting.SilenceDocument(
         reason=body.reason,
         ends_ms=timestamps.parse_timestamp_field("ends", body.ends) or 0,
@@ -119,7 +114,6 @@ def add_silence(request: HttpRequest, response: HttpResponse, body: NewSilence) 
 )
 def end_silence(request: HttpRequest, silence_id: int) -> Status[None]:
     """End a silence now."""
-    reject_unknown_params(request)
     silence = Silence.objects.filter(pk=silence_id, ends_ms__gt=clock.now_ms()).first()
     if silence is None or not can_view_silence(get_api_rights(request), silence):
         raise Http404("Silence not found, or you don't have access to it.")

@@ -27,7 +27,6 @@ from dashboard.api.schemas import (
     Text,
     build_page,
     format_timestamp,
-    reject_unknown_params,
 )
 from dashboard.api.timestamps import FORMATS, SentTime
 from dashboard.base_path import API_ROOT
@@ -77,7 +76,6 @@ def list_annotations(request: HttpRequest, query: Query[NotesQuery]) -> dict[str
 
     These are the global annotations, plus those of the brokers and vhosts that you have access to.
     """
-    reject_unknown_params(request, NotesQuery)
     matching = Annotation.objects.all()
     start_ms, end_ms = (
         timestamps.parse_timestamp_field("from", query.from_),
@@ -105,7 +103,6 @@ def add_annotation(request: HttpRequest, response: HttpResponse, body: NewNote) 
 
     Everyone who can see the broker or vhost can read the annotation.
     """
-    reject_unknown_params(request)
     now_ms = clock.now_ms()
     at_ms = timestamps.parse_timestamp_field("at", body.at)
     entered = NoteDocument(
@@ -130,7 +127,6 @@ def add_annotation(request: HttpRequest, response: HttpResponse, body: NewNote) 
 )
 def get_annotation(request: HttpRequest, annotation_id: int) -> Note:
     """Return an annotation."""
-    reject_unknown_params(request)
     return _serialize_note(get_note_or_404(get_api_rights(request), annotation_id))
 
 
@@ -142,7 +138,6 @@ def get_annotation(request: HttpRequest, annotation_id: int) -> Note:
 )
 def remove_annotation(request: HttpRequest, annotation_id: int) -> Status[None]:
     """Delete an annotation. Requires the operator role in its scope."""
-    reject_unknown_params(request)
     acting.remove_note(get_api_actor(request), get_note_or_404(get_api_rights(request), annotation_id))
     return Status(HTTPStatus.NO_CONTENT, None)
 

@@ -13,7 +13,7 @@ from dashboard.api import streaming, timestamps
 from dashboard.api.auth import get_api_rights
 from dashboard.api.openapi import build_openapi_error_response, build_openapi_media_types
 from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import Id, Page, PageQuery, Text, build_page, reject_unknown_params
+from dashboard.api.schemas import Id, Page, PageQuery, Text, build_page
 from dashboard.api.timestamps import FORMATS
 from dashboard.audit_log.records import AuditRecord, build_audit_record, iter_csv_chunks, prefetch_entry_details
 
@@ -53,7 +53,6 @@ def list_audit_entries(request: HttpRequest, query: Query[AuditQuery]) -> dict[s
     You see your own actions, and other users' actions on the brokers and vhosts that you administer. Paging with the
     `next` URL never skips or repeats an entry, even while new entries are being written.
     """
-    reject_unknown_params(request, AuditQuery)
     reader = get_api_rights(request)
     entries = audit_queries.filter_entries(reader, _build_filter(query))
     before_id = query.before_id or (entries.values_list("pk", flat=True).first() or 0) + 1
@@ -76,7 +75,6 @@ def export_audit_entries(request: HttpRequest, query: Query[AuditFilters]) -> St
 
     The `changes` and `details` columns contain JSON.
     """
-    reject_unknown_params(request, AuditFilters)
     reader = get_api_rights(request)
     chunks = iter_csv_chunks(reader, audit_queries.filter_entries(reader, _build_filter(query)))
     return streaming.build_download_response(request, reader, chunks, "text/csv", "audit-log.csv")
@@ -87,7 +85,6 @@ def export_audit_entries(request: HttpRequest, query: Query[AuditFilters]) -> St
 )
 def get_audit_entry(request: HttpRequest, entry_id: int) -> AuditRecord:
     """Return an audit log entry with the full list of changes that its action made."""
-    reject_unknown_params(request)
     reader = get_api_rights(request)
     entry = (
         prefetch_entry_details(audit_queries.get_visible_entries(reader), all_changes=True).filter(pk=entry_id).first()

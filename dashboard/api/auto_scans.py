@@ -25,7 +25,6 @@ from dashboard.api.schemas import (
     Text,
     build_page,
     format_timestamp,
-    reject_unknown_params,
 )
 from dashboard.queries.messages.auto_scans import list_covered_queues
 
@@ -73,7 +72,6 @@ class AutoScannedQueue(Schema):
 def list_rules(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
     """List the rules. Requires the administrator role on all brokers."""
     require_role(get_api_rights(request), Role.ADMINISTRATOR)
-    reject_unknown_params(request, PageQuery)
     rules = AutoScanRule.objects.all()
     return build_page(request, query, list(rules[query.page_slice]), rules.count())
 
@@ -86,7 +84,6 @@ def list_rules(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
 )
 def add_rule(request: HttpRequest, body: NewAutoScanRule) -> Status[AutoScanRule]:
     """Add a rule, or replace the one with the same patterns. Requires the administrator role on all brokers."""
-    reject_unknown_params(request)
     broker = get_broker_or_404(get_api_rights(request), body.broker_id)
     rule = acting.add_rule(
         get_api_actor(request), broker, body.vhost, body.queue, raise_delivery_counts=body.raise_delivery_counts
@@ -103,7 +100,6 @@ def add_rule(request: HttpRequest, body: NewAutoScanRule) -> Status[AutoScanRule
 def delete_rule(request: HttpRequest, rule_id: int) -> Status[None]:
     """Delete a rule. Stored scans stay until they expire. Requires the administrator role on all brokers."""
     require_role(get_api_rights(request), Role.ADMINISTRATOR)
-    reject_unknown_params(request)
     acting.delete_rule(get_api_actor(request), get_object_or_404(AutoScanRule, pk=rule_id))
     return Status(HTTPStatus.NO_CONTENT, None)
 
@@ -117,7 +113,6 @@ def delete_rule(request: HttpRequest, rule_id: int) -> Status[None]:
 def list_queues(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
     """List the queues that the rules cover, blocked ones first. Requires the administrator role on all brokers."""
     require_role(get_api_rights(request), Role.ADMINISTRATOR)
-    reject_unknown_params(request, PageQuery)
     queues = list_covered_queues()
     items = [
         AutoScannedQueue(

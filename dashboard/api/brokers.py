@@ -31,7 +31,7 @@ from dashboard.api.broker_schemas import (
 from dashboard.api.confirmation import Confirmable, PreviewOut
 from dashboard.api.message_schemas import Previewed
 from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import Page, PageQuery, build_page, reject_unknown_params
+from dashboard.api.schemas import Page, PageQuery, build_page
 from dashboard.base_path import API_ROOT
 from dashboard.confirmations.contract import ConfirmationRequiredError
 from dashboard.queries.metrics.facts import list_broker_states
@@ -45,7 +45,6 @@ def list_brokers(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any
 
     If you can see only some of a broker's vhosts, its metrics cover only those vhosts, and `whole` is false.
     """
-    reject_unknown_params(request, PageQuery)
     brokers = list_broker_states(get_api_rights(request), clock.now_ms())
     return build_page(
         request, query, [serialize_broker_summary(facts) for facts in brokers[query.page_slice]], len(brokers)
@@ -58,7 +57,6 @@ def add_broker(request: HttpRequest, response: HttpResponse, body: BrokerNew) ->
 
     Secrets (`password`, `token`, `client_key_pem`) are encrypted and never returned.
     """
-    reject_unknown_params(request)
     require_role(get_api_rights(request), Role.ADMINISTRATOR)
     entered = form.merge_settings(form.BLANK, body.model_dump(exclude_unset=True))
     _raise_validation_errors(form.validate_settings(entered), entered)
@@ -73,7 +71,6 @@ def add_broker(request: HttpRequest, response: HttpResponse, body: BrokerNew) ->
 @router.get("/brokers/{id:broker_id}", operation_id="get_broker", response=BrokerFull, summary="Get a broker")
 def get_broker(request: HttpRequest, broker_id: int) -> BrokerFull:
     """Return a broker with its nodes and vhosts. Administrators also get its settings, without secrets."""
-    reject_unknown_params(request)
     return _build_broker_detail(request, get_broker_or_404(get_api_rights(request), broker_id))
 
 
@@ -86,7 +83,6 @@ def edit_broker(request: HttpRequest, broker_id: int, body: BrokerChange) -> Bro
     To keep stored secrets from reaching a different server, you must send them again when you change the broker's URL,
     add a Prometheus URL on another host, or disable certificate verification.
     """
-    reject_unknown_params(request)
     broker = get_broker_and_require_role(get_api_rights(request), broker_id, Role.ADMINISTRATOR)
     entered, stored = _merge_and_validate_settings(broker, body)
     try:
@@ -122,7 +118,6 @@ def remove_broker(request: HttpRequest, broker_id: int, query: Query[RemovalQuer
     - For archived messages, send their number as `expected_messages`, or a dry run's token as `confirmation`.
     - For access reviews, send a dry run's token as `confirmation`.
     """
-    reject_unknown_params(request, RemovalQuery)
     person, user = get_api_rights(request), get_api_actor(request)
     broker = get_broker_or_404(person, broker_id)
     require_role(person, Role.ADMINISTRATOR)
@@ -151,7 +146,6 @@ def remove_broker(request: HttpRequest, broker_id: int, query: Query[RemovalQuer
 @router.post("/brokers/{id:broker_id}/pause", operation_id="pause_broker", response=BrokerFull, summary="Pause polling")
 def pause_broker(request: HttpRequest, broker_id: int) -> BrokerFull:
     """Stop polling the broker until you resume it. Requires the administrator role on the broker."""
-    reject_unknown_params(request)
     broker = get_broker_and_require_role(get_api_rights(request), broker_id, Role.ADMINISTRATOR)
     acting.pause_broker(get_api_actor(request), broker)
     return _build_broker_detail(request, broker)
@@ -162,7 +156,6 @@ def pause_broker(request: HttpRequest, broker_id: int) -> BrokerFull:
 )
 def resume_broker(request: HttpRequest, broker_id: int) -> BrokerFull:
     """Resume polling a paused broker. Requires the administrator role on the broker."""
-    reject_unknown_params(request)
     broker = get_broker_and_require_role(get_api_rights(request), broker_id, Role.ADMINISTRATOR)
     acting.resume_broker(get_api_actor(request), broker)
     return _build_broker_detail(request, broker)
@@ -175,7 +168,6 @@ def check_broker_connection(request: HttpRequest, broker_id: int, body: BrokerCh
     Requires the administrator role on the broker. Testing a new URL requires that role on all brokers. The response is
     200 even if a step fails, so check `ok`.
     """
-    reject_unknown_params(request)
     broker = get_broker_and_require_role(get_api_rights(request), broker_id, Role.ADMINISTRATOR)
     entered, stored = _merge_and_validate_settings(broker, body or BrokerChange.model_validate({}))
     return serialize_connection_test(acting.check_connection(get_api_actor(request), broker, entered, stored))

@@ -28,7 +28,6 @@ from dashboard.api.schemas import (
     Text,
     build_page,
     format_timestamp,
-    reject_unknown_params,
 )
 
 router = Router(tags=["decoding and masking"])
@@ -105,7 +104,7 @@ class SavedDecodingRule(Schema):
 )
 def list_masking_rules(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
     """List the masking rules. Requires the administrator role on all brokers."""
-    _require_admin_and_validate_params(request, PageQuery)
+    require_role(get_api_rights(request), Role.ADMINISTRATOR)
     rules = MaskingRule.objects.all()
     return build_page(
         request, query, [SavedMaskingRule.from_orm(rule) for rule in rules[query.page_slice]], rules.count()
@@ -120,7 +119,6 @@ def add_masking_rule(request: HttpRequest, body: NewMaskingRule) -> Status[Saved
 
     Requires the administrator role on all brokers.
     """
-    reject_unknown_params(request)
     with _convert_field_errors_to_422():
         rule = acting.add_masking_rule(get_api_actor(request), body.kind, body.pattern)
     return Status(HTTPStatus.CREATED, SavedMaskingRule.from_orm(rule))
@@ -137,7 +135,6 @@ def add_recommended_masking_rules(request: HttpRequest) -> AddedRules:
 
     Requires the administrator role on all brokers.
     """
-    reject_unknown_params(request)
     return AddedRules(added=acting.add_recommended_rules(get_api_actor(request)))
 
 
@@ -149,7 +146,7 @@ def add_recommended_masking_rules(request: HttpRequest) -> AddedRules:
 )
 def delete_masking_rule(request: HttpRequest, rule_id: int) -> Status[None]:
     """Delete a masking rule. Requires the administrator role on all brokers."""
-    _require_admin_and_validate_params(request)
+    require_role(get_api_rights(request), Role.ADMINISTRATOR)
     acting.delete_masking_rule(get_api_actor(request), get_object_or_404(MaskingRule, pk=rule_id))
     return Status(HTTPStatus.NO_CONTENT, None)
 
@@ -157,7 +154,7 @@ def delete_masking_rule(request: HttpRequest, rule_id: int) -> Status[None]:
 @router.get("/schemas", operation_id="list_schemas", response=Page[SavedSchema], summary="List schemas")
 def list_schemas(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
     """List the uploaded schemas. Requires the administrator role on all brokers."""
-    _require_admin_and_validate_params(request, PageQuery)
+    require_role(get_api_rights(request), Role.ADMINISTRATOR)
     schemas = BodySchema.objects.defer("content")
     return build_page(
         request, query, [_serialize_schema(schema) for schema in schemas[query.page_slice]], schemas.count()
@@ -167,7 +164,6 @@ def list_schemas(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any
 @router.post("/schemas", operation_id="upload_schema", response=SavedSchema, summary="Upload a schema")
 def upload_schema(request: HttpRequest, body: SchemaUpload) -> SavedSchema:
     """Upload `.proto` files, descriptor sets or `.avsc` files. Requires the administrator role on all brokers."""
-    reject_unknown_params(request)
     try:
         files = {name: text_from_json(content, name) for name, content in body.files.items()}
     except InvalidMessageError as error:
@@ -179,7 +175,7 @@ def upload_schema(request: HttpRequest, body: SchemaUpload) -> SavedSchema:
 @router.delete("/schemas/{id:schema_id}", operation_id="delete_schema", response={204: None}, summary="Delete a schema")
 def delete_schema(request: HttpRequest, schema_id: int) -> Status[None]:
     """Delete a schema that no decoding rule uses. Requires the administrator role on all brokers."""
-    _require_admin_and_validate_params(request)
+    require_role(get_api_rights(request), Role.ADMINISTRATOR)
     acting.delete_schema(get_api_actor(request), get_object_or_404(BodySchema, pk=schema_id))
     return Status(HTTPStatus.NO_CONTENT, None)
 
@@ -192,7 +188,7 @@ def delete_schema(request: HttpRequest, schema_id: int) -> Status[None]:
 )
 def list_decoding_rules(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
     """List the decoding rules. Requires the administrator role on all brokers."""
-    _require_admin_and_validate_params(request, PageQuery)
+    require_role(get_api_rights(request), Role.ADMINISTRATOR)
     rules = DecodingRule.objects.select_related("schema").defer("schema__content")
     return build_page(
         request, query, [_serialize_decoding_rule(rule) for rule in rules[query.page_slice]], rules.count()
@@ -210,7 +206,6 @@ def add_decoding_rule(request: HttpRequest, body: NewDecodingRule) -> Status[Sav
 
     Requires the administrator role on all brokers.
     """
-    reject_unknown_params(request)
     with _convert_field_errors_to_422():
         rule = acting.add_decoding_rule(
             get_api_actor(request), body.match, body.pattern, body.format, body.schema_name, body.type
@@ -226,14 +221,9 @@ def add_decoding_rule(request: HttpRequest, body: NewDecodingRule) -> Status[Sav
 )
 def delete_decoding_rule(request: HttpRequest, rule_id: int) -> Status[None]:
     """Delete a decoding rule. Requires the administrator role on all brokers."""
-    _require_admin_and_validate_params(request)
+    require_role(get_api_rights(request), Role.ADMINISTRATOR)
     acting.delete_decoding_rule(get_api_actor(request), get_object_or_404(DecodingRule, pk=rule_id))
     return Status(HTTPStatus.NO_CONTENT, None)
-
-
-def _require_admin_and_validate_params(request: HttpRequest, *query: type[Schema]) -> None:
-    reject_unknown_params(request, *query)
-    require_role(get_api_rights(request), Role.ADMINISTRATOR)
 
 
 @contextmanager

@@ -32,7 +32,7 @@ from dashboard.api.definitions_schemas import (
     ImportStatus,
 )
 from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import build_json_response, reject_unknown_params
+from dashboard.api.schemas import build_json_response
 
 router = Router(tags=["definitions"])
 _FILE_BODY: Final = {
@@ -52,7 +52,6 @@ _FILE_BODY: Final = {
 )
 def export_definitions(request: HttpRequest, broker_id: int, query: Query[DefinitionsScope]) -> HttpResponse:
     """Return a definitions file that RabbitMQ can import. Requires the administrator role."""
-    reject_unknown_params(request, DefinitionsScope)
     try:
         return build_json_response(
             acting.get_definitions(
@@ -75,7 +74,6 @@ def diff_definitions(request: HttpRequest, broker_id: int, query: Query[Definiti
 
     Requires the administrator role.
     """
-    reject_unknown_params(request, DefinitionsDiffQuery)
     return DefinitionsDiff.from_comparison(
         _compare_uploaded_definitions(request, get_broker_or_404(get_api_rights(request), broker_id), query)
     )
@@ -96,7 +94,6 @@ def import_definitions(
     Requires the administrator role. If the import could delete messages, you must send `expected_messages` or
     `confirmation`. A large import runs as a background job, and the response is then 202.
     """
-    reject_unknown_params(request, DefinitionsImportQuery)
     broker, caller = get_broker_or_404(get_api_rights(request), broker_id), get_api_actor(request)
     comparison = _compare_uploaded_definitions(request, broker, query)
     selected = importing.select_changes_to_import_by_default(comparison, delete_extra=query.delete_extra)
@@ -119,7 +116,6 @@ def import_definitions(
 )
 def get_definitions_import(request: HttpRequest, broker_id: int, job_id: int) -> ImportStatus:
     """Return the status of an import that runs as a background job. Requires the administrator role."""
-    reject_unknown_params(request)
     return ImportStatus.from_outcome(
         importing.get_import_job_or_404(
             get_api_actor(request), get_broker_or_404(get_api_rights(request), broker_id), job_id

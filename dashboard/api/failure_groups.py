@@ -39,7 +39,7 @@ from dashboard.api.message_schemas import serialize_content
 from dashboard.api.openapi import build_openapi_media_types
 from dashboard.api.problems import ProblemError
 from dashboard.api.raw_path import decode_path_segment
-from dashboard.api.schemas import Page, build_json_response, build_page, format_timestamp, reject_unknown_params
+from dashboard.api.schemas import Page, build_json_response, build_page, format_timestamp
 from dashboard.queries.messages.group_history import HistoryEntry, build_group_history
 from dashboard.queries.messages.group_list import (
     DeadLetterGroupRow,
@@ -82,7 +82,6 @@ def start_scan(
     Requires the permission to peek. The new scan replaces the queue's previous one. If a scan of the queue is already
     running, no new scan is started.
     """
-    reject_unknown_params(request, shapes.ArchiveQuery)
     broker, place, queue = _get_broker_vhost_and_queue(request, broker_id, vhost, name)
     if query.archived and not get_archived_messages(broker, place, queue).exists():
         raise Http404("This queue has no archived messages.")
@@ -97,7 +96,6 @@ def get_scan(
     request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.ArchiveQuery]
 ) -> dict[str, Any]:
     """Return a queue's current scan and the progress of its job. Requires the permission to peek."""
-    reject_unknown_params(request, shapes.ArchiveQuery)
     return _serialize_scan_status(request, *_get_broker_vhost_and_queue(request, broker_id, vhost, name), query)
 
 
@@ -106,7 +104,6 @@ def cancel_scan(
     request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.ArchiveQuery]
 ) -> dict[str, Any]:
     """Stop a running scan, and keep the previous one. Requires the permission to peek."""
-    reject_unknown_params(request, shapes.ArchiveQuery)
     place = _get_broker_vhost_and_queue(request, broker_id, vhost, name)
     acting.cancel_scan(get_api_actor(request), *place, is_archive=query.archived)
     return _serialize_scan_status(request, *place, query)
@@ -120,7 +117,6 @@ def discard_scan(
 
     Requires the permission to peek.
     """
-    reject_unknown_params(request, shapes.ArchiveQuery)
     place = _get_broker_vhost_and_queue(request, broker_id, vhost, name)
     acting.discard_scan(get_api_actor(request), *place, is_archive=query.archived)
     return Status(204, None)
@@ -136,7 +132,6 @@ def list_scanned_messages(
     request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.ScanMessagesQuery]
 ) -> HttpResponse:
     """List or search the messages of a queue's scan, in queue order. Requires the permission to peek."""
-    reject_unknown_params(request, shapes.ScanMessagesQuery)
     with _open_latest_scan(request, broker_id, vhost, name, query) as scan:
         selected, reader = select_messages(scan, query.to_selection()), load_content_reader(scan.queue)
         index, rows = selected.index, selected.rows[query.page_slice]
@@ -159,7 +154,6 @@ def count_field_values(
     request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.FieldCountsQuery]
 ) -> HttpResponse:
     """Count the values of a field, most common first. Requires the permission to peek."""
-    reject_unknown_params(request, shapes.FieldCountsQuery)
     with _open_latest_scan(request, broker_id, vhost, name, query) as scan:
         selected = select_messages(scan, query.to_selection())
         counts = ValueCounts(scan, selected.index, query.by, selected.mask)
@@ -181,7 +175,6 @@ def export_scanned_messages(
     The `Warren-Messages` header has the number of lines. `Warren-Messages-Too-Large` counts the messages that are left
     out because a queue's scan stores only the first 2 MiB of a body.
     """
-    reject_unknown_params(request, shapes.ScanFilters)
     with _open_latest_scan(request, broker_id, vhost, name, query) as scan:
         selected = select_messages(scan, query.to_selection())
     return stream_messages(request, get_api_actor(request), [ScanExport(scan, selected.index, selected.mask)])
@@ -192,7 +185,6 @@ def export_scanned_messages(
 )
 def list_failure_groups(request: HttpRequest, query: Query[shapes.GroupsQuery]) -> HttpResponse:
     """List failed messages in scanned queues, grouped by cause. Includes only queues that you may peek at."""
-    reject_unknown_params(request, shapes.GroupsQuery)
     found = load_visible_scans(
         get_api_rights(request), ScanScope(query.broker, query.vhost, query.queue, query.archived)
     )
@@ -215,7 +207,6 @@ def get_failure_group(
     request: HttpRequest, broker_id: int, vhost: str, name: str, key: str, query: Query[shapes.ArchiveQuery]
 ) -> HttpResponse:
     """Return one group of failed messages from the queue's latest scan. Requires the permission to peek."""
-    reject_unknown_params(request, shapes.ArchiveQuery)
     group = _get_group_or_404(request, broker_id, vhost, name, key)
     with _open_latest_scan(request, broker_id, vhost, name, query) as scan:
         scanned = scan.groups.filter(group=group).first()
@@ -247,7 +238,6 @@ def change_failure_group(
     request: HttpRequest, broker_id: int, vhost: str, name: str, key: str, body: shapes.GroupSettings
 ) -> shapes.GroupSettings:
     """Silence or unsilence a group of failed messages. Requires the permission to peek."""
-    reject_unknown_params(request)
     acting.set_group_silenced(
         get_api_actor(request), _get_group_or_404(request, broker_id, vhost, name, key), silenced=body.silenced
     )
@@ -264,7 +254,6 @@ def add_failure_group_note(
     request: HttpRequest, broker_id: int, vhost: str, name: str, key: str, body: shapes.GroupNote
 ) -> Status[dict[str, Any]]:
     """Add a note to a group of failed messages. Requires the permission to peek."""
-    reject_unknown_params(request)
     note = acting.add_note(
         get_api_actor(request), _get_group_or_404(request, broker_id, vhost, name, key), body.text.strip()
     )

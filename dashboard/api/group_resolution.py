@@ -9,7 +9,7 @@ from dashboard.accounts.guards import get_broker_or_404
 from dashboard.actions.group_resolution import set_group_resolved
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.raw_path import decode_path_segment
-from dashboard.api.schemas import StrictSchema, reject_unknown_params
+from dashboard.api.schemas import StrictSchema
 from dashboard.queries.messages.group_page import get_failure_group_or_404
 
 router = Router(tags=["dead letters"])
@@ -31,7 +31,6 @@ def resolve_failure_group(
     request: HttpRequest, broker_id: int, vhost: str, name: str, key: str, body: GroupResolution
 ) -> GroupResolution:
     """Mark a group as resolved or unresolved. It reopens if it fails again. Requires the permission to peek."""
-    reject_unknown_params(request)
     rights = get_api_rights(request)
     broker = get_broker_or_404(rights, broker_id)
     group = get_failure_group_or_404(rights, broker, *map(decode_path_segment, (vhost, name, key)))

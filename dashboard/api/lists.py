@@ -26,7 +26,6 @@ from dashboard.api.schemas import (
     build_json_response,
     build_page,
     format_timestamp,
-    reject_unknown_params,
     serialize_metrics,
 )
 from dashboard.lists.listing import Listing, RowData
@@ -95,7 +94,6 @@ def _register_list_endpoint(listing: AnyListing) -> None:
         answer = create_model(type(listing).__name__, __base__=answer, __doc__=says, **beside)
 
     def serve_list_page(request: HttpRequest, broker_id: int, query: Any) -> HttpResponse:
-        reject_unknown_params(request, schema)
         person = get_api_rights(request)
         brokers = list_broker_states(person, clock.now_ms(), [broker_id])
         if not brokers:

@@ -17,7 +17,7 @@ from dashboard.accounts.rights import Role
 from dashboard.actions import load_tests as acting
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.quantities import Count, accept_text
-from dashboard.api.schemas import Id, Moment, Page, PageQuery, Text, build_page, format_timestamp, reject_unknown_params
+from dashboard.api.schemas import Id, Moment, Page, PageQuery, Text, build_page, format_timestamp
 from dashboard.queries.probe.load_formatting import list_load_test_warnings
 from dashboard.queries.probe.load_runs import get_load_test_or_404
 
@@ -87,7 +87,6 @@ def start_load_test(request: HttpRequest, broker_id: Id, body: NewLoadTest) -> S
 
     The test can slow down the broker's other clients. Requires the administrator role on the broker.
     """
-    reject_unknown_params(request)
     broker = get_broker_or_404(get_api_rights(request), broker_id)
     job = acting.start_load_test(
         get_api_actor(request), broker, LoadTestSettings(**body.model_dump(exclude={"confirm"})), body.confirm
@@ -98,7 +97,6 @@ def start_load_test(request: HttpRequest, broker_id: Id, body: NewLoadTest) -> S
 @router.get(_PATH, operation_id="list_load_tests", response=Page[LoadTest], summary="List load tests")
 def list_load_tests(request: HttpRequest, broker_id: Id, query: Query[PageQuery]) -> dict[str, Any]:
     """List a broker's load tests, newest first. Requires the viewer role on the whole broker."""
-    reject_unknown_params(request, PageQuery)
     jobs = list(
         list_load_test_jobs(get_broker_and_require_role(get_api_rights(request), broker_id, Role.VIEWER)).defer(
             "progress"
@@ -112,7 +110,6 @@ def list_load_tests(request: HttpRequest, broker_id: Id, query: Query[PageQuery]
 @router.get(_PATH + "/{run_id}", operation_id="get_load_test", response=LoadTestFull, summary="Get a load test")
 def get_load_test(request: HttpRequest, broker_id: Id, run_id: Id) -> dict[str, Any]:
     """Return a load test with its per-second results so far. Requires the viewer role on the whole broker."""
-    reject_unknown_params(request)
     run = get_load_test_or_404(get_broker_and_require_role(get_api_rights(request), broker_id, Role.VIEWER), run_id)
     return {**_serialize_load_test(run), "seconds": run.metrics_by_second, "broker_samples": run.broker_samples}
 
@@ -123,7 +120,6 @@ def stop_load_test(request: HttpRequest, broker_id: Id, run_id: Id) -> dict[str,
 
     Requires the administrator role on the broker.
     """
-    reject_unknown_params(request)
     broker = get_broker_and_require_role(get_api_rights(request), broker_id, Role.VIEWER)
     acting.stop_load_test(get_api_actor(request), get_load_test_or_404(broker, run_id).job)
     return _serialize_load_test(get_load_test_or_404(broker, run_id))

@@ -20,7 +20,7 @@ from dashboard.api import member_schemas as shapes
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.member_schemas import MembersQuery, serialize_grant, serialize_member
 from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import Page, PageQuery, build_page, reject_unknown_params
+from dashboard.api.schemas import Page, PageQuery, build_page
 from dashboard.api.tokens import Token, serialize_token
 from dashboard.base_path import API_ROOT
 
@@ -35,7 +35,6 @@ def list_members(request: HttpRequest, query: Query[MembersQuery]) -> dict[str, 
     Like all member endpoints, this requires the administrator role on all brokers.
     """
     require_role(get_api_rights(request), Role.ADMINISTRATOR)
-    reject_unknown_params(request, MembersQuery)
     rows = _get_member_queryset().filter(username__icontains=query.q).order_by("username")
     if query.kind:
         rows = rows.filter(kind=query.kind)
@@ -46,7 +45,6 @@ def list_members(request: HttpRequest, query: Query[MembersQuery]) -> dict[str, 
 def add_member(request: HttpRequest, response: HttpResponse, body: shapes.NewMember) -> Status[dict[str, Any]]:
     """Invite a local member, or create a service account."""
     require_role(get_api_rights(request), Role.ADMINISTRATOR)
-    reject_unknown_params(request)
     try:
         username = members.clean_username(body.username)
     except ValidationError as error:
@@ -135,7 +133,7 @@ def invite_member(request: HttpRequest, member_id: int) -> dict[str, Any]:
 )
 def list_member_tokens(request: HttpRequest, member_id: int, query: Query[PageQuery]) -> dict[str, Any]:
     """List a member's tokens, newest first."""
-    rows = list(_get_member_or_404(request, member_id, PageQuery).api_tokens.order_by("-pk"))
+    rows = list(_get_member_or_404(request, member_id).api_tokens.order_by("-pk"))
     return build_page(request, query, [serialize_token(request, row) for row in rows[query.page_slice]], len(rows))
 
 
@@ -181,13 +179,9 @@ def _get_member_queryset() -> QuerySet[User]:
     return members.list_users_with_second_factor_status().select_related("invitation").prefetch_related("grants")
 
 
-def _get_member_or_404(request: HttpRequest, member_id: int, *parameters: type[PageQuery]) -> User:
-    """Check that the requester is an administrator, then return the member or raise Http404.
-
-    Unknown query parameters are rejected too.
-    """
+def _get_member_or_404(request: HttpRequest, member_id: int) -> User:
+    """Check that the requester is an administrator, then return the member or raise Http404."""
     require_role(get_api_rights(request), Role.ADMINISTRATOR)
-    reject_unknown_params(request, *parameters)
     member = _get_member_queryset().filter(pk=member_id).first()
     if member is None:
         raise Http404("This member doesn't exist.")

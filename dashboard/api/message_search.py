@@ -20,7 +20,6 @@ from dashboard.api.schemas import (
     build_json_response,
     build_page,
     format_timestamp,
-    reject_unknown_params,
 )
 from dashboard.lists.dead_letters.unscanned_queues import Gap, QueueCoverage, measure_coverage
 from dashboard.queries.messages.search import SearchResult
@@ -94,7 +93,6 @@ class MessageSearch(Page[FoundMessage]):
 )
 def search_failed_messages(request: HttpRequest, query: Query[MessageSearchQuery]) -> HttpResponse:
     """Search the scans and archived messages that you may peek at, newest failure first. No queue is read."""
-    reject_unknown_params(request, MessageSearchQuery)
     return build_json_response(_build_results(request, query))
 
 

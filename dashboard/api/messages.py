@@ -33,7 +33,7 @@ from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.confirmation import PreviewOut
 from dashboard.api.problems import ProblemError
 from dashboard.api.raw_path import decode_path_segment
-from dashboard.api.schemas import Page, build_json_response, build_page, reject_unknown_params
+from dashboard.api.schemas import Page, build_json_response, build_page
 
 router = Router(tags=["messages"])
 _QUEUE = "/brokers/{id:broker_id}/queues/{vhost}/{name}"
@@ -61,7 +61,6 @@ def peek_messages(
     If requeuing could destroy messages, nothing is read and the response is 422. In that case, archive the messages to
     read them.
     """
-    reject_unknown_params(request, shapes.PeekQuery)
     _reject_cross_site_request(request)
     broker, place, queue = _get_broker_vhost_and_name(request, broker_id, vhost, name)
     try:
@@ -94,7 +93,6 @@ def preview_peek(
     request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.LookQuery]
 ) -> dict[str, Any]:
     """Describe the side effects of a peek without reading any messages. Requires the permission to peek."""
-    reject_unknown_params(request, shapes.LookQuery)
     broker, place, queue = _get_broker_vhost_and_name(request, broker_id, vhost, name)
     with _convert_peek_errors_to_http():
         facts, way = acting.choose_peek_method(get_api_actor(request), broker, place, queue, query.count)
@@ -109,7 +107,6 @@ def archive_queue_messages(
 
     The messages are acknowledged only after they have been stored.
     """
-    reject_unknown_params(request)
     broker, place, queue = _get_broker_vhost_and_name(request, broker_id, vhost, name)
     with _convert_not_found_to_404():
         taken = acting.archive_messages(
@@ -131,7 +128,6 @@ def purge_queue(
 
     To confirm, send the queue's name in the `confirm` parameter.
     """
-    reject_unknown_params(request, shapes.PurgeQuery)
     broker, place, queue = _get_broker_vhost_and_name(request, broker_id, vhost, name)
     user, purge, values = get_api_actor(request), OPERATIONS["queue.purge"], {"vhost": place, "name": queue}
     with _convert_not_found_to_404():
@@ -158,7 +154,6 @@ def publish_to_queue(
 
     The response is 200 even if some messages were not delivered, so check each outcome in the `messages` field.
     """
-    reject_unknown_params(request)
     broker, place, queue = _get_broker_vhost_and_name(request, broker_id, vhost, name)
     if body.key is not None:
         raise ProblemError(
@@ -182,7 +177,6 @@ def publish_to_exchange(
     Use `amq.default` for the default exchange. The response is 200 even if some messages were not delivered, so check
     each outcome in the `messages` field.
     """
-    reject_unknown_params(request)
     broker, place, exchange = _get_broker_vhost_and_name(request, broker_id, vhost, name)
     return _publish_messages_from_request(
         request, broker, place, "" if exchange == _DEFAULT_EXCHANGE else exchange, body, body.key
@@ -192,7 +186,6 @@ def publish_to_exchange(
 @router.get(_INBOX, operation_id="list_inbox", response=Page[shapes.InboxMessage], summary="List archived messages")
 def list_archived_messages(request: HttpRequest, broker_id: int, query: Query[shapes.InboxQuery]) -> HttpResponse:
     """List the messages archived from a queue, oldest first. Requires the permission to peek."""
-    reject_unknown_params(request, shapes.InboxQuery)
     person = get_api_rights(request)
     broker = get_broker_or_404(person, broker_id)
     require_permission(person, Power.LOOK, broker, query.vhost)
@@ -217,7 +210,6 @@ def get_archived_message(
     request: HttpRequest, broker_id: int, letter_id: int, query: Query[shapes.RevealQuery]
 ) -> HttpResponse:
     """Return an archived message with its full body. Requires the permission to peek."""
-    reject_unknown_params(request, shapes.RevealQuery)
     if query.reveal:
         _reject_cross_site_request(request)
     person = get_api_rights(request)
@@ -237,7 +229,6 @@ def get_archived_message(
 )
 def requeue_archived_messages(request: HttpRequest, broker_id: int, body: shapes.Chosen) -> shapes.PutBack:
     """Publish archived messages to the end of their source queue. Requires the permission to replay."""
-    reject_unknown_params(request)
     broker, selection = _parse_archive_selection(request, broker_id, body)
     back = acting.restore_archived_messages(
         get_api_actor(request), broker, body.vhost, body.queue, selection.find_messages(broker)
@@ -255,7 +246,6 @@ def delete_archived_messages(
     request: HttpRequest, broker_id: int, body: shapes.Discard
 ) -> shapes.Deleted | shapes.Previewed:
     """Delete archived messages permanently. Requires the permission to purge."""
-    reject_unknown_params(request)
     broker, selection = _parse_archive_selection(request, broker_id, body)
     user = get_api_actor(request)
     if body.dry_run:

@@ -12,7 +12,6 @@ from ninja import NinjaAPI, Router
 
 from dashboard.api.broker_names import ID_OR_NAME
 from dashboard.api.problems import CONTENT_TYPE, SENTENCES, Problem
-from dashboard.api.schemas import reject_unknown_params
 from dashboard.base_path import BASE_PATH
 
 DESCRIPTION = (
@@ -33,9 +32,8 @@ def build_openapi_router(api: NinjaAPI) -> Router:
     @router.get(
         "/openapi.json", operation_id="get_openapi", summary="Get the OpenAPI document", response=dict[str, Any]
     )
-    def get_openapi(request: HttpRequest) -> JsonResponse:
+    def get_openapi(request: HttpRequest) -> JsonResponse:  # noqa: ARG001
         """Return the OpenAPI document for this API."""
-        reject_unknown_params(request)
         return JsonResponse(build_openapi_document(api))
 
     return router

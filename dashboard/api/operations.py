@@ -23,7 +23,6 @@ from dashboard.api.extra_fields import OperationBody, check_extra_fields
 from dashboard.api.openapi import build_openapi_error_response, remove_field_default
 from dashboard.api.problems import ProblemError
 from dashboard.api.quantities import accept_text_in_operation
-from dashboard.api.schemas import reject_unknown_params
 from dashboard.confirmations.preview import Preview
 
 router = Router()
@@ -76,7 +75,6 @@ def undo_operation(request: HttpRequest, broker_id: int, body: Undo) -> Done:
     An operation can be undone only once. If undoing it would delete a queue that has messages or consumers, you must
     send `expected_messages` or `confirmation`.
     """
-    reject_unknown_params(request)
     user, broker = get_api_actor(request), get_broker_or_404(get_api_rights(request), broker_id)
     preview = cache(lambda: undoing.preview_undo(user, broker, body.entry))
     warnings = check_extra_fields(request, body, lambda: bool(preview().losses))
@@ -107,7 +105,6 @@ def _register_operation_endpoint(operation: Operation) -> None:
     schema = build_operation_schema(operation)
 
     def handle_operation_request(request: HttpRequest, broker_id: int, body: Any) -> Done:
-        reject_unknown_params(request)
         person = get_api_rights(request)
         broker = get_broker_or_404(person, broker_id)
         values = body.dict(exclude=CONFIRMATION_FIELDS, exclude_unset=operation.keeps_omitted)

@@ -15,7 +15,7 @@ from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.actions.failures import explain_broker_error
 from dashboard.api.auth import get_api_rights
 from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import Page, PageQuery, Text, build_page, reject_unknown_params
+from dashboard.api.schemas import Page, PageQuery, Text, build_page
 
 router = Router(tags=["policies"])
 
@@ -49,7 +49,6 @@ def list_policies(request: HttpRequest, broker_id: int, query: Query[PoliciesQue
 
     Regular policies come before operator policies, and each group is sorted by name.
     """
-    reject_unknown_params(request, PoliciesQuery)
     permissions = get_api_rights(request)
     broker = get_broker_or_404(permissions, broker_id)
     require_vhost_access(permissions, broker, query.vhost)

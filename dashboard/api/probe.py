@@ -22,7 +22,6 @@ from dashboard.api.schemas import (
     Text,
     build_page,
     format_timestamp,
-    reject_unknown_params,
 )
 from dashboard.queries.probe.page import redact_probe_run
 
@@ -79,7 +78,6 @@ def run_probe(request: HttpRequest, broker_id: Id, body: NewProbe) -> Status[lis
     Requires the operator role on the vhost. The message goes through a temporary queue. If a step fails, the probe
     stops, and the failure is reported in the response body rather than as an HTTP error.
     """
-    reject_unknown_params(request)
     broker = get_broker_or_404(get_api_rights(request), broker_id)
     require_vhost_access(get_api_rights(request), broker, body.vhost)
     rounds = acting.run_flow_probe(get_api_actor(request), broker, ProbeSettings(**body.model_dump()))
@@ -89,7 +87,6 @@ def run_probe(request: HttpRequest, broker_id: Id, body: NewProbe) -> Status[lis
 @router.get("/brokers/{broker_id}/probe", operation_id="list_probes", response=Page[Round], summary="List flow probes")
 def list_probes(request: HttpRequest, broker_id: Id, query: Query[PageQuery]) -> dict[str, Any]:
     """List the flow probes from the last 30 days in the vhosts that you can see, newest first."""
-    reject_unknown_params(request, PageQuery)
     broker = get_broker_or_404(get_api_rights(request), broker_id)
     sees = get_api_rights(request).build_vhost_predicate_for_role(broker.pk)
     rows = ProbeRound.objects.filter(broker=broker).order_by("-at_ms", "-pk").values_list("pk", "vhost")

@@ -29,7 +29,6 @@ from dashboard.api.schemas import (
     Text,
     build_page,
     format_timestamp,
-    reject_unknown_params,
 )
 from dashboard.api.timestamps import FORMATS, SentTime
 from dashboard.base_path import API_ROOT
@@ -120,7 +119,6 @@ def list_problems(request: HttpRequest, query: Query[ProblemsQuery]) -> dict[str
 
     If you filter for resolved problems, the most recently resolved come first instead.
     """
-    reject_unknown_params(request, ProblemsQuery)
     user, now = get_api_rights(request), clock.now_ms()
     if query.broker_id is not None:
         get_broker_or_404(user, query.broker_id)
@@ -145,7 +143,6 @@ def get_problem(request: HttpRequest, broker_id: int, key: str) -> ProblemWithAd
 
     For a resolved problem, the response describes its last occurrence.
     """
-    reject_unknown_params(request)
     rights, now = get_api_rights(request), clock.now_ms()
     problem = _get_problem_or_404(request, broker_id, key)
     # An incident only shows among all of the broker's problems.
@@ -163,7 +160,6 @@ def get_problem(request: HttpRequest, broker_id: int, key: str) -> ProblemWithAd
 )
 def acknowledge_problem(request: HttpRequest, broker_id: int, key: str, body: Acknowledgement) -> ProblemItem:
     """Stop the problem's reminders and escalation. Requires the operator role on its vhost or broker."""
-    reject_unknown_params(request)
     acting.acknowledge_problems(get_api_actor(request), [_get_problem_or_404(request, broker_id, key)], body.comment)
     return get_problem(request, broker_id, key)
 
@@ -176,7 +172,6 @@ def acknowledge_problem(request: HttpRequest, broker_id: int, key: str, body: Ac
 )
 def unacknowledge_problem(request: HttpRequest, broker_id: int, key: str) -> Status[None]:
     """Resume the problem's reminders and escalation. Requires the operator role on its vhost or broker."""
-    reject_unknown_params(request)
     acting.unacknowledge_problems(get_api_actor(request), [_get_problem_or_404(request, broker_id, key)])
     return Status(HTTPStatus.NO_CONTENT, None)
 
@@ -188,7 +183,6 @@ def silence_problem(
     request: HttpRequest, response: HttpResponse, broker_id: int, key: str, body: ProblemSilence
 ) -> Status[SilenceItem]:
     """Hide the problem and stop its notifications. Requires the operator role on its vhost or broker."""
-    reject_unknown_params(request)
     problem, ends_ms = (
         _get_problem_or_404(request, broker_id, key),
         timestamps.parse_timestamp_field("ends", body.ends) or 0,

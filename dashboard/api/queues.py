@@ -20,7 +20,7 @@ from dashboard.api.lists import build_item_schema, get_exported_metric_names, se
 from dashboard.api.queue_outcomes import MessageOutcomes, serialize_outcomes
 from dashboard.api.queue_work import QueueWorkItem, serialize_queue_work
 from dashboard.api.raw_path import decode_path_segment
-from dashboard.api.schemas import Moment, StrictSchema, build_json_response, format_timestamp, reject_unknown_params
+from dashboard.api.schemas import Moment, StrictSchema, build_json_response, format_timestamp
 from dashboard.lists.queues.listing import QUEUES
 from dashboard.queries.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.queries.queue_page.stream_readers import load_stream_readers, redact_client_address
@@ -95,7 +95,6 @@ QueueFull = create_model(
 )
 def get_queue(request: HttpRequest, broker_id: int, vhost: str, name: str) -> HttpResponse:
     """Return a queue. Percent-encode the vhost and name: queue `a/b` in vhost `/` is `%2F/a%2Fb`."""
-    reject_unknown_params(request)
     person = get_api_rights(request)
     brokers = list_broker_states(person, clock.now_ms(), [broker_id])
     if not brokers:
@@ -154,7 +153,6 @@ def override_dead_letter_detection(
     request: HttpRequest, broker_id: int, vhost: str, name: str, body: DeadLetterDetection
 ) -> DeadLetterDetection:
     """Mark a queue as a dead-letter queue or as an ordinary queue. Requires the operator role on the vhost."""
-    reject_unknown_params(request)
     broker = get_broker_or_404(get_api_rights(request), broker_id)
     queue = find_queue(
         get_api_rights(request), broker_id, decode_path_segment(vhost), decode_path_segment(name), clock.now_ms()

@@ -17,7 +17,7 @@ from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.api.auth import get_api_rights
 from dashboard.api.openapi import build_openapi_media_types
 from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import Moment, Text, build_json_response, format_timestamp, reject_unknown_params
+from dashboard.api.schemas import Moment, Text, build_json_response, format_timestamp
 from dashboard.api.series_rows import encode_csv, escape_spreadsheet_formula
 from dashboard.queries.readiness.report import (
     BrokerUnreadableError,
@@ -126,7 +126,6 @@ def get_upgrade_readiness(request: HttpRequest, broker_id: int, query: Query[Rea
     The response has the upgrade path, the affected objects and clients, and how to fix them. The objects are read from
     the broker, and only the vhosts that you can see are included.
     """
-    reject_unknown_params(request, ReadinessQuery)
     broker = get_broker_or_404(get_api_rights(request), broker_id)
     if query.vhost:
         require_vhost_access(get_api_rights(request), broker, query.vhost)

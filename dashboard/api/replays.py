@@ -45,7 +45,7 @@ from dashboard.api.replay_schemas import (
     serialize_ledger_entry,
     serialize_replay,
 )
-from dashboard.api.schemas import Page, build_page, reject_unknown_params
+from dashboard.api.schemas import Page, build_page
 from dashboard.api.series_rows import BrokenOffError, encode_csv, escape_spreadsheet_formula
 from dashboard.api.streaming import build_abort_checker, build_download_response
 from dashboard.base_path import API_ROOT
@@ -64,7 +64,6 @@ _COLUMNS = (
 @router.get("/replays", operation_id="list_replays", response=Page[ReplayItem], summary="List replays")
 def list_replays(request: HttpRequest, query: Query[ReplaysQuery]) -> dict[str, Any]:
     """List replays from the vhosts that you can see, newest first."""
-    reject_unknown_params(request, ReplaysQuery)
     person = get_api_rights(request)
     ids = visible_replays.list_visible_replay_ids(
         person, states=[query.state] if query.state else (), broker_id=query.broker_id
@@ -94,7 +93,6 @@ def start_replay(
     - The target queue would drop messages to make room. To accept this, do a dry run that shows the warning, and send
       its token as `confirmation`.
     """
-    reject_unknown_params(request)
     person = get_api_rights(request)
     broker = get_broker_or_404(person, body.broker_id)
     require_vhost_access(person, broker, body.vhost)
@@ -126,7 +124,6 @@ def start_replay(
 @router.get("/replays/{id:replay_id}", operation_id="get_replay", response=ReplayItem, summary="Get a replay")
 def get_replay(request: HttpRequest, replay_id: int) -> ReplayItem:
     """Return a replay with its state and counts. Replays run in the background."""
-    reject_unknown_params(request)
     return serialize_replay(_get_replay_or_404(request, replay_id))
 
 
@@ -150,7 +147,6 @@ def list_replay_messages(
     If you don't have access to the replay's target, the exchange, routing key and note of each message are empty. In
     CSV output, text that a spreadsheet would treat as a formula is prefixed with an apostrophe.
     """
-    reject_unknown_params(request, LedgerQuery)
     replay = _get_replay_or_404(request, replay_id)
     outcomes = [ledger.BY_NAME[query.outcome]] if query.outcome else []
     if query.format == "csv":
@@ -173,7 +169,6 @@ def get_replay_doubts(request: HttpRequest, replay_id: int) -> DoubtReport:
 
     Each group has a recommendation on whether to send the messages again.
     """
-    reject_unknown_params(request)
     groups = [
         DoubtAdvice(
             cause=group.cause,
@@ -231,7 +226,6 @@ def resolve_unconfirmed_messages(
 
     Either choice starts a new replay that handles these messages. The response describes the new replay.
     """
-    reject_unknown_params(request)
     replay = _get_replay_or_404(request, replay_id)
     lines = None if body.lines is None else [ledger.parse_ledger_entry_id(line) for line in body.lines]
     if body.again and (body.dry_run or body.confirmation or body.expected_messages is not None):
@@ -251,7 +245,6 @@ def resolve_unconfirmed_messages(
 
 
 def _change_replay_state(request: HttpRequest, replay_id: int, verb: acting.Verb) -> ReplayItem:
-    reject_unknown_params(request)
     replay = _get_replay_or_404(request, replay_id)
     try:
         acting.pause_resume_or_cancel_replay(get_api_actor(request), replay.job, verb)

@@ -15,7 +15,7 @@ from dashboard.actions import retention as acting
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.problems import ProblemError
 from dashboard.api.quantities import Days, Hours
-from dashboard.api.schemas import Moment, Text, format_timestamp, reject_unknown_params
+from dashboard.api.schemas import Moment, Text, format_timestamp
 from dashboard.queries.retention.page import (
     ResolutionDiskUsage,
     RetentionPlan,
@@ -87,7 +87,6 @@ def get_retention(request: HttpRequest, broker_id: int, query: Query[RetentionFi
     Requires the administrator role on the broker. To preview different retention settings without saving them, pass
     them as query parameters.
     """
-    reject_unknown_params(request, RetentionFields)
     return _serialize_retention_plan(_build_retention_plan(request, broker_id, query.model_dump(exclude_none=True)))
 
 
@@ -104,7 +103,6 @@ def set_retention(request: HttpRequest, broker_id: int, body: RetentionChange) -
     send the broker's name as `confirm`. Without that confirmation, the response is 409 and describes what would be
     deleted.
     """
-    reject_unknown_params(request)
     planned = _build_retention_plan(request, broker_id, body.model_dump(exclude_none=True, exclude={"confirm"}))
     try:
         acting.apply_retention_plan(get_api_actor(request), planned, body.confirm)

@@ -20,7 +20,6 @@ from dashboard.actions import alert_rules as acting
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.openapi import build_openapi_media_types
 from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import reject_unknown_params
 from dashboard.api.yaml_files import FILE_BODY, parse_file_body
 from dashboard.queries.alerts.rule_access import RuleAccess
 
@@ -83,7 +82,6 @@ class RuleFileRules(Schema):
 )
 def export_rule_file(request: HttpRequest) -> HttpResponse:
     """Return the alert rules that you can see as a YAML file."""
-    reject_unknown_params(request)
     rules = filter(RuleAccess.from_rights(get_api_rights(request)).may_view, Rule.objects.order_by("name"))
     return HttpResponse(dump_rules(rules), content_type="text/yaml; charset=utf-8")
 
@@ -101,7 +99,6 @@ def validate_rule_file(request: HttpRequest) -> dict[str, Any]:
 
     If the file is invalid, the response lists the errors with their line numbers.
     """
-    reject_unknown_params(request)
     file = parse_file_body(request, read_import_file)
     rules = [rule.model_dump(mode="json", by_alias=True) for rule in file.documents]
     return {"rules": rules, "conversions": file.summarize_conversions()}
@@ -119,7 +116,6 @@ def apply_rule_file(request: HttpRequest, query: Query[RuleFileQuery]) -> dict[s
 
     Existing rules are matched by name. Requires the administrator role on all brokers.
     """
-    reject_unknown_params(request, RuleFileQuery)
     require_role(get_api_rights(request), Role.ADMINISTRATOR)
     file = parse_file_body(
         request, partial(prepare_import, broker=query.broker, prune=query.prune, is_accepted=query.accept_conversion)

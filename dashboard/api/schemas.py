@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import datetime as dt
 import math
-import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Annotated, Any, Generic, Literal, TypeVar
 
@@ -15,7 +14,6 @@ from pydantic import AfterValidator, ConfigDict, Field, WithJsonSchema
 
 from brokers.metrics.registry import get_metric_definition
 from brokers.series.metrics import Kind
-from dashboard.api.problems import ProblemError
 from dashboard.ids import LARGEST_ID
 
 Item = TypeVar("Item")
@@ -102,28 +100,6 @@ def build_json_response(body: Mapping[str, Any]) -> HttpResponse:
     return HttpResponse(msgspec.json.encode(body), content_type="application/json; charset=utf-8")
 
 
-def reject_unknown_params(request: HttpRequest, *allowed: type[Schema] | str) -> None:
-    """Raise ProblemError (422) for an unknown query parameter.
-
-    Otherwise a misspelled filter would silently match everything.
-    """
-    # The body of a DELETE is ignored, so a safeguard that was sent there would not protect anything.
-    misplaced = (
-        re.findall(rb"dry_run|expected_messages|confirmation", request.body) if request.method == "DELETE" else []
-    )
-    if misplaced:
-        raise ProblemError(422, errors={name.decode(): "Send this as a query parameter." for name in misplaced})
-    names = {
-        name for source in allowed for name in ([source] if isinstance(source, str) else _list_parameter_names(source))
-    }
-    strange = [name for name in request.GET if name not in names]
-    if strange:
-        possible = (
-            f"Valid parameters: {', '.join(sorted(names))}." if names else "This endpoint has no query parameters."
-        )
-        raise ProblemError(422, errors={name[:80]: f"Unknown parameter. {possible}" for name in sorted(strange)[:10]})
-
-
 def format_timestamp(ms: float | None) -> str | None:
     """Format Unix milliseconds as RFC 3339 in UTC, passing None through."""
     if ms is None:
@@ -183,7 +159,3 @@ def explain_missing_metric_value(kind: Kind, name: str, sentences: Mapping[str, 
         for need in (definition.needs if definition is not None else ())
     )
     return next(filter(None, parts), "")
-
-
-def _list_parameter_names(schema: type[Schema]) -> list[str]:
-    return [field.alias or name for name, field in schema.model_fields.items()]

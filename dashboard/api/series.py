@@ -28,7 +28,6 @@ from dashboard.api.schemas import (
     build_json_response,
     explain_missing_metric_value,
     format_timestamp,
-    reject_unknown_params,
     serialize_number_or_infinity,
 )
 from dashboard.api.series_objects import SeriesObjects, resolve_series_objects
@@ -112,7 +111,6 @@ def get_series(request: HttpRequest, broker_id: int, query: Query[SeriesQuery]) 
     If you can see only some vhosts, a broker's metrics are summed over those vhosts. Metrics that exist only for the
     whole broker are then unknown.
     """
-    reject_unknown_params(request, SeriesQuery)
     person = get_api_rights(request)
     broker = get_broker_or_404(person, broker_id)
     form = negotiate_format(query, request.headers.get("Accept", ""))

@@ -24,7 +24,6 @@ from dashboard.api.schemas import (
     Number,
     Text,
     format_timestamp,
-    reject_unknown_params,
     serialize_number_or_infinity,
 )
 from dashboard.api.series_objects import resolve_series_objects
@@ -101,9 +100,8 @@ class TopAnswer(Schema):
 
 
 @router.get("/measures", operation_id="list_measures", response=list[MeasureItem], summary="List metrics")
-def list_measures(request: HttpRequest, query: Query[MeasuresQuery]) -> list[dict[str, Any]]:
+def list_measures(request: HttpRequest, query: Query[MeasuresQuery]) -> list[dict[str, Any]]:  # noqa: ARG001
     """List all stored and derived metrics with their formula, unit and data source."""
-    reject_unknown_params(request, MeasuresQuery)
     measures: dict[tuple[str, str, str], tuple[MetricDefinition, list[Kind]]] = {}
     for kind in Kind:
         for measure in list_metrics(kind):
@@ -125,7 +123,6 @@ def list_measures(request: HttpRequest, query: Query[MeasuresQuery]) -> list[dic
 )
 def list_top_objects_by_metric(request: HttpRequest, broker_id: int, query: Query[TopQuery]) -> dict[str, Any]:
     """Return the objects with the highest mean, maximum, minimum or last value of a metric over a time range."""
-    reject_unknown_params(request, TopQuery)
     person = get_api_rights(request)
     broker = get_broker_or_404(person, broker_id)
     start_ms, end_ms = _validate_ranking_query(query)

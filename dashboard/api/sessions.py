@@ -15,7 +15,7 @@ from dashboard.accounts.sessions import ActiveSession, list_active_sessions
 from dashboard.actions import sign_in_security
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import Moment, Page, PageQuery, build_page, format_timestamp, reject_unknown_params
+from dashboard.api.schemas import Moment, Page, PageQuery, build_page, format_timestamp
 
 router = Router(tags=["sessions"])
 
@@ -41,7 +41,6 @@ class SessionsQuery(PageQuery):
 @router.get("/sessions", operation_id="list_sessions", response=Page[BrowserSession], summary="List sessions")
 def list_sessions(request: HttpRequest, query: Query[SessionsQuery]) -> dict[str, Any]:
     """List sessions, the most recently active first. Requires the administrator role on all brokers."""
-    reject_unknown_params(request, SessionsQuery)
     require_role(get_api_rights(request), Role.ADMINISTRATOR)
     sessions = [session for session in list_active_sessions() if query.user in {"", session.user.username}]
     return build_page(
@@ -54,7 +53,6 @@ def list_sessions(request: HttpRequest, query: Query[SessionsQuery]) -> dict[str
 )
 def revoke_session(request: HttpRequest, session_id: str) -> Status[None]:
     """Sign a browser out. Requires the administrator role on all brokers."""
-    reject_unknown_params(request)
     require_role(get_api_rights(request), Role.ADMINISTRATOR)
     session = next((one for one in list_active_sessions() if one.id == session_id), None)
     if session is None:

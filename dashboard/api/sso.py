@@ -16,7 +16,7 @@ from dashboard.actions import sso as acting
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.member_schemas import PERMISSIONS, GrantScope, Permission, RoleName
 from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import Page, PageQuery, SentId, Text, build_page, reject_unknown_params
+from dashboard.api.schemas import Page, PageQuery, SentId, Text, build_page
 from dashboard.sso import mappings
 from dashboard.sso.claims import is_storable_claim
 from dashboard.sso.models import MAX_LENGTH, GroupMapping
@@ -66,7 +66,7 @@ def list_group_mappings(request: HttpRequest, query: Query[PageQuery]) -> dict[s
 
     Requires the administrator role on all brokers.
     """
-    _require_admin_and_validate_params(request, PageQuery)
+    require_role(get_api_rights(request), Role.ADMINISTRATOR)
     rows = GroupMapping.objects.all()
     return build_page(request, query, [_serialize_mapping(row) for row in rows[query.page_slice]], rows.count())
 
@@ -79,7 +79,7 @@ def save_group_mapping(request: HttpRequest, body: NewSsoMapping) -> dict[str, A
 
     If the group already has a mapping for the same broker and vhosts, or for the same team, that mapping is replaced.
     """
-    _require_admin_and_validate_params(request)
+    require_role(get_api_rights(request), Role.ADMINISTRATOR)
     mapping = _build_mapping(body)
     acting.save_mapping(get_api_actor(request), mapping)
     return _serialize_mapping(mapping)
@@ -96,7 +96,7 @@ def delete_group_mapping(request: HttpRequest, mapping_id: int) -> Status[None]:
 
     Members of the group immediately lose access to Warren, unless another mapping gives them a role.
     """
-    _require_admin_and_validate_params(request)
+    require_role(get_api_rights(request), Role.ADMINISTRATOR)
     mapping = GroupMapping.objects.filter(pk=mapping_id).first()
     if mapping is None:
         raise Http404("This mapping doesn't exist.")
@@ -109,18 +109,13 @@ def delete_group_mapping(request: HttpRequest, mapping_id: int) -> Status[None]:
 )
 def preview_groups(request: HttpRequest, query: Query[SsoPreviewQuery]) -> dict[str, Any]:
     """Preview the roles and teams that a user in the given single sign-on groups would get."""
-    _require_admin_and_validate_params(request, SsoPreviewQuery)
+    require_role(get_api_rights(request), Role.ADMINISTRATOR)
     entitlement = mappings.resolve_groups(query.group)
     return {
         "can_sign_in": entitlement.can_sign_in,
         "mappings": [_serialize_mapping(row) for row in entitlement.roles + entitlement.teams],
         "unmapped_groups": entitlement.unmapped,
     }
-
-
-def _require_admin_and_validate_params(request: HttpRequest, *parameters: type[Schema]) -> None:
-    require_role(get_api_rights(request), Role.ADMINISTRATOR)
-    reject_unknown_params(request, *parameters)
 
 
 def _build_mapping(body: NewSsoMapping) -> GroupMapping:

@@ -16,7 +16,6 @@ from dashboard.actions.teams import apply_teams
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.openapi import build_openapi_media_types
 from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import reject_unknown_params
 from dashboard.api.yaml_files import FILE_BODY, parse_file_body
 
 router = Router(tags=["teams"])
@@ -50,7 +49,6 @@ class TeamFileChanges(Schema):
 )
 def export_team_file(request: HttpRequest) -> HttpResponse:
     """Return all teams as a YAML file. Requires the administrator role on all brokers."""
-    reject_unknown_params(request)
     require_role(get_api_rights(request), Role.ADMINISTRATOR)
     return HttpResponse(teams_file.dump_teams(), content_type="text/yaml; charset=utf-8")
 
@@ -67,7 +65,6 @@ def apply_team_file(request: HttpRequest, query: Query[TeamFileQuery]) -> dict[s
 
     Existing teams are matched by name. Requires the administrator role on all brokers.
     """
-    reject_unknown_params(request, TeamFileQuery)
     require_role(get_api_rights(request), Role.ADMINISTRATOR)
     documents = parse_file_body(request, teams_file.read_teams)
     if query.prune and not documents:

@@ -36,7 +36,6 @@ from dashboard.api.schemas import (
     Text,
     build_page,
     format_timestamp,
-    reject_unknown_params,
 )
 from dashboard.base_path import API_ROOT
 from dashboard.queries.metrics.facts import list_broker_states
@@ -104,7 +103,6 @@ def list_teams(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
     If your access is limited to some brokers or vhosts, the list has only your own teams and the teams that own a queue
     that you can see.
     """
-    reject_unknown_params(request, PageQuery)
     directory = VisibleTeams(get_api_rights(request))
     return build_page(
         request,
@@ -117,7 +115,6 @@ def list_teams(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
 @router.post("/teams", operation_id="add_team", response={201: SavedTeam}, summary="Add a team")
 def add_team(request: HttpRequest, response: HttpResponse, body: TeamDocument) -> Status[dict[str, Any]]:
     """Add a team. Requires the administrator role on all brokers."""
-    reject_unknown_params(request)
     try:
         team = acting.add_team(get_api_actor(request), body)
     except acting.InvalidTeamError as error:
@@ -129,7 +126,6 @@ def add_team(request: HttpRequest, response: HttpResponse, body: TeamDocument) -
 @router.get("/teams/{id:team_id}", operation_id="get_team", response=TeamItem, summary="Get a team")
 def get_team(request: HttpRequest, team_id: int) -> dict[str, Any]:
     """Return a team."""
-    reject_unknown_params(request)
     directory = VisibleTeams(get_api_rights(request))
     return _serialize_team(directory, directory.get_or_404(team_id))
 
@@ -137,7 +133,6 @@ def get_team(request: HttpRequest, team_id: int) -> dict[str, Any]:
 @router.put("/teams/{id:team_id}", operation_id="replace_team", response=SavedTeam, summary="Update a team")
 def replace_team(request: HttpRequest, team_id: int, body: TeamDocument) -> dict[str, Any]:
     """Replace a team. Requires the administrator role on all brokers."""
-    reject_unknown_params(request)
     try:
         team = acting.update_team(
             get_api_actor(request), VisibleTeams(get_api_rights(request)).get_or_404(team_id), lambda _: body
@@ -150,7 +145,6 @@ def replace_team(request: HttpRequest, team_id: int, body: TeamDocument) -> dict
 @router.delete("/teams/{id:team_id}", operation_id="delete_team", response={204: None}, summary="Delete a team")
 def delete_team(request: HttpRequest, team_id: int) -> Status[None]:
     """Delete a team. Requires the administrator role on all brokers."""
-    reject_unknown_params(request)
     acting.delete_team(get_api_actor(request), VisibleTeams(get_api_rights(request)).get_or_404(team_id))
     return Status(HTTPStatus.NO_CONTENT, None)
 
@@ -163,7 +157,6 @@ def delete_team(request: HttpRequest, team_id: int) -> Status[None]:
 )
 def list_ownership(request: HttpRequest, broker_id: int, query: Query[OwnershipQuery]) -> dict[str, Any]:
     """List the owner, description and runbook of each queue, sorted by vhost and queue name."""
-    reject_unknown_params(request, OwnershipQuery)
     broker = get_broker_or_404(get_api_rights(request), broker_id)
     rows = build_visible_queue_rows(
         get_api_rights(request), list_broker_states(get_api_rights(request), clock.now_ms(), [broker_id])
@@ -193,7 +186,6 @@ def list_ownership(request: HttpRequest, broker_id: int, query: Query[OwnershipQ
 )
 def set_ownership(request: HttpRequest, broker_id: int, body: OwnershipChange) -> OwnershipItem:
     """Replace a queue's owner, description, runbook and work pattern. Requires the operator role on its vhost."""
-    reject_unknown_params(request)
     broker = get_broker_or_404(get_api_rights(request), broker_id)
     if find_queue(get_api_rights(request), broker_id, body.vhost, body.name, clock.now_ms()) is None:
         raise Http404("This queue doesn't exist, or you don't have access to it.")

@@ -13,7 +13,7 @@ from dashboard.api import timestamps
 from dashboard.api.auth import get_api_rights
 from dashboard.api.broker_names import BrokerId
 from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import Moment, format_timestamp, reject_unknown_params
+from dashboard.api.schemas import Moment, format_timestamp
 from dashboard.api.timestamps import FORMATS
 from dashboard.queries.timeline import Category, Event, TimelineTarget, read_timeline
 from dashboard.queries.timeline.event import Position
@@ -69,7 +69,6 @@ class TimelinePage(Schema):
 @router.get("/timeline", operation_id="list_timeline_events", response=TimelinePage, summary="List timeline events")
 def list_timeline_events(request: HttpRequest, query: Query[TimelineQuery]) -> TimelinePage:
     """List the events on the brokers and vhosts that you can see, newest first."""
-    reject_unknown_params(request, TimelineQuery)
     if query.broker_id is not None:
         get_broker_or_404(get_api_rights(request), query.broker_id)
     if (query.kind or query.name) and not (query.kind and query.name and query.vhost and query.broker_id):

@@ -12,7 +12,7 @@ from pydantic import Field
 
 from dashboard.accounts.models import ApiToken, User
 from dashboard.api.auth import get_api_rights
-from dashboard.api.schemas import Moment, Page, PageQuery, build_page, format_timestamp, reject_unknown_params
+from dashboard.api.schemas import Moment, Page, PageQuery, build_page, format_timestamp
 
 router = Router(tags=["tokens"])
 
@@ -42,7 +42,6 @@ def list_tokens(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]
     If you authenticate with a token that is limited to one broker, tokens that are limited to other brokers are
     omitted. To create or revoke a token, use your account page.
     """
-    reject_unknown_params(request, PageQuery)
     user = request.user
     assert isinstance(user, User)  # noqa: S101 - the API lets nobody else through
     only_broker_id = get_api_rights(request).only_broker_id

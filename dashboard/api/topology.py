@@ -21,7 +21,7 @@ from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.actions.failures import explain_broker_error
 from dashboard.api.auth import get_api_rights
 from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import Moment, Text, build_json_response, format_timestamp, reject_unknown_params
+from dashboard.api.schemas import Moment, Text, build_json_response, format_timestamp
 from dashboard.queries.topology.page import parse_headers_json
 
 router = Router(tags=["topology"])
@@ -153,7 +153,6 @@ class SourcesItem(Schema):
 )
 def get_topology(request: HttpRequest, broker_id: int, query: Query[TopologyQuery]) -> HttpResponse:
     """Return exchanges and queues with the bindings, dead-letter routes and alternate exchanges that connect them."""
-    reject_unknown_params(request, TopologyQuery)
     topology = _load_topology(request, broker_id, query.vhost)
     overrides = load_vhost_overrides(get_broker_or_404(get_api_rights(request), broker_id), query.vhost)
     graph = build_graph(topology, query.around, folded=False, overrides=overrides)
@@ -184,7 +183,6 @@ def route_message(request: HttpRequest, broker_id: int, query: Query[RouteQuery]
     The response lists the matching bindings, the queues that would receive the message, and where those queues would
     dead-letter it.
     """
-    reject_unknown_params(request, RouteQuery)
     topology = _load_topology(request, broker_id, query.vhost)
     exchange = to_amqp_exchange_name(query.exchange)
     if exchange not in topology.router:
@@ -219,7 +217,6 @@ def serialize_route(topology: Topology, journey: MessageTrace) -> RouteItem:
 )
 def get_sources(request: HttpRequest, broker_id: int, query: Query[SourcesQuery]) -> SourcesItem:
     """Return the bindings, exchanges and dead-letter routes that deliver messages to a queue."""
-    reject_unknown_params(request, SourcesQuery)
     topology = _load_topology(request, broker_id, query.vhost)
     if query.queue not in topology.queues:
         raise Http404(f"There is no queue {query.queue} in {query.vhost}.")

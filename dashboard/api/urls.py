@@ -55,6 +55,7 @@ from dashboard.api.annotations import router as annotations_router
 from dashboard.api.auth import Person
 from dashboard.api.broker_names import allow_broker_name_in_url
 from dashboard.api.problems import ProblemError, build_error_response, install_error_handlers
+from dashboard.api.unknown_params import reject_unknown_params
 from dashboard.base_path import API_ROOT
 from dashboard.dashboards.api import router as dashboards_router
 
@@ -117,6 +118,7 @@ def build_api() -> NinjaAPI:
         openapi.build_openapi_router(ninja),
     )
     for router in routers:
+        reject_unknown_params(router)
         ninja.add_router("", router)
     return ninja
 

@@ -18,7 +18,7 @@ from dashboard.accounts.rights import Role
 from dashboard.actions import usage as acting
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.quantities import Days
-from dashboard.api.schemas import Moment, StrictSchema, Text, format_timestamp, reject_unknown_params
+from dashboard.api.schemas import Moment, StrictSchema, Text, format_timestamp
 from dashboard.queries.access.usage import load_usage_status
 
 router = Router(tags=["access"])
@@ -105,7 +105,6 @@ def get_usage_status(request: HttpRequest, broker_id: int) -> UsageStatusItem:
 
     Requires the operator role on the broker.
     """
-    reject_unknown_params(request)
     return _serialize_usage_status(get_broker_and_require_role(get_api_rights(request), broker_id, Role.OPERATOR))
 
 
@@ -121,7 +120,6 @@ def set_usage_listener(request: HttpRequest, broker_id: int, body: ListenerSetti
     Requires the administrator role on the broker. The response is 409 if the event exchange plugin is not enabled, or
     if Warren lacks a RabbitMQ permission that the listener needs.
     """
-    reject_unknown_params(request)
     broker = get_broker_or_404(get_api_rights(request), broker_id)
     if body.listening:
         acting.enable_event_listener(get_api_actor(request), broker, body.vhost)
@@ -141,7 +139,6 @@ def get_user_usage(request: HttpRequest, broker_id: int, query: Query[UserUsageQ
 
     Requires the operator role on the vhost.
     """
-    reject_unknown_params(request, UserUsageQuery)
     broker = get_broker_or_404(get_api_rights(request), broker_id)
     require_role(get_api_rights(request), Role.OPERATOR, broker, query.vhost)
     usage = read_user_activity(broker, query.user, query.vhost, clock.now_ms() - query.days * DAY_MS)

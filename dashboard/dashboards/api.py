@@ -12,7 +12,6 @@ from brokers.alerts.rule_import import summarize_difference
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.openapi import build_openapi_media_types
 from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import reject_unknown_params
 from dashboard.api.yaml_files import FILE_BODY, parse_file_body
 from dashboard.dashboards.actions import apply_dashboards
 from dashboard.dashboards.files import dump_all_dashboards, read_dashboards
@@ -55,7 +54,6 @@ class DashboardFileChanges(Schema):
 )
 def export_dashboard_file(request: HttpRequest, query: Query[DashboardExportQuery]) -> HttpResponse:
     """Return the shared dashboards as a YAML file, with only the series that you can see."""
-    reject_unknown_params(request, DashboardExportQuery)
     text = dump_all_dashboards(Viewer(get_api_rights(request)), shared=not query.private)
     return HttpResponse(text, content_type="text/yaml; charset=utf-8")
 
@@ -72,7 +70,6 @@ def apply_dashboard_file(request: HttpRequest, query: Query[DashboardFileQuery])
 
     Existing dashboards are matched by name. Requires the operator role, and permission to edit each changed dashboard.
     """
-    reject_unknown_params(request, DashboardFileQuery)
     actor = get_api_actor(request)
     # A token with the viewer role is read-only, even for its user's private dashboards.
     if not Viewer(actor.rights).may_share:

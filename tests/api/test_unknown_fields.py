@@ -1,11 +1,15 @@
-"""No request body silently ignores a field: a misspelled `dry_run` would otherwise run the action."""
+"""No request silently ignores a field or parameter: a misspelled `dry_run` would otherwise run the action."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Any
 
+import pytest
+from django.test import RequestFactory
+
 from dashboard.api.openapi import build_openapi_document
+from dashboard.api.problems import ProblemError
 from dashboard.api.urls import api
 
 
@@ -35,3 +39,22 @@ def test_every_request_body_rejects_unknown_fields() -> None:
     assert len(bodies) > 30
     schemas = described["components"]["schemas"]
     assert [found for name, body in bodies.items() for found in lenient_objects(schemas, body, name)] == []
+
+
+def test_every_endpoint_rejects_undocumented_query_parameters(rf: RequestFactory) -> None:
+    documented = {
+        operation["operationId"]: sorted(item["name"] for item in operation["parameters"] if item["in"] == "query")
+        for operations in build_openapi_document(api)["paths"].values()
+        for operation in operations.values()
+    }
+    views = {
+        operation.operation_id: operation.view_func
+        for router in api._get_bound_routers()
+        for path in router.path_operations.values()
+        for operation in path.operations
+    }
+    for operation_id, names in documented.items():
+        with pytest.raises(ProblemError) as raised:
+            views[operation_id](rf.get("/", dict.fromkeys([*names, "misspelled"], "1")))
+        hint = f"Valid parameters: {', '.join(names)}." if names else "This endpoint has no query parameters."
+        assert raised.value.errors == {"misspelled": f"Unknown parameter. {hint}"}, operation_id
