@@ -14,6 +14,7 @@ from functools import lru_cache
 from django.utils import timezone
 
 from brokers import clock
+from brokers.units.plurals import pluralize
 
 UNKNOWN = "—"
 
@@ -38,7 +39,7 @@ def format_count(value: float) -> str:
 
 def format_queue_count(number: int) -> str:
     """Return `1 queue` or `10,000 queues`."""
-    return f"{format_count(number)} queue{'' if number == 1 else 's'}"
+    return f"{format_count(number)} {pluralize('queue', number)}"
 
 
 def format_exact_count(value: float) -> str:

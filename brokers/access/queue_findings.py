@@ -13,6 +13,7 @@ from brokers.rabbitmq.permissions.expression import Engine, match_expression
 from brokers.rabbitmq.permissions.findings import AccessFinding, FindingSeverity, format_name_list
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, AccessIndex, PermissionRow
 from brokers.rabbitmq.permissions.reach import NameSet, Reach, matches_arbitrary_names, matches_every_name
+from brokers.units.plurals import format_count_with_noun
 from brokers.usage.names import list_name_prefixes
 
 OTHER_QUEUES: Final = "other_queues"
@@ -174,7 +175,7 @@ def _describe_actions(deletable: Set[str], readable: Set[str]) -> str:
     counts = {"delete": len(deletable), "read or purge": len(readable)}
     if deletable == readable:
         counts = {"read, purge or delete": len(deletable)}
-    return " and ".join(f"{verb} {count:,} queue{'s' * (count > 1)}" for verb, count in counts.items() if count)
+    return " and ".join(f"{verb} {format_count_with_noun(count, 'queue')}" for verb, count in counts.items() if count)
 
 
 @lru_cache(maxsize=50_000)

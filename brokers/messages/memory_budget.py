@@ -22,6 +22,7 @@ from brokers.rabbitmq.management import Management
 from brokers.rabbitmq.structs import Node
 from brokers.registry.connections import get_http_clients
 from brokers.registry.models import Broker
+from brokers.units.plurals import format_count_with_noun
 
 logger = logging.getLogger(__name__)
 
@@ -64,7 +65,7 @@ class MemoryLimit(Enum):
 
     def describe(self, subject: str, count: int, total: int | None) -> str:
         """Return how far a read got, why it stopped, and how to go further."""
-        read = f"{count:,} of {total:,} messages" if total else f"{count:,} message{'' if count == 1 else 's'}"
+        read = f"{count:,} of {total:,} messages" if total else format_count_with_noun(count, "message")
         return f"{subject} stopped after reading {read}, because {self.value}. {ARCHIVE_ADVICE}"
 
 

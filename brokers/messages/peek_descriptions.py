@@ -16,6 +16,7 @@ from brokers.messages.peek_planning import (
     QueueProperties,
     Refusal,
 )
+from brokers.units.plurals import format_count_with_noun
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,7 +150,7 @@ def _describe_requeue(plan: PeekPlan, facts: QueueProperties, queue: str) -> tup
     if plan.changes.delivery_count and plan.returns_left is not None:
         remaining = _describe_remaining_redeliveries(plan.returns_left, plan.returns_known)
         title = f"Peeking sets the “redelivered” flag and counts toward the delivery limit. {remaining}"
-        label = f"{plan.returns_left:,} peek{'' if plan.returns_left == 1 else 's'} left"
+        label = f"{format_count_with_noun(plan.returns_left, 'peek')} left"
     elif plan.changes.delivery_count:
         title = "Peeking sets the “redelivered” flag and raises the delivery count by one."
     if Note.DELAYED in plan.notes:

@@ -22,6 +22,7 @@ from brokers.rabbitmq.permission_levels import (
     get_required_level,
     get_requirements_met_by_tags,
 )
+from brokers.units.plurals import pluralize
 
 _NAMED_VHOSTS = 3
 _NO_STATUS = "The status of shovels and links requires the monitoring tag."
@@ -142,4 +143,4 @@ def _compute_permissions_to_grant(user: str, level: PermissionLevel, granted: Gr
 def _format_vhost_list(vhosts: Sequence[str]) -> str:
     names = ", ".join(quote_name(vhost, 60) for vhost in vhosts[:_NAMED_VHOSTS])
     more = f" and {len(vhosts) - _NAMED_VHOSTS} more" if len(vhosts) > _NAMED_VHOSTS else ""
-    return f"vhost{'s' if len(vhosts) > 1 else ''} {names}{more}"
+    return f"{pluralize('vhost', len(vhosts))} {names}{more}"

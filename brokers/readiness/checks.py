@@ -16,6 +16,7 @@ from brokers.readiness import changes
 from brokers.readiness.changes import Change, UpgradeEffect
 from brokers.readiness.inventory import Connection, Inventory
 from brokers.readiness.releases import Release
+from brokers.units.plurals import format_count_with_noun
 
 _MIN_FRAME: Final = 8192
 _MAX_WILDCARDS: Final = 2
@@ -238,7 +239,7 @@ def _check_clients(inventory: Inventory) -> _Matches:
         detail = ", ".join(filter(None, [setting, " ".join(connection.client_product_and_version).strip()]))
         groups[change, connection.vhost, client, detail].add(connection.name)
     for (change, vhost, client, detail), names in groups.items():
-        count = "1 connection" if len(names) == 1 else f"{len(names):,} connections"
+        count = format_count_with_noun(len(names), "connection")
         yield change, AffectedObject(AffectedKind.CLIENT, vhost, client, f"{detail}, {count}")
 
 

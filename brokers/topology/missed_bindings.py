@@ -18,6 +18,7 @@ from brokers.rabbitmq.header_bindings import (
 from brokers.rabbitmq.routing import Destination, Hop
 from brokers.rabbitmq.routing_keys import MANY, ONE, split_key_into_words
 from brokers.topology.reading import Topology
+from brokers.units.plurals import pluralize
 
 _SHOWN = 3
 # Only this many of the closest bindings are also ranked by string similarity.
@@ -112,7 +113,7 @@ def _format_header_value(value: object) -> str:
 
 
 def _format_word_count(words: int) -> str:
-    return "1 word" if words == 1 else f"{words} words"
+    return f"{words} {pluralize('word', words)}"
 
 
 def _format_ordinal(at: int) -> str:

@@ -10,6 +10,7 @@ from typing import Any, Final
 from brokers import clock
 from brokers.clock import DAY_MS
 from brokers.registry.models import Broker
+from brokers.units.plurals import format_count_with_noun
 from brokers.usage.coverage import SourceCoverage, read_coverage
 from brokers.usage.models import Observation
 from brokers.usage.operations import AMQP_091, FAILURES, PERMISSION_OF, UsageOperation, UsageSource
@@ -212,7 +213,7 @@ def _find_monitoring_limitations_for_user(rows: list[Any], clients: tuple[UsageC
         for permission in ("configure", "write", "read"):
             yield BlindSpot(permission, "protocol", _list_operations_for_permission(permission), text)
     if unsampled := sum(row.count for row in rows if row.operation == UsageOperation.UNSAMPLED_CHANNEL):
-        channels = "1 short-lived channel" if unsampled == 1 else f"{unsampled:,} short-lived channels"
+        channels = format_count_with_noun(unsampled, "short-lived channel")
         text = f"{channels} left no metrics, so Warren may have missed a publish or basic.get."
         yield from _iter_write_and_read_blind_spots("short_channels", text)
     if _has_used_unknown_queue_or_exchange(rows, UsageOperation.UNKNOWN_PUBLISH, UsageOperation.PUBLISH):

@@ -21,6 +21,7 @@ from brokers.access.plans.rollback import create_undo_plan as plan_undo
 from brokers.access.records import Key
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
+from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role
@@ -30,7 +31,7 @@ from dashboard.confirmations.allowance import Allowance
 from dashboard.confirmations.contract import Consent, require_confirmation
 from dashboard.confirmations.preview import Preview
 from dashboard.queries.access import permission_cache
-from dashboard.queries.access_edits.descriptions import describe_change, format_count_with_noun
+from dashboard.queries.access_edits.descriptions import describe_change
 
 # Plans that need more API calls than this continue in a background job.
 AT_ONCE: Final = 25

@@ -15,6 +15,7 @@ from brokers.jobs.running_job import JobFailedError, RunningJob
 from brokers.rabbitmq.operations.operation import Operation, Step
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
+from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction
 from dashboard.accounts.undo_log import has_undo
 from dashboard.actions import failures, step_report
@@ -24,7 +25,7 @@ from dashboard.actions.steps import StepRunner
 from dashboard.confirmations.allowance import Allowance
 from dashboard.confirmations.contract import Consent, require_confirmation
 from dashboard.confirmations.preview import DestructiveAction, Preview
-from dashboard.queries.operations.effects import describe_whether_undo_is_possible, format_count_with_noun
+from dashboard.queries.operations.effects import describe_whether_undo_is_possible
 from dashboard.queries.operations.losses import count_messages_lost_by_steps
 from dashboard.queries.operations.queue_counter import QueueCounter
 from dashboard.queries.operations.side_effects import SideEffects, find_side_effects

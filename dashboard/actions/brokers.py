@@ -16,6 +16,7 @@ from brokers.registry.settings import COLUMNS, BrokerInput, load_broker_settings
 from brokers.series.read import find_history_start_ms
 from brokers.teams import storage as team_storage
 from brokers.topology.models import DefinitionsCopy
+from brokers.units.plurals import format_count_with_noun
 from dashboard import formats
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.guards import PermissionTarget, require_role
@@ -142,9 +143,9 @@ def preview_removal(actor: Actor, broker: Broker) -> Preview:
         deleted.append(f"{history} of metric and event history")
     notes = [f"This deletes {' and '.join(deleted)}."]
     if backups := DefinitionsCopy.objects.filter(broker=broker).count():
-        notes.append(f"{backups:,} nightly definitions backup{'s' * (backups != 1)} will also be deleted.")
+        notes.append(f"{format_count_with_noun(backups, 'nightly definitions backup')} will also be deleted.")
     if grants := broker.grants.count():
-        notes[0] += f" It also removes {grants:,} role assignment{'' if grants == 1 else 's'}."
+        notes[0] += f" It also removes {format_count_with_noun(grants, 'role assignment')}."
     losses = count_archived_messages_per_queue(broker)
     if losses:
         notes.insert(0, "To keep the archived messages, replay them or return them to their queues first.")

@@ -12,7 +12,6 @@ from typing import Any
 
 from django.db import IntegrityError, transaction
 from django.db.models import ProtectedError
-from django.template.defaultfilters import pluralize
 
 from brokers.content.decoding.values import SchemaError
 from brokers.content.masking.detectors import DETECTORS, RECOMMENDED
@@ -20,6 +19,7 @@ from brokers.content.masking.rules import RuleError, validate_masking_rule
 from brokers.content.models import BodyFormat, BodySchema, DecodingRule, FailureMapping, MaskingRule
 from brokers.content.uploads import read_uploaded_schema
 from brokers.libraries.mapping import FIELD_PATH, FieldPaths
+from brokers.units.plurals import format_count_with_noun, pluralize
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.rights import Role
 
@@ -59,7 +59,7 @@ def add_recommended_rules(actor: Actor) -> int:
     ) as done:
         rules = [MaskingRule(kind=kind, pattern=pattern) for kind, pattern in missing]
         MaskingRule.objects.bulk_create(rules, ignore_conflicts=True)
-        done.sentence = f"Added {len(rules)} rule{pluralize(len(rules))}."
+        done.sentence = f"Added {len(rules)} {pluralize('rule', len(rules))}."
     return len(rules)
 
 
@@ -86,7 +86,9 @@ def save_schema(actor: Actor, name: str, files: Mapping[str, bytes]) -> BodySche
             schema, created = BodySchema.objects.update_or_create(name=name, defaults=fields)
             _check_schema_has_types_used_by_rules(schema, schema.rules.all())
         count = len(upload.types)
-        done.sentence = f"{'Added' if created else 'Replaced'} the schema, which has {count:,} type{pluralize(count)}."
+        done.sentence = (
+            f"{'Added' if created else 'Replaced'} the schema, which has {format_count_with_noun(count, 'type')}."
+        )
     return schema
 
 

@@ -20,6 +20,7 @@ from brokers.rabbitmq.definitions.import_plan import describe_what_undo_restores
 from brokers.rabbitmq.definitions.sections import PARAMETERS, SECTIONS
 from brokers.registry.models import Broker
 from brokers.topology import definition_uploads
+from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, ActionSource, Actor, AuditedAction, act, get_startup_actor
 from dashboard.accounts.guards import PermissionTarget, require_role
 from dashboard.accounts.rights import Role
@@ -76,7 +77,7 @@ def _build_preview(counter: QueueCounter, vhost: str, differences: Sequence[Diff
         request=[vhost, hashlib.sha256("".join(difference.key for difference in differences).encode()).hexdigest()],
         title=f"Import {format_change_count(len(differences))}",
         losses=losses,
-        notes=(f"{deletions:,} object{'s' * (deletions != 1)} will be deleted.", *effects.describe_deletions())
+        notes=(f"{format_count_with_noun(deletions, 'object')} will be deleted.", *effects.describe_deletions())
         if deletions
         else (),
         undo=describe_what_undo_restores(differences) + effects.describe_unrestorable_objects(),

@@ -13,6 +13,7 @@ from brokers.rabbitmq.definitions.sections import USERS, VHOSTS
 from brokers.rabbitmq.errors import BrokerError, NotFoundError, RejectedError, truncate_as_single_line
 from brokers.rabbitmq.operations.operation import InvalidValuesError
 from brokers.rabbitmq.secrets import hide_secrets
+from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction
 from dashboard.actions.definitions import fetch_definitions_for_comparison
 from dashboard.actions.monitoring_access import grant_monitoring_access
@@ -179,4 +180,4 @@ def format_object_name(difference: Difference, vhost: str) -> str:
 
 def format_change_count(count: int) -> str:
     """Format a number of changes, such as "1 change" or "1,200 changes"."""
-    return f"{count:,} change{'s' * (count != 1)}"
+    return format_count_with_noun(count, "change")

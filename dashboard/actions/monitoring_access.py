@@ -12,6 +12,7 @@ from brokers.rabbitmq.http import Client
 from brokers.rabbitmq.management import build_api_url
 from brokers.registry.connections import get_management_user_client
 from brokers.registry.models import Broker
+from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.rights import Role
 
@@ -46,8 +47,8 @@ def grant_monitoring_access(actor: Actor, broker: Broker, new_vhosts: Iterable[s
             client = get_management_user_client(broker)
             added = sum(_add_blank_permissions_if_missing(client, vhost, user) for vhost in vhosts)
             done.sentence = (
-                f"Added the monitoring user {user} to {added:,} vhost{'s' * (added != 1)} so that Warren can list the "
-                "queues. The user got no configure, write or read permission."
+                f"Added the monitoring user {user} to {format_count_with_noun(added, 'vhost')} so that Warren can "
+                "list the queues. The user got no configure, write or read permission."
                 if added
                 else f"The monitoring user {user} already had access, so no permissions were changed."
             )

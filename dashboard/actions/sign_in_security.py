@@ -5,6 +5,7 @@ from __future__ import annotations
 from allauth.mfa.models import Authenticator
 from django.db import transaction
 
+from brokers.units.plurals import pluralize
 from dashboard.accounts import sessions
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.models import Role, User
@@ -25,7 +26,7 @@ def revoke_all_sessions(actor: Actor, user: User, *, except_key: str | None = No
     with act(actor, "user.session.revoke_all", needs=_get_required_role(actor, user), subject=user.username) as done:
         count = sum(session.key != except_key for session in sessions.list_active_sessions(user))
         sessions.end_sessions(user, except_key=except_key)
-        done.sentence = f"Revoked {count:,} {'session' if count == 1 else 'sessions'}."
+        done.sentence = f"Revoked {count:,} {pluralize('session', count)}."
     return done.sentence
 
 

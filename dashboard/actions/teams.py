@@ -14,6 +14,7 @@ from brokers.teams import storage, teams_file
 from brokers.teams.document import TeamDocument, dump_team_document, team_to_document
 from brokers.teams.models import QueueProfile, Team
 from brokers.teams.work_overrides import apply_work_overrides
+from brokers.units.plurals import pluralize
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.rights import Role
 
@@ -76,7 +77,7 @@ def apply_teams(actor: Actor, documents: Sequence[TeamDocument], *, prune: bool)
     Raises ActionRefusedError or RefusedError.
     """
     intent = {**rule_import.summarize_difference(teams_file.preview_team_import(documents)), "prune": prune}
-    subject = f"{len(documents)} team{'' if len(documents) == 1 else 's'}"
+    subject = f"{len(documents)} {pluralize('team', len(documents))}"
     with act(actor, "team.apply", needs=Role.ADMINISTRATOR, subject=subject, intent=intent) as done:
         if errors := teams_file.validate_team_import(documents, prune=prune):
             raise ActionRefusedError("\n".join(errors))

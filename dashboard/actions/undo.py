@@ -28,6 +28,7 @@ from brokers.rabbitmq.operations.operation import (
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
+from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts import audit_queries
 from dashboard.accounts.audit import ActionOutcome, ActionRefusedError, Actor, redact_secrets
 from dashboard.accounts.models import AuditEntry
@@ -39,7 +40,7 @@ from dashboard.actions.steps import StepRunner
 from dashboard.confirmations.allowance import Allowance
 from dashboard.confirmations.contract import NO_CONSENT, Consent, require_confirmation
 from dashboard.confirmations.preview import DestructiveAction, Preview, format_message_count
-from dashboard.queries.operations.effects import format_count_with_noun, format_name_list
+from dashboard.queries.operations.effects import format_name_list
 from dashboard.queries.operations.losses import count_messages_lost_by_steps
 from dashboard.queries.operations.queue_counter import QueueCounter
 from dashboard.queries.operations.side_effects import find_side_effects

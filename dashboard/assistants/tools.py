@@ -27,6 +27,7 @@ from brokers.messages.peek_planning import PeekMethod, PeekPlan
 from brokers.messages.scan import PeekFilter
 from brokers.metrics.registry import get_metric_definition
 from brokers.series.metrics import Kind
+from brokers.units.plurals import pluralize
 from dashboard.accounts import audit_queries
 from dashboard.accounts.audit import ActionOutcome, ActionRefusedError
 from dashboard.accounts.guards import RefusedError
@@ -147,7 +148,7 @@ def queue(broker: str, vhost: str, name: str) -> str:
     details = queue_asked.redact_queue_details_for_user(queue_asked.fetch_queue_details(target), target)
     consumers = details.consumers
     if consumers is not None:
-        lines.append(f"It has {len(consumers)} consumer{'' if len(consumers) == 1 else 's'}.")
+        lines.append(f"It has {len(consumers)} {pluralize('consumer', len(consumers))}.")
     lines += [
         f"- At fault: {consumer.name} {consumer.stuck_consumer_description}"
         for consumer in list_stuck_consumers(consumers)
@@ -179,9 +180,7 @@ def dead_letters(broker: str) -> str:
     lines = [f"Dead-letter queues with messages: {body['total']}."]
     for dlq in body["items"]:
         total = dlq["figures"]["total"]
-        messages = (
-            "an unknown number of messages" if total is None else f"{total:,.0f} message{'' if total == 1 else 's'}"
-        )
+        messages = "an unknown number of messages" if total is None else f"{total:,.0f} {pluralize('message', total)}"
         lines.append(f"- {dlq['name']} in {dlq['vhost']}: {messages} from {', '.join(dlq['sources']) or 'unknown'}")
     lines += [f"- Lost: {dlq['name']} in {dlq['vhost']}. {dlq['fault']['sentence']}" for dlq in body["lost"][:_MOST]]
     return mark_as_untrusted([*lines, asker.build_url(reverse("pages:broker_dead_letters", args=[row.pk]))])
@@ -250,7 +249,7 @@ def who_may(operation: str, name: str, user: str = "") -> str:
     answer = check_access_on_all_brokers(asker.rights, question)
     if answer.problem:
         raise ToolCallError(answer.problem)
-    lines = [f"Found in {answer.objects} vhost{'' if answer.objects == 1 else 's'}."]
+    lines = [f"Found in {answer.objects} {pluralize('vhost', answer.objects)}."]
     for line in answer.lines[:_MOST]:
         why = unescape(strip_tags(line.why or ""))
         who = f"{line.kind_label} {line.user.name}".lstrip()

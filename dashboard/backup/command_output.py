@@ -10,6 +10,7 @@ from types import FrameType
 from django.core.management.base import CommandError
 from django.db import DatabaseError
 
+from brokers.units.plurals import format_count_with_noun
 from dashboard.backup.archived_messages import KeptMessages
 from dashboard.backup.contents import BackupError
 from dashboard.backup.replacement import Replacement
@@ -75,7 +76,7 @@ def describe_replacement(done: Replacement, *, list_returned: bool = True) -> st
 
 def _describe_kept_messages(kept: KeptMessages) -> str:
     """Describe the archived messages that were kept when `--replace` replaced the database."""
-    text = f"Kept {kept.count:,} archived message{'s' * (kept.count != 1)} that only the replaced database had."
+    text = f"Kept {format_count_with_noun(kept.count, 'archived message')} that only the replaced database had."
     if kept.brokers:
         text += f" Their brokers were also kept, paused and without history or grants: {', '.join(kept.brokers)}."
     return text

@@ -14,6 +14,7 @@ from django.db.migrations.loader import MigrationLoader
 from django.db.utils import ConnectionHandler
 
 from brokers import clock
+from brokers.units.plurals import pluralize
 from dashboard.backup.contents import BackupError, build_read_only_uri
 from dashboard.postgresql import is_behind_connection_pooler
 
@@ -124,7 +125,9 @@ def require_exclusive_access(connection: BaseDatabaseWrapper) -> None:
         clock.sleep(0.05)
     count, hosts = others
     if count:
-        message = _describe_database_in_use(connection, f"{count} other connection{'s' * (count > 1)} (from {hosts})")
+        message = _describe_database_in_use(
+            connection, f"{count} other {pluralize('connection', count)} (from {hosts})"
+        )
         raise BackupError(f"{message} {_POOLER_HINT}" if is_behind_connection_pooler(connection) else message)
 
 

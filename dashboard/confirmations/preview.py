@@ -10,6 +10,7 @@ from enum import StrEnum
 from typing import Any, Final
 
 from brokers.registry.models import Broker
+from brokers.units.plurals import format_count_with_noun
 
 _LISTED: Final = 12
 
@@ -141,7 +142,7 @@ class Preview:
 
 def format_message_count(count: int | None) -> str:
     """Return "1 message", "1,200 messages" or "an unknown number of messages"."""
-    return "an unknown number of messages" if count is None else f"{count:,} message{'' if count == 1 else 's'}"
+    return "an unknown number of messages" if count is None else format_count_with_noun(count, "message")
 
 
 def _sort_by_message_count(losses: Iterable[Loss]) -> list[Loss]:

@@ -14,6 +14,7 @@ from django.db import IntegrityError, transaction
 from django.http import Http404
 
 from brokers.alerts.rules_file import FileDifference
+from brokers.units.plurals import pluralize
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.charts.chart_url import MOST_SERIES, MOST_TOPS, ChartUrl
 from dashboard.dashboards.document import DashboardDocument
@@ -105,7 +106,7 @@ def apply_dashboards(
     """Apply a file to the shared dashboards, or to the actor's private ones, in one transaction."""
     if dry_run:
         return plan_import(Viewer(actor.rights), documents, shared=shared, prune=prune).difference
-    subject = f"{len(documents)} dashboard{'' if len(documents) == 1 else 's'}"
+    subject = f"{len(documents)} {pluralize('dashboard', len(documents))}"
     with _audit(actor, "dashboard.apply", subject) as (viewer, done):
         plan = plan_import(viewer, documents, shared=shared, prune=prune, lock=True)
         for dashboard, panels in plan.to_save:

@@ -9,12 +9,12 @@ from django.contrib import messages
 from django.core.exceptions import BadRequest
 from django.http import Http404, HttpRequest, HttpResponse, QueryDict
 from django.shortcuts import redirect, render
-from django.template.defaultfilters import pluralize
 from django.urls import reverse
 from django.utils import timezone
 from django.utils.text import slugify
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
+from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
 from dashboard.accounts.rights import get_request_rights
 from dashboard.cells import hash_static_content
@@ -212,7 +212,7 @@ def apply_file(request: HttpRequest) -> HttpResponse:
             fingerprint = hash_static_content(shared, repr((difference.added, difference.changed)))
             if request.POST.get("reviewed") == fingerprint:
                 count = actions.apply_dashboards(actor, documents, shared=shared).change_count
-                messages.success(request, f"Applied {count:,} dashboard{pluralize(count)}.")
+                messages.success(request, f"Applied {format_count_with_noun(count, 'dashboard')}.")
                 return redirect("pages:dashboards")
             context |= {
                 "difference": difference,

@@ -18,6 +18,7 @@ from dashboard.notifying.messages import Subjects, describe_alerts, load_alerts
 from dashboard.queries.alerts import words
 from dashboard.queries.alerts.current_values import get_current_value, refresh_alert_values
 from dashboard.queries.alerts.problem_urls import get_alerts_url
+from dashboard.queries.wording import format_quantity
 
 
 def describe_firing_alerts(ids: Sequence[int], now_ms: int) -> Subjects:
@@ -84,4 +85,4 @@ def _format_ready_message_count(count: float) -> str:
 def _format_consumer_count(count: float) -> str:
     if math.isnan(count):
         return ""
-    return "no consumers" if count == 0 else f"{formats.format_count(count)} consumer{'' if count == 1 else 's'}"
+    return "no consumers" if count == 0 else format_quantity(count, "consumer")

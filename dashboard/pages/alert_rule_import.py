@@ -10,7 +10,6 @@ from typing import Any
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
-from django.template.defaultfilters import pluralize
 from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods
@@ -20,6 +19,7 @@ from brokers.alerts.import_file import prepare_import
 from brokers.alerts.rules_file import LARGEST, RulesFileError
 from brokers.registry.models import Broker
 from brokers.units.patterns import escape_glob
+from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role, get_request_rights
@@ -57,7 +57,7 @@ def _preview_or_import(request: HttpRequest, broker: str) -> HttpResponse:
     if request.POST.get("reviewed") == fingerprint:
         count = acting.import_alert_rules(get_request_actor(request), file.documents).change_count
         remainder = f" {len(skipped):,} could not be converted." if skipped else ""
-        messages.success(request, f"Imported {count:,} rule{pluralize(count)}.{remainder}")
+        messages.success(request, f"Imported {format_count_with_noun(count, 'rule')}.{remainder}")
         return redirect("pages:alert_rules")
     context = {
         "rows": build_import_rows(file, diff),

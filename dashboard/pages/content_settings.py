@@ -10,7 +10,6 @@ from django.contrib import messages
 from django.forms.models import model_to_dict
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
-from django.template.defaultfilters import pluralize
 from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods
@@ -19,6 +18,7 @@ from brokers.content.models import BodySchema, DecodingRule, FailureMapping, Mas
 from brokers.libraries.mapping import FieldPaths
 from brokers.messages.content import load_content_reader
 from brokers.rabbitmq.amqp.raw_message import RawMessage
+from brokers.units.plurals import pluralize
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import require_global_admin
 from dashboard.actions import content as acting
@@ -64,7 +64,7 @@ def add_recommended_masking_rules(request: HttpRequest) -> HttpResponse:
     """List the recommended masking rules that haven't been added yet, and add them on POST."""
     if request.method == "POST":
         count = acting.add_recommended_rules(get_request_actor(request))
-        messages.success(request, f"Added {count} masking rule{pluralize(count)}.")
+        messages.success(request, f"Added {count} masking {pluralize('rule', count)}.")
         return redirect("pages:masking")
     missing = acting.list_missing_recommended_rules()
     context = {

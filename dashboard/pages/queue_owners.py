@@ -17,6 +17,7 @@ from brokers import clock
 from brokers.registry.models import Broker
 from brokers.teams.models import QueueProfile, Team
 from brokers.teams.ownership import load_owners
+from brokers.units.plurals import pluralize
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role, get_request_rights
@@ -84,11 +85,11 @@ def _assign_selected_queues_to_teams(request: HttpRequest, directory: VisibleTea
         acting.assign_queues(get_request_actor(request), brokers[broker_id], vhost, queues, team)
     assigned = sum(map(len, groups.values()))
     if assigned:
-        messages.success(request, f"Assigned an owner to {assigned} queue{'' if assigned == 1 else 's'}.")
+        messages.success(request, f"Assigned an owner to {assigned} {pluralize('queue', assigned)}.")
     if not selected:
         messages.info(request, "Select at least one queue.")
     elif skipped := len(selected) - assigned:
-        queues_text = f"{skipped} queue{'' if skipped == 1 else 's'}"
+        queues_text = f"{skipped} {pluralize('queue', skipped)}"
         reason = "" if request.POST.get("team") else "had no suggested owner, "
         messages.warning(
             request,

@@ -44,9 +44,10 @@ from dashboard.queries.replays.checks import (
     count_messages_by_target_queue,
     run_replay_checks,
 )
-from dashboard.queries.replays.dry_run import DryRunSummary, format_message_count, summarize_dry_run
+from dashboard.queries.replays.dry_run import DryRunSummary, summarize_dry_run
 from dashboard.queries.replays.redeliveries import fetch_redelivery_warning
 from dashboard.queries.replays.replay_targets import list_target_queue_names
+from dashboard.queries.wording import format_quantity
 
 _VERBS: Final = {"": "Replay", "inbox": "Archive", "nowhere": "Delete"}
 _SELECTION_FIELDS: Final = (
@@ -203,7 +204,8 @@ def _run_pre_replay_checks(
     if often := sum(count for replays, count in selected.counts_by_times_replayed.items() if replays >= HOLD_AFTER):
         checks.append(
             PreReplayCheck(
-                "warning", f"{format_message_count(often)} already failed again after {HOLD_AFTER} or more replays."
+                "warning",
+                f"{format_quantity(often, 'message')} already failed again after {HOLD_AFTER} or more replays.",
             )
         )
     return checks

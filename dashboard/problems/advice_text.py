@@ -6,6 +6,7 @@ from brokers.topology.advice import Advice, AdviceItem
 from dashboard import formats
 from dashboard.lists.dead_letters.descriptions import describe_routing_problem
 from dashboard.queries.topology.words import join_names
+from dashboard.queries.wording import format_quantity
 
 # Severity, title and reason. Advice can be minutes old, so it has no message counts.
 _WORDS = {
@@ -88,7 +89,7 @@ def describe_advice(advised: AdviceItem) -> tuple[str, str, str]:
         "count": formats.format_count(advised.figure),
         "fault": describe_routing_problem(advised.fault, "") if advised.fault else "",
         "others": join_names(queues[1:] or queues),
-        "queues": f"{formats.format_count(len(queues))} queue{'' if len(queues) == 1 else 's'}: {join_names(queues)}",
+        "queues": f"{format_quantity(len(queues), 'queue')}: {join_names(queues)}",
     }
     severity, title, detail = _WORDS[advised.advice]
     return severity, title.format_map(values), detail.format_map(values)

@@ -6,12 +6,13 @@ import datetime as dt
 import math
 from collections.abc import Sequence
 
+from brokers.units.plurals import pluralize
 from dashboard import formats
 
 
 def format_quantity(number: float, noun: str) -> str:
     """Return a count with its noun, such as `1 message` or `1,200 messages`."""
-    return f"{formats.format_count(number)} {noun}{'' if number == 1 else 's'}"
+    return f"{formats.format_count(number)} {pluralize(noun, number)}"
 
 
 def join_as_english_list(parts: Sequence[str], word: str = "and") -> str:

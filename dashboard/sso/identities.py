@@ -9,10 +9,10 @@ from typing import Any
 from allauth.mfa.models import Authenticator
 from django.conf import settings
 from django.db import IntegrityError, transaction
-from django.template.defaultfilters import pluralize
 
 from brokers import clock
 from brokers.registry.credentials import get_fernet
+from brokers.units.plurals import pluralize
 from dashboard.accounts import members
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.models import User
@@ -95,7 +95,7 @@ def explain_why_session_ended(identity: Identity) -> str:
     if not resolve_groups(identity.groups).can_sign_in:
         return "You were signed out because none of your groups has a role in Warren anymore."
     hours = round(settings.WARREN_SSO.max_age.total_seconds() / 3600)
-    return f"Your session expired because Warren couldn't verify your account for {hours} hour{pluralize(hours)}."
+    return f"Your session expired because Warren couldn't verify your account for {hours} {pluralize('hour', hours)}."
 
 
 def encrypt_refresh_token(refresh_token: str) -> bytes:

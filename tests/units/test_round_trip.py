@@ -20,11 +20,13 @@ from brokers.alerts.document import RuleDocument
 from brokers.alerts.models import Rule
 from brokers.metrics.registry import list_metrics
 from brokers.series.metrics import Kind
+from brokers.units.plurals import format_count_with_noun
 from brokers.units.quantities import parse_quantity
 from brokers.units.times import parse_date, parse_time_ms
 from dashboard import formats
 from dashboard.queries.alerts.thresholds import format_metric_value_compactly, get_threshold_unit
 from dashboard.queries.alerts.words import format_metric_value
+from dashboard.queries.wording import format_quantity
 from tests.live.conftest import bare_page
 from tests.support.cases import all_cases
 
@@ -62,7 +64,6 @@ WHOLE = {
     "dashboard.lists.dead_letters.descriptions:_format_ttl": "ms",
     "dashboard.notifying.alert_lines:_format_consumer_count": "count",
     "dashboard.notifying.alert_lines:_format_ready_message_count": "messages",
-    "dashboard.queries.replays.dry_run:format_message_count": "messages",
     "dashboard.queries.reviews.report_summary:format_observed_time": "ms",
     "dashboard.queries.topology.words:_format_duration": "ms",
 }
@@ -109,6 +110,13 @@ def test_printed_quantities(name: str, unit: str, count: int) -> None:
         assert_parses_back(write(number), unit, number)
         if name in FRACTIONAL and unit in {"messages", "bytes"}:
             assert_parses_back(write(-number), unit, -number)
+
+
+@pytest.mark.parametrize("count", [30, pytest.param(2000, marks=pytest.mark.slow)])
+def test_printed_counts_with_nouns(count: int) -> None:
+    for number in map(round, generate_values(count)):
+        for write in (format_count_with_noun, format_quantity):
+            assert_parses_back(write(number, "message"), "messages", number)
 
 
 def test_printed_shares_of_a_failure_group() -> None:

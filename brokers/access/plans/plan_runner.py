@@ -35,6 +35,7 @@ from brokers.rabbitmq.errors import (
     quote_name,
 )
 from brokers.registry.connections import get_management_user_client
+from brokers.units.plurals import format_count_with_noun
 
 # After this long, another process may resume a plan whose process died.
 LEASE_MS: Final = 70_000
@@ -202,7 +203,11 @@ def finish_plan(plan: Plan, lease: Lease, problem: str = "") -> None:
             plan.broker, records, plan=plan, passwords=[load_planned_change(row).key for row in passwords]
         )
     total, done = plan.steps.count(), plan.steps.filter(outcome=StepOutcome.DONE).count()
-    sentence = f"{done:,} of {total:,} changes applied." if done < total else f"{_format_change_count(total)} applied."
+    sentence = (
+        f"{done:,} of {total:,} changes applied."
+        if done < total
+        else f"{format_count_with_noun(total, 'change')} applied."
+    )
     state = PlanState.APPLIED if done == total else PlanState.STOPPED
     lease.release(state=state, sentence=f"{sentence} {problem}".strip(), ended_ms=clock.now_ms())
     plan.refresh_from_db()
@@ -374,7 +379,3 @@ def _mark_request_sent(row: PlanStep, at_ms: int | None) -> None:
 
 def _split_into_batches(ids: list[int]) -> Iterable[list[int]]:
     return (ids[first : first + 500] for first in range(0, len(ids), 500))
-
-
-def _format_change_count(number: int) -> str:
-    return "1 change" if number == 1 else f"{number:,} changes"

@@ -13,6 +13,7 @@ from brokers.access.plans.steps import PlannedChange
 from brokers.access.records import Key, RecordKind, Records, Value
 from brokers.rabbitmq.permissions.findings import FindingSeverity, format_name_list
 from brokers.rabbitmq.permissions.model import AccessIndex
+from brokers.units.plurals import format_count_with_noun
 
 _ADMINISTRATOR: Final = "administrator"
 # Tags that allow monitoring the whole broker.
@@ -149,8 +150,8 @@ def _warn_about_irreversible_changes(
     for vhost, objects in deleted.items():
         queues = sum(kind == "queue" for kind, _ in objects)
         rest = len(objects) - queues
-        parts = [_format_count(queues, "queue") + " with all messages"] if queues else []
-        parts += [_format_count(rest, "exchange")] if rest else []
+        parts = [format_count_with_noun(queues, "queue") + " with all messages"] if queues else []
+        parts += [format_count_with_noun(rest, "exchange")] if rest else []
         what = " and ".join(parts)
         effect = f"Deleting vhost “{vhost}” also deletes {what}" if parts else f"Vhost “{vhost}” has no queues"
         says = f"{effect}. Undo recreates the vhost, but not its contents."
@@ -212,7 +213,3 @@ def _warn_about_automatic_vhost_permissions(
             "creates vhosts as that user."
         )
         yield PlanWarning("creator", FindingSeverity.NOTICE, says)
-
-
-def _format_count(number: int, noun: str) -> str:
-    return f"{number:,} {noun}{'' if number == 1 else 's'}"

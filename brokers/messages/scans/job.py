@@ -27,6 +27,7 @@ from brokers.messages.scans.removals import exclude_removed_messages_from_scan
 from brokers.messages.scans.signals import queue_scanned
 from brokers.messages.scans.sources import draft_archive_scan, draft_queue_scan
 from brokers.registry.models import Broker
+from brokers.units.plurals import format_count_with_noun
 
 # After a failed analysis, requests don't start another one for this long.
 _RETRY_MS: Final = 60_000
@@ -140,7 +141,7 @@ def run_scan(running: RunningJob) -> None:
             queue_scanned.send(Scan, scan=scan, job=running.job)
         exclude_removed_messages_from_scan(scan)
         archived = f" Archived {scan.archived:,} at the delivery limit." if scan.archived else ""
-        running.sentence = f"Scanned {scan.count:,} message{'' if scan.count == 1 else 's'}.{archived}"
+        running.sentence = f"Scanned {format_count_with_noun(scan.count, 'message')}.{archived}"
     _enforce_storage_limit()
 
 

@@ -9,6 +9,7 @@ from enum import StrEnum
 import numpy as np
 
 from brokers.rabbitmq.clients import ClientConnection, ClientState
+from brokers.units.plurals import format_count_with_noun
 from brokers.usage.names import normalize_client_name
 from dashboard import formats
 from dashboard.accounts.rights import Rights
@@ -197,7 +198,7 @@ class Connections(Listing[ConnectionsQuery, ConnectionRows, ConnectionRowData]):
         """Summarize the number of connections, clients and blocked connections."""
         number, clients = selection.counts["none"], selection.counts["client"]
         matching = f"{formats.format_count(number)} of " if query.has_filters else ""
-        of = f" from {clients:,} client{'' if clients == 1 else 's'}" if number else ""
+        of = f" from {format_count_with_noun(clients, 'client')}" if number else ""
         blocked = selection.counts["blocked"]
         alarm = (
             f"{formats.format_count(blocked)} {'is' if blocked == 1 else 'are'} blocked by an alarm." if blocked else ""

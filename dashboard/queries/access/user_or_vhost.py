@@ -12,6 +12,7 @@ from django.utils.safestring import SafeString
 
 from brokers.rabbitmq.permissions.expression import match_expression
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, PermissionRow, TopicRow, User
+from brokers.units.plurals import format_count_with_noun
 from dashboard.queries.access.index import PermissionIndex, natural_sort_key
 from dashboard.queries.access.levels import (
     PERMISSIONS,
@@ -92,7 +93,7 @@ def _describe_regex_matches(
         count, total = names.count_matches(text, engine), len(names.all)
         if total:
             least = "at least " if text in names.given_up else ""
-            yield f"{least}{count:,} of {total:,} {what}{'' if total == 1 else 's'}"
+            yield f"{least}{count:,} of {format_count_with_noun(total, what)}"
     if how is MatchLevel.SOME and (built_in := list_matching_built_in_exchanges(text, engine)):
         yield ", ".join(built_in) if len(built_in) < _FEW else f"{len(built_in)} amq.* exchanges"
     if permission == "write" and match_expression(text, DEFAULT_EXCHANGE, engine).matches:

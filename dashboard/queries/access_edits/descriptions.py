@@ -7,6 +7,9 @@ from typing import Any
 
 from brokers.access.records import Change, RecordKind, Value
 
+# Re-exported for the `access` management command.
+from brokers.units.plurals import format_count_with_noun as format_count_with_noun  # noqa: PLC0414
+
 _NONE = "none"
 _VERBS = {"created": "Add", "deleted": "Delete", "set": "Set", "cleared": "Clear", "new password": "New password for"}
 
@@ -97,8 +100,3 @@ def _format_field_value(value: Value | None, name: str) -> str | None:
 
 def _quote_or_use_placeholder(text: str | None) -> str:
     return _NONE if text is None else f"“{text}”"
-
-
-def format_count_with_noun(number: int, noun: str) -> str:
-    """Format a count with its noun, such as `1 queue` or `1,200 queues`."""
-    return f"{number:,} {noun}{'' if number == 1 else 's'}"

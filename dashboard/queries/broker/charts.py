@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from django.urls import reverse
 
 from brokers.series.metrics import Kind
+from brokers.units.plurals import pluralize
 from dashboard.cells import ChartPoints
 from dashboard.charts.chart_url import ChartSeries
 from dashboard.charts.figures import ChartDefinition, get_broker_chart_definitions, list_metrics_in_charts
@@ -43,7 +44,7 @@ def build_broker_charts(
 ) -> Charts:
     """Return the charts for the broker page, with their timeline markers."""
     vhosts = len(facts.vhost_slots)
-    part = "" if facts.sees_all_vhosts else f" ({vhosts} vhost{'' if vhosts == 1 else 's'})"
+    part = "" if facts.sees_all_vhosts else f" ({vhosts} {pluralize('vhost', vhosts)})"
     return build_chart_cards(
         build_broker_chart_target(facts),
         _list_chart_specs(facts),

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 from brokers.registry.models import BrokerObject
 from brokers.series.metrics import Kind
+from brokers.units.plurals import pluralize
 from dashboard.accounts.rights import Rights
 from dashboard.charts.chart_axes import ChartLine
 from dashboard.charts.chart_metrics import get_chartable_metrics
@@ -140,7 +141,7 @@ def _append_broker_series_or_error(
         problems.append(f"{word} requires access to all of {broker.name}. You can see only some vhosts.")
         return
     slots = tuple(broker.vhost_slots.tolist())
-    of = f"{broker.name}, sum over {len(slots)} vhost{'' if len(slots) == 1 else 's'}"
+    of = f"{broker.name}, sum over {len(slots)} {pluralize('vhost', len(slots))}"
     readable.append(
         ReadableSeries(source, ChartTarget(broker.id, Kind.VHOST, slots, (source.measure,)), broker.name, of)
     )

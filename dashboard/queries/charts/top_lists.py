@@ -12,6 +12,7 @@ from brokers.metrics.current_values import get_metric_column
 from brokers.metrics.rolling_ranking import get_ranking, split_rolling_range
 from brokers.series.metrics import Kind
 from brokers.series.top import RankingValues, select_values
+from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.rights import Rights
 from dashboard.charts.chart_url import ChartSeries, TopRanking
 from dashboard.charts.window import Window, get_range
@@ -43,7 +44,7 @@ class ListMembers:
     @property
     def count_text(self) -> str:
         """A count such as `3 queues` or `10 of 37 queues`."""
-        matches = f"{self.match_count:,} {self.top.kind.value}{'' if self.match_count == 1 else 's'}"
+        matches = format_count_with_noun(self.match_count, self.top.kind.value)
         if self.is_provisional:
             matches += " by current value (ranking…)"
         return f"{len(self.slots)} of {matches}" if self.is_truncated else matches

@@ -7,6 +7,7 @@ from typing import Final
 
 from brokers.rabbitmq.definitions.comparison import Comparison, Status
 from brokers.rabbitmq.errors import truncate_as_single_line
+from brokers.units.plurals import format_count_with_noun
 
 _MARKS: Final = {Status.CONFLICT: "!", Status.NEW: "+", Status.CHANGED: "~", Status.EXTRA: "-"}
 _MAX_LINE: Final = 2000
@@ -27,7 +28,7 @@ def summarize_comparison(comparison: Comparison) -> str:
     conflicts = counts[Status.CONFLICT]
     return (
         f"{counts[Status.NEW]:,} new, {counts[Status.CHANGED]:,} changed, "
-        f"{conflicts:,} conflict{'s' * (conflicts != 1)}, "
+        f"{format_count_with_noun(conflicts, 'conflict')}, "
         f"{counts[Status.EXTRA]:,} only on the broker, {comparison.unchanged_count:,} identical, "
         f"{len(comparison.left_out):,} left out."
     )

@@ -8,6 +8,7 @@ from typing import Final
 from brokers.rabbitmq.operations.calls import Change, OperationCalls
 from brokers.rabbitmq.operations.operation import Operation, Record
 from brokers.rabbitmq.operations.undo_steps import UndoPlan
+from brokers.units.plurals import format_count_with_noun
 
 _NAMED: Final = 4
 _DROPS_LATER: Final = frozenset({"max-length", "max-length-bytes", "max-age", "message-ttl", "expires"})
@@ -60,11 +61,6 @@ def describe_policy_caveats(change: Change, *, drops_messages: bool) -> Iterator
         )
     if later := sorted(_DROPS_LATER.intersection(change.body.get("definition") or ())):
         yield f"This count covers current messages. Future messages can also be dropped by {', '.join(later)}."
-
-
-def format_count_with_noun(number: int, noun: str) -> str:
-    """Return "1 queue" or "1,200 queues"."""
-    return f"{number:,} {noun}{'' if number == 1 else 's'}"
 
 
 def _format_binding(binding: Record) -> str:

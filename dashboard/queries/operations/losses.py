@@ -13,6 +13,7 @@ from typing import Final
 from brokers.rabbitmq.operations.documents import explain_why_not_restorable
 from brokers.rabbitmq.operations.operation import Record, Step
 from brokers.registry.models import Broker
+from brokers.units.plurals import pluralize
 from dashboard.confirmations.preview import Loss
 from dashboard.queries.operations.policy_losses import build_policy_edit, count_messages_lost_by_policy_edits
 from dashboard.queries.operations.queue_counter import QueueCount, QueueCounter
@@ -116,8 +117,10 @@ def _describe_message_counts(count: QueueCount, queue: Record, *, with_unacked: 
     if count.dead_lettering:
         parts.append(f"{count.dead_lettering:,} awaiting dead lettering")
     if with_unacked:
-        plural = "" if count.consumers == 1 else "s"
-        parts.append("consumers unknown" if count.consumers is None else f"{count.consumers or 'no'} consumer{plural}")
+        consumers = count.consumers
+        parts.append(
+            "consumers unknown" if consumers is None else f"{consumers or 'no'} {pluralize('consumer', consumers)}"
+        )
     return ", ".join(parts) + ("." if count.is_live else ", as of RabbitMQ's last statistics.")
 
 

@@ -13,7 +13,8 @@ from brokers.rabbitmq.operations.calls import OperationCalls, validate_operation
 from brokers.rabbitmq.operations.documents import explain_why_not_restorable
 from brokers.rabbitmq.operations.lookups import get_binding_identity
 from brokers.rabbitmq.operations.operation import Record, Step
-from dashboard.queries.operations.effects import format_count_with_noun, format_name_list
+from brokers.units.plurals import format_count_with_noun
+from dashboard.queries.operations.effects import format_name_list
 
 
 @dataclass(slots=True)

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.policy_change import PolicyCoverage, PolicyTarget, find_objects_matched_by_policies
+from brokers.units.plurals import format_count_with_noun
 from dashboard import formats
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Rights
@@ -83,4 +84,4 @@ def format_target_counts(targets: Iterable[PolicyTarget]) -> str:
     """Return text such as "3 queues and 1 exchange", or an empty string if there are no targets."""
     kinds = [target.kind for target in targets]
     counts = {kind: kinds.count(kind) for kind in ("queue", "exchange")}
-    return " and ".join(f"{count:,} {kind}{'' if count == 1 else 's'}" for kind, count in counts.items() if count)
+    return " and ".join(format_count_with_noun(count, kind) for kind, count in counts.items() if count)

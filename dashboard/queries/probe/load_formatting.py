@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from brokers.probe.load.runs import LoadTestRun
 from brokers.probe.load.settings import MAX_LENGTH, MAX_LENGTH_BYTES, LoadTestSettings
+from brokers.units.plurals import format_count_with_noun
 from dashboard import formats
 from dashboard.queries.probe.page import format_milliseconds
 
@@ -16,9 +17,9 @@ def describe_planned_load_test(load: LoadTestSettings) -> str:
     """Describe what a load test will do."""
     pace = f"at a total of {load.rate * load.producers:,}/s" if load.rate else "as fast as possible"
     return (
-        f"{_format_count_with_noun(load.producers, 'producer')} will publish {formats.format_size(load.size)} "
+        f"{format_count_with_noun(load.producers, 'producer')} will publish {formats.format_size(load.size)} "
         f"messages {pace} for "
-        f"{load.seconds} s, with {_format_count_with_noun(load.consumers, 'consumer')}. "
+        f"{load.seconds} s, with {format_count_with_noun(load.consumers, 'consumer')}. "
         f"The test uses a temporary {load.queue_type} "
         f"queue in vhost {load.vhost}, limited to {MAX_LENGTH:,} messages or {formats.format_size(MAX_LENGTH_BYTES)}."
     )
@@ -27,7 +28,7 @@ def describe_planned_load_test(load: LoadTestSettings) -> str:
 def summarize_load_test_settings(load: LoadTestSettings) -> str:
     """Return the main settings in one line."""
     clients = (
-        f"{_format_count_with_noun(load.producers, 'producer')}, {_format_count_with_noun(load.consumers, 'consumer')}"
+        f"{format_count_with_noun(load.producers, 'producer')}, {format_count_with_noun(load.consumers, 'consumer')}"
     )
     return f"{load.queue_type}, {clients}, {formats.format_size(load.size)}"
 
@@ -78,7 +79,3 @@ def list_load_test_warnings(run: LoadTestRun) -> list[str]:
         cpu = formats.format_percent(total.client_cpu)
         sentences.append(f"A client used {cpu} of a core and may be the bottleneck. Add producers and consumers.")
     return sentences
-
-
-def _format_count_with_noun(count: int, noun: str) -> str:
-    return f"{count} {noun}{'' if count == 1 else 's'}"

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 
 from brokers.collect.state import Condition
 from brokers.health.problem import Severity
+from brokers.units.plurals import pluralize
 from dashboard import formats
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.problems.filters import collapse_incidents
@@ -36,7 +37,7 @@ def format_severity_counts(problems: Iterable[Problem]) -> str:
 def format_silenced_count(problems: Iterable[Problem]) -> str:
     """Return text such as `2 silenced problems`, or an empty string if there are none."""
     count = sum(problem.status is ProblemStatus.SILENCED for problem in problems)
-    return f"{formats.format_count(count)} silenced {'problem' if count == 1 else 'problems'}" if count else ""
+    return f"{formats.format_count(count)} silenced {pluralize('problem', count)}" if count else ""
 
 
 def format_problem_headline(problems: OpenProblems) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from brokers.health.queue_capacity import LengthLimit
+from brokers.units.plurals import pluralize
 from dashboard import formats
 from dashboard.queries.wording import format_quantity
 
@@ -34,4 +35,4 @@ def format_loss_rate(rate: float) -> str:
         number = formats.format_count(rate) if rate >= 9.95 else f"{rate:.1f}".removesuffix(".0")
         return f"{number} message{'' if number == '1' else 's'}/s"
     a_minute = max(1, round(rate * 60))
-    return f"{a_minute} message{'' if a_minute == 1 else 's'}/min"
+    return f"{a_minute} {pluralize('message', a_minute)}/min"

@@ -8,6 +8,7 @@ from brokers.libraries.work_patterns import WorkPattern
 from brokers.registry.details import QueueDetail
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
+from brokers.units.plurals import pluralize
 from dashboard import formats
 from dashboard.queries.wording import format_truncated_list
 
@@ -59,7 +60,7 @@ def describe_missed_pace(snapshot: LatestSnapshot, slot: int) -> str:
     if names:
         shown = format_truncated_list([formats.isolate_bidi_text(name) for name in names[:3]], len(names))
         noun = "Last consumer" if table.get_metric_values("consumers")[row] == 0 else "Consumer"
-        sentences.append(f"{noun}{'s' if len(names) > 1 else ''}: {shown}.")
+        sentences.append(f"{pluralize(noun, len(names))}: {shown}.")
     return " ".join(sentences)
 
 

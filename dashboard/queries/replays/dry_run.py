@@ -13,6 +13,7 @@ import msgspec
 from brokers.messages.content import MASK, ContentReader
 from brokers.messages.replay.dry_run import DryRun
 from brokers.messages.unacked import describe_unacked_messages
+from brokers.units.plurals import pluralize
 from dashboard import formats
 from dashboard.queries.wording import format_quantity
 
@@ -109,7 +110,7 @@ class DryRunSummary(msgspec.Struct, frozen=True):
         named, more = self.left_off[:_HEADERS_NAMED], len(self.left_off) - _HEADERS_NAMED
         if more <= 0:
             return ", ".join(named)
-        return f"{', '.join(named)} and {more} more header{'' if more == 1 else 's'}"
+        return f"{', '.join(named)} and {more} more {pluralize('header', more)}"
 
     @property
     def queues(self) -> tuple[str, ...]:
@@ -163,7 +164,7 @@ class DryRunSummary(msgspec.Struct, frozen=True):
         # The unread part of the queue may contain more matches.
         exact = self.examined >= (most if ticked is None else self.total) or self.go + self.stay >= most
         most = self.go if exact else most
-        amount = format_message_count(most) if exact else f"up to {format_message_count(most)}"
+        amount = format_quantity(most, "message") if exact else f"up to {format_quantity(most, 'message')}"
         if not most:
             return StartButton("", f"There are no messages to {get_action_verb(away)}.")
         if away == "nowhere":
@@ -224,11 +225,6 @@ def summarize_dry_run(dry_run: DryRun, at_ms: int, *, first: int | None = None) 
 def get_action_verb(target: str) -> str:
     """Return "delete", "archive" or "send", depending on what a job does with its messages."""
     return {"nowhere": "delete", "inbox": "archive"}.get(target, "send")
-
-
-def format_message_count(count: int) -> str:
-    """Return `1 message` or `12,000 messages`."""
-    return format_quantity(count, "message")
 
 
 def load_stored_dry_run_summary(progress: Mapping[str, Any]) -> DryRunSummary | None:

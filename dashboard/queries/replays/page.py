@@ -26,7 +26,7 @@ from dashboard.queries.messages.replay_outcome import Outcome, ReplayResult
 from dashboard.queries.messages.selected import get_failure_group_url
 from dashboard.queries.queues.urls import build_dead_letters_url, build_queue_url
 from dashboard.queries.replays.doubts import UnconfirmedMessageGroup, group_unconfirmed_messages
-from dashboard.queries.replays.dry_run import DryRunSummary, format_message_count, get_action_verb
+from dashboard.queries.replays.dry_run import DryRunSummary, get_action_verb
 from dashboard.queries.replays.ledger import NOT_CONFIRMED, LedgerMessage, read_ledger_messages
 from dashboard.queries.replays.progress import (
     ReplayProgress,
@@ -44,6 +44,7 @@ from dashboard.queries.replays.words import (
     describe_replay,
     get_state_badge,
 )
+from dashboard.queries.wording import format_quantity
 
 PAGE_SIZE = 25
 # Workers poll for jobs twice a second while one is queued.
@@ -376,9 +377,9 @@ def _build_progress_steps_for_job(
     sends = spec.target.requires_publishing
     selected = "all messages" if spec.select.selects_all else "matching messages"
     if progress.expected is not None:
-        selected = format_message_count(progress.expected)
+        selected = format_quantity(progress.expected, "message")
     elif spec.first:
-        selected = f"up to {format_message_count(spec.first)}"
+        selected = f"up to {format_quantity(spec.first, 'message')}"
     yield ReplayStep("Select", selected, "is-done", "page.step.1")
     summary = dry_run.describe_result(spec.target.kind) if dry_run else "skipped"
     yield ReplayStep("Dry run", summary, "is-done" if dry_run else "is-todo", "page.step.2")

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from brokers.jobs.models import LIVE, JobState
 from brokers.messages.replay.ledger import MessageOutcome
 from dashboard import formats
-from dashboard.queries.replays.dry_run import format_message_count
+from dashboard.queries.wording import format_quantity
 
 # The current rate is measured over this much of the latest sending time.
 _PACE_MS = 10_000
@@ -106,12 +106,12 @@ class ReplayProgress:
         """Describe how many messages are done and the estimated time remaining."""
         if self.expected is None:
             sentence = (
-                f"{format_message_count(self.processed_count)} so far"
+                f"{format_quantity(self.processed_count, 'message')} so far"
                 if self.state in LIVE
-                else format_message_count(self.processed_count)
+                else format_quantity(self.processed_count, "message")
             )
         else:
-            sentence = f"{formats.format_count(self.processed_count)} of {format_message_count(self.expected)}"
+            sentence = f"{formats.format_count(self.processed_count)} of {format_quantity(self.expected, 'message')}"
         if self.state != JobState.RUNNING or self.pace <= 0:
             return sentence
         pace = f"{formats.format_rate(self.pace)}/s"

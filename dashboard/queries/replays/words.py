@@ -9,9 +9,9 @@ from brokers.messages.groups.titles import find_group_title
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.unacked import describe_unacked_messages
 from dashboard import formats
-from dashboard.queries.replays.dry_run import format_message_count
 from dashboard.queries.replays.progress import ReplayProgress
 from dashboard.queries.replays.visible_replays import Replay
+from dashboard.queries.wording import format_quantity
 
 # The label, icon and color of each job state.
 STATES = {
@@ -102,16 +102,16 @@ def describe_remaining_messages(replay: Replay, progress: ReplayProgress) -> str
     stays = progress.uncertain_delivery_count + progress.undelivered_count + progress.skipped_count
     if replay.job.is_live:
         waiting = progress.remaining_count
-        left = "the remaining messages" if waiting is None else format_message_count(waiting + stays)
+        left = "the remaining messages" if waiting is None else format_quantity(waiting + stays, "message")
         return f"Canceling leaves {left} in {place}."
     left = replay.job.counts.get("left")
     if not isinstance(left, int):
         return ""
     archives = replay.spec.target.kind == "inbox"
     stored = replay.job.progress.get("at_limit", 0) if archives else replay.get_message_count("to_inbox")
-    more = f" Archived {format_message_count(stored)} that requeuing would have destroyed." if stored else ""
+    more = f" Archived {format_quantity(stored, 'message')} that requeuing would have destroyed." if stored else ""
     held = describe_unacked_messages(replay.get_message_count("held_by_consumers"))
-    remained = f"{format_message_count(left)} remained in {place} when the {replay.noun} ended." if left else ""
+    remained = f"{format_quantity(left, 'message')} remained in {place} when the {replay.noun} ended." if left else ""
     return f"{remained}{more} {held}".strip()
 
 

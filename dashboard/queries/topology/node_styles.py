@@ -16,6 +16,7 @@ from brokers.topology.clients import Client
 from brokers.topology.existing_retries import find_existing_retry_setups
 from brokers.topology.graph import Kind, Node
 from brokers.topology.reading import Topology
+from brokers.units.plurals import pluralize
 from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.queries.metrics.facts import VisibleBrokerState
@@ -24,6 +25,7 @@ from dashboard.queries.queues.states import STATE_BADGES, get_state_by_rank, get
 from dashboard.queries.queues.urls import build_exchange_url, build_queue_list_url, build_queue_url
 from dashboard.queries.queues.visible_queues import build_visible_queue_rows
 from dashboard.queries.topology.diagram import NodeStyle
+from dashboard.queries.wording import format_quantity
 
 # A group takes the color of its worst queue state.
 _TONES = {"critical": 2, "warning": 1, "": 0}
@@ -96,7 +98,7 @@ class NodeStyler:
     def _build_client_style(self, node: Node) -> NodeStyle:
         client = self._clients[node.name]
         connections = formats.format_count(client.connections)
-        detail = f"{connections} connection{'' if client.connections == 1 else 's'}"
+        detail = f"{connections} {pluralize('connection', client.connections)}"
         if node.kind is Kind.PUBLISHER and (rate := sum(client.publishes.values())) > 0:
             detail = f"{connections} conn., {formats.format_rate(rate)}/s"
         query = urlencode({"vhost": self._vhost, "client": client.name})
@@ -113,13 +115,13 @@ class NodeStyler:
         elif self._topology.queues[name].type == "stream":
             detail = "stream"
         elif readers > 0:
-            detail += f", {formats.format_count(readers)} consumer{'' if readers == 1 else 's'}"
+            detail += f", {format_quantity(readers, 'consumer')}"
         return NodeStyle(detail, build_queue_url(self._id, self._vhost, name), saying.edge)
 
     def _build_retry_queues_style(self, name: str) -> NodeStyle:
         rooms = self._retries[name].rooms
         waits = sum(self._queues[room][0] if room in self._queues else math.nan for room in rooms)
-        steps = f"{len(rooms)} step{'' if len(rooms) == 1 else 's'}"
+        steps = f"{len(rooms)} {pluralize('step', len(rooms))}"
         return NodeStyle(
             f"{steps}, {formats.format_count(waits)} waiting", _build_url_with_group_expanded(self._address, name)
         )

@@ -1,0 +1,13 @@
+"""Formats regular English plurals."""
+
+from __future__ import annotations
+
+
+def pluralize(noun: str, count: float | None) -> str:
+    """Return `queue` if the count is 1, and otherwise `queues`."""
+    return noun if count == 1 else f"{noun}s"
+
+
+def format_count_with_noun(count: float, noun: str) -> str:
+    """Return `1 queue` or `1,200 queues`. The count is never rounded or abbreviated."""
+    return f"{count:,} {pluralize(noun, count)}"
