@@ -15,6 +15,7 @@ from typing import TypeAlias
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.nul_characters import replace_nul_characters
 from brokers.rabbitmq import exposition_runs
 
 # One metric's raw label strings (the text between the braces) and values, in the same order.
@@ -95,7 +96,7 @@ def parse_labels(raw: bytes, *, escaped: bool = True) -> dict[str, str]:
 
 
 def _decode_label_value(value: bytes) -> str:
-    return value.decode("utf-8", "replace").replace("\0", "\ufffd")
+    return replace_nul_characters(value.decode("utf-8", "replace"))
 
 
 def raise_if_truncated(body: bytes) -> None:

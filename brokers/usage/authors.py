@@ -8,8 +8,8 @@ from typing import Final, NamedTuple
 
 from django.dispatch import Signal
 
+from brokers.nul_characters import replace_nul_characters
 from brokers.usage.models import ChangeEvent
-from brokers.usage.names import replace_nul_characters
 from brokers.usage.store import compute_digest
 
 # Sent with `broker_id` and `since_ms` after the listener has stored authors.

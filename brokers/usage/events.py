@@ -10,9 +10,9 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
+from brokers.nul_characters import replace_nul_characters
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.properties import decode_headers
-from brokers.usage.names import replace_nul_characters
 from brokers.usage.operations import AMQP_091
 
 Event = Mapping[str, Any]

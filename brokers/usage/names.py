@@ -12,6 +12,7 @@ from typing import Final
 
 from brokers.libraries import spring
 from brokers.libraries.access import UUID, escape_name
+from brokers.nul_characters import replace_nul_characters
 
 _UUID: Final = "[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}"
 _PREFIXES: Final = (r"^amq\.gen-", "^stomp-subscription-", *spring.GENERATED_NAME_PREFIXES)
@@ -73,8 +74,3 @@ def vary_generated_name(name: str) -> str:
     """Return another name of the same form."""
     shift = str.maketrans("0123456789abcdefABCDEF", "1234567890bcdefaBCDEFA")
     return _GENERATED.sub(lambda match: match[0].translate(shift), name)
-
-
-def replace_nul_characters(text: str) -> str:
-    """Replace the NUL character, which PostgreSQL rejects."""
-    return text.replace("\x00", "\ufffd")

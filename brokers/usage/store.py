@@ -11,9 +11,10 @@ from typing import Final, NamedTuple
 from django.db import transaction
 from django.db.models import QuerySet
 
+from brokers.nul_characters import replace_nul_characters
 from brokers.usage import coverage
 from brokers.usage.models import Observation, UsageState
-from brokers.usage.names import build_regex_for_generated_name, replace_nul_characters
+from brokers.usage.names import build_regex_for_generated_name
 from brokers.usage.operations import FAILURES, PERMISSION_OF, UsageOperation
 
 MAX_ROWS: Final = 200_000

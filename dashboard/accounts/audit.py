@@ -26,6 +26,7 @@ from django.http import HttpRequest
 from brokers import clock
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.signals import job_ended
+from brokers.nul_characters import VISIBLE_NUL, replace_nul_characters
 from brokers.rabbitmq.secrets import hide_secrets
 from brokers.registry.models import Broker
 from dashboard.accounts.guards import PermissionTarget, RefusedError, describe_missing_permission, describe_missing_role
@@ -308,7 +309,7 @@ def _describe_failure(error: BaseException) -> str:
 def _sanitize_text(text: str, max_length: int) -> str:
     """Redact secrets, replace characters that the database can't store, and truncate to `max_length` characters."""
     text = _BEARER.sub(HIDDEN, _USERINFO.sub(r"\1", hide_secrets(text)))
-    text = text.replace("\x00", "\N{SYMBOL FOR NULL}").encode(errors="replace").decode()
+    text = replace_nul_characters(text, VISIBLE_NUL).encode(errors="replace").decode()
     return text if len(text) <= max_length else text[: max_length - 1] + "…"
 
 

@@ -11,6 +11,7 @@ from django.db import transaction
 from django.http import HttpRequest
 
 from brokers import clock
+from brokers.nul_characters import remove_nul_characters
 from dashboard.accounts.audit import ActionOutcome, ActionSource, redact_secrets
 from dashboard.accounts.models import AuditEntry, User
 from dashboard.accounts.request_info import get_client_ip_address
@@ -54,7 +55,7 @@ def _record_failed_attempt(credentials: dict[str, Any], request: HttpRequest | N
     """Record a failed sign-in, merging it with recent failures for the same user and IP address."""
     if request is None:
         return
-    user = User.objects.filter(username=str(credentials.get("username", "")).replace("\x00", "")).first()
+    user = User.objects.filter(username=remove_nul_characters(str(credentials.get("username", "")))).first()
     who, address = user.username if user else NO_SUCH_USER, get_client_ip_address(request)
     logger.warning("Sign-in refused: %s from %s.", who, address)
     reason = "Incorrect username or password" if user is None or user.is_active else "The member is deactivated"

@@ -15,6 +15,7 @@ from django.db.migrations.loader import MigrationLoader
 from django.db.migrations.recorder import MigrationRecorder
 from django.db.models import BinaryField, Field, Model
 
+from brokers.nul_characters import replace_nul_characters
 from dashboard.backup.contents import BackupError
 from dashboard.backup.databases import get_backup_app_labels
 
@@ -153,7 +154,7 @@ def _prepare_value_for_insert(field: Field[Any, Any], value: Any, goal: BaseData
 def _sanitize_for_postgresql(value: Any) -> Any:
     """Replace NUL characters and lone surrogates, which SQLite accepts but PostgreSQL rejects."""
     if isinstance(value, str):
-        return value if value.isprintable() else value.replace("\0", "\ufffd").encode(errors="replace").decode()
+        return value if value.isprintable() else replace_nul_characters(value).encode(errors="replace").decode()
     if isinstance(value, dict):
         return {_sanitize_for_postgresql(key): _sanitize_for_postgresql(item) for key, item in value.items()}
     return [_sanitize_for_postgresql(item) for item in value] if isinstance(value, list) else value

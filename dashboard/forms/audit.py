@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from brokers.nul_characters import remove_nul_characters
 from dashboard.accounts import audit_queries
 from dashboard.charts.period import Period
 from dashboard.forms.base import Form
@@ -21,8 +22,7 @@ class AuditFilterForm(Form):
     outcome = Choice("Outcome", choices=[("", "All outcomes"), *audit_queries.OUTCOMES.items()])
 
     def __init__(self, query: Mapping[str, str], choices: audit_queries.Choices) -> None:
-        # PostgreSQL rejects NUL in a query.
-        super().__init__({name: value.replace("\x00", "") for name, value in query.items()})
+        super().__init__({name: remove_nul_characters(value) for name, value in query.items()})
         for name, empty_label, values, label in (
             ("who", "All members", choices.people, str),
             ("action", "All actions", choices.actions, get_action_label),

@@ -7,6 +7,7 @@ from typing import Any
 from urllib.parse import quote, unquote
 
 from brokers import clock
+from brokers.nul_characters import replace_nul_characters
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.accounts.rights import Rights
 from dashboard.actions import annotations as acting
@@ -64,7 +65,7 @@ class NoteForm(Form):
             at_ms=now_ms if data.get("at") is None else data["at"],
             end_ms=data.get("end"),
             broker_id=None if broker == "all" else parse_id(broker),
-            vhost=unquote(vhost).replace("\x00", " ") if has_vhost else None,
+            vhost=replace_nul_characters(unquote(vhost), " ") if has_vhost else None,
             queues=data["queues"],
         )
         found = validate_note(self.document, now_ms)

@@ -11,6 +11,7 @@ from typing import Any
 from django import forms
 from django.utils import timezone
 
+from brokers.nul_characters import remove_nul_characters
 from brokers.units.durations import format_rule_duration, parse_duration_seconds
 from brokers.units.numbers import NotANumberError
 from brokers.units.quantities import parse_quantity, parse_whole_quantity
@@ -58,7 +59,7 @@ class Text(_Field, forms.CharField):
         super().__init__(*args, **kwargs)
 
     def to_python(self, value: Any) -> str | None:
-        return super().to_python(value.replace("\x00", "") if isinstance(value, str) else value)
+        return super().to_python(remove_nul_characters(value) if isinstance(value, str) else value)
 
 
 class Name(_Field, forms.CharField):

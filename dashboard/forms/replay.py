@@ -10,6 +10,7 @@ from django import forms
 from django.http import QueryDict
 
 from brokers.messages.replay.spec import DEFAULT_BACKLOG, FAILURE_PERCENT, MessageSelection
+from brokers.nul_characters import remove_nul_characters
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.actions.replay_request import (
@@ -154,7 +155,7 @@ class ReplayForm(Form):
 
 def parse_replay_params(query: QueryDict) -> dict[str, Any]:
     """Convert POST data or query parameters to values for the replay form."""
-    return {name: query.get(name, "").replace("\x00", "") for name in ReplayForm.base_fields} | {
+    return {name: remove_nul_characters(query.get(name, "")) for name in ReplayForm.base_fields} | {
         **({} if "do" in query or "gone" in query else PROTECTION),
         "to": query["to"] if query.get("to") in _TARGETS else "own_queue",
         "groups": tuple(query.getlist("group")[:_MOST_MESSAGES]),

@@ -16,6 +16,7 @@ from django.urls.resolvers import URLPattern
 from django.utils import timezone
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
+from brokers.nul_characters import remove_nul_characters
 from brokers.registry.models import BrokerObject
 from brokers.reviews.decisions import hash_entries
 from brokers.reviews.lifecycle import explain_why_not_closable, find_running_trial
@@ -60,7 +61,7 @@ def list_reviews(request: HttpRequest, broker_id: int) -> HttpResponse:
     """List the access reviews that cover the selected vhost."""
     rights = get_request_rights(request)
     broker = get_reviewable_broker(rights, broker_id)
-    reviews = list_visible_reviews(rights, broker, request.GET.get("vhost", "").replace("\0", ""))
+    reviews = list_visible_reviews(rights, broker, remove_nul_characters(request.GET.get("vhost", "")))
     page = Paginator(reviews, _PAGE_SIZE // 2).get_page(request.GET.get("page"))
     context = {
         "broker": broker,
@@ -94,7 +95,7 @@ def review_detail(request: HttpRequest, broker_id: int, review_id: int) -> HttpR
     """Show the entries of an access review, undecided ones first. The `q` query parameter filters them by user name."""
     rights = get_request_rights(request)
     review = get_review_or_404(rights, broker_id, review_id)
-    entries, search = list_review_entries(rights, review), request.GET.get("q", "").replace("\0", "")
+    entries, search = list_review_entries(rights, review), remove_nul_characters(request.GET.get("q", ""))
     shown = entries.filter(user__icontains=search).order_by(Case(When(decision="", then=0), default=1), "vhost", "user")
     page = Paginator(shown, _PAGE_SIZE).get_page(request.GET.get("page"))
     progress = compute_review_progress(entries)

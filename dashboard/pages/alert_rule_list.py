@@ -12,6 +12,7 @@ from django.views.decorators.http import require_POST, require_safe
 from brokers import clock
 from brokers.alerts.models import Channel
 from brokers.alerts.templates import NUMBERED_TEMPLATES
+from brokers.nul_characters import replace_nul_characters
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role, get_request_rights
@@ -30,7 +31,7 @@ def rules_page(request: HttpRequest, broker_id: int | None = None) -> HttpRespon
     rights, now_ms = get_request_rights(request), clock.now_ms()
     access, sees_all = RuleAccess.from_rights(rights), rights.has_role(Role.VIEWER)
     broker = None if broker_id is None else get_broker_or_404(rights, broker_id)
-    vhost = parse_scope_from_url(request).vhost.replace("\0", "\ufffd")
+    vhost = replace_nul_characters(parse_scope_from_url(request).vhost)
     rules = list_rules_in_scope(access, broker, vhost)
     offers = suggest_rule_templates(access.brokers.values(), now_ms) if sees_all else []
     context = {

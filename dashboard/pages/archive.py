@@ -17,6 +17,7 @@ from brokers.messages.archive_storage import RESTORED
 from brokers.messages.content import load_content_reader
 from brokers.messages.models import InboxLetter, Place
 from brokers.messages.scans.store import ScanUnavailableError
+from brokers.nul_characters import remove_nul_characters
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import (
@@ -51,7 +52,7 @@ def archive_page(request: HttpRequest, broker_id: int | None = None) -> HttpResp
     broker = None if broker_id is None else get_broker_or_404(rights, broker_id)
     if broker is not None and "name" in request.GET:
         return _show_archived_messages(request, broker)
-    queues = list_queues_with_archived_messages(rights, broker_id, request.GET.get("vhost", "").replace("\x00", ""))
+    queues = list_queues_with_archived_messages(rights, broker_id, remove_nul_characters(request.GET.get("vhost", "")))
     total = sum(queue.count for queue in queues)
     return render(request, "letters/inbox.html", {"broker": broker, "queues": queues, "total": total})
 

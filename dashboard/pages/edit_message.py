@@ -18,6 +18,7 @@ from brokers.messages.models import InboxLetter, Place
 from brokers.messages.replay.sources import SourceFinder
 from brokers.messages.scans.segments import find_message
 from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
+from brokers.nul_characters import remove_nul_characters
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import get_text_property
 from brokers.rabbitmq.amqp.raw_message import RawMessage
@@ -49,7 +50,7 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Edit and replay the scanned or archived message that the query string identifies."""
     rights = get_request_rights(request)
     broker = get_broker_or_404(rights, broker_id)
-    vhost = request.GET.get("vhost", "").replace("\x00", "")
+    vhost = remove_nul_characters(request.GET.get("vhost", ""))
     for power in (Power.LOOK, Power.REPLAY):
         require_permission(rights, power, broker, vhost)
     back_url = build_dead_letters_url(broker.pk, vhost, request.GET.get("name", ""))

@@ -26,6 +26,7 @@ from brokers.messages.scan import PeekFilter, Scan, group_peeked_messages
 from brokers.messages.scans.segments import find_message
 from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
 from brokers.messages.streams import parse_stream_offset
+from brokers.nul_characters import remove_nul_characters
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
@@ -71,7 +72,7 @@ def queue_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     params = request.POST if request.method == "POST" else request.GET
     do = request.POST.get("do")
     count = parse_peek_count(params.get("count", ""), _get_default_peek_count(queue, one_click=do == "peek_if_safe"))
-    text = params.get("text", "").replace("\x00", "")
+    text = remove_nul_characters(params.get("text", ""))
     missing = _get_permission_error(rights, Power.LOOK, broker, queue.vhost)
     callout = partial(
         fetch_peek_notice, broker, queue.vhost, queue.name, count, missing, sees_all_vhosts=queue.facts.sees_all_vhosts

@@ -16,6 +16,7 @@ from django.views.decorators.http import require_http_methods, require_POST
 from brokers.jobs.services import JobError
 from brokers.messages.content import MASK
 from brokers.messages.replay.ledger import MessageOutcome
+from brokers.nul_characters import remove_nul_characters
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.rights import get_request_rights
 from dashboard.actions import replays as acting
@@ -36,7 +37,7 @@ def unconfirmed_messages_page(request: HttpRequest, replay_id: int) -> HttpRespo
     rows = list(read_ledger_messages(replay, (MessageOutcome.DOUBT,)))
     if replay.job.is_live or not rows:
         return redirect("pages:replay", replay_id)
-    total, ids = len(rows), request.POST.get("ids", "").replace("\x00", "").strip()
+    total, ids = len(rows), remove_nul_characters(request.POST.get("ids", "")).strip()
     excludes = request.POST.get("match") == "exclude"
     masked = 0
     if ids:

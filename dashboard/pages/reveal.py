@@ -18,6 +18,7 @@ from brokers.messages import archiving
 from brokers.messages.scans import store
 from brokers.messages.scans.segments import find_message
 from brokers.messages.streams import parse_stream_offset
+from brokers.nul_characters import remove_nul_characters
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
@@ -41,7 +42,7 @@ def reveal_message(request: HttpRequest, broker_id: int) -> HttpResponse:
     """
     rights = get_request_rights(request)
     broker = get_broker_or_404(rights, broker_id)
-    vhost, queue, digest = (request.GET.get(name, "").replace("\x00", "") for name in ("vhost", "name", "digest"))
+    vhost, queue, digest = (remove_nul_characters(request.GET.get(name, "")) for name in ("vhost", "name", "digest"))
     require_vhost_access(rights, broker, vhost)
     require_permission(rights, Power.LOOK, broker, vhost)
     if request.method == "GET":

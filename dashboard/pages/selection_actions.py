@@ -21,6 +21,7 @@ from brokers.jobs.services import JobError
 from brokers.messages.replay.sources import SourceFinder
 from brokers.messages.replay.spec import HOLD_AFTER
 from brokers.messages.scans.store import ScanUnavailableError
+from brokers.nul_characters import remove_nul_characters
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.routing_keys import BudgetSpentError
 from brokers.registry.models import Broker
@@ -71,7 +72,7 @@ def replay_archive_or_delete_dialog(request: HttpRequest, broker_id: int, away: 
     """Show a dialog to replay, archive or delete the selected messages, and start the job once the user confirms."""
     rights = get_request_rights(request)
     broker, query = get_broker_or_404(rights, broker_id), _read_selection_params(request)
-    vhost, queue = query.get("vhost", "").replace("\x00", ""), query.get("name", "")
+    vhost, queue = remove_nul_characters(query.get("vhost", "")), query.get("name", "")
     require_permission(rights, Power.REPLAY, broker, vhost)
     if away == "nowhere":
         require_permission(rights, Power.PURGE, broker, vhost)

@@ -16,6 +16,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers import clock
+from brokers.nul_characters import remove_nul_characters
 from dashboard.accounts import members
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.forms import GrantForm, NewMemberForm, PermissionsForm
@@ -51,7 +52,7 @@ def user_list(request: HttpRequest) -> HttpResponse:
         .order_by(SORTS[sort], "id")
     )
     if search:
-        rows = rows.filter(username__icontains=search.replace("\x00", ""))
+        rows = rows.filter(username__icontains=remove_nul_characters(search))
     ordered = Grant.objects.select_related("broker").order_by("broker__name", "vhost_pattern")
     page = Paginator(rows.prefetch_related(Prefetch("grants", ordered)), PER_PAGE).get_page(request.GET.get("page"))
     listed = [

@@ -9,6 +9,7 @@ from django.urls import reverse
 from brokers.access import definitions
 from brokers.access.accepted_risks import KEY
 from brokers.access.queue_findings import OTHER_QUEUES
+from brokers.nul_characters import replace_nul_characters
 from brokers.problems.faults import ProblemIdentity, build_problem_code_for_permission_issue
 from brokers.problems.models import Occurrence, Source
 from brokers.rabbitmq.permissions.findings import AccessFinding
@@ -60,8 +61,7 @@ def find_permission_problems(broker: Broker, _now_ms: int) -> CheckResult:
 def _build_problem_record(
     broker: Broker, index: PermissionIndex, finding: AccessFinding, urls: dict[str, str]
 ) -> Occurrence:
-    # PostgreSQL can't store NUL, which RabbitMQ allows in names.
-    vhost, user, detail = (text.replace("\0", "\ufffd") for text in (finding.vhost, finding.user, finding.says))
+    vhost, user, detail = (replace_nul_characters(text) for text in (finding.vhost, finding.user, finding.says))
     identity, edit = get_finding_key(finding), build_query_string_for_fix(index, finding)
     links = [[get_edit_label(finding, edit), f"{urls['edit']}?{edit}"]] if edit else []
     if suggestion := build_query_string_for_suggestion(finding):

@@ -10,6 +10,7 @@ from django.db import transaction
 
 from brokers import clock
 from brokers.collect.definitions.fetch import BrokerDefinitions
+from brokers.nul_characters import VISIBLE_NUL, replace_nul_characters
 from brokers.registry.models import Broker, BrokerObject
 from brokers.registry.slots import KnownObject
 from brokers.series.metrics import Kind
@@ -128,33 +129,25 @@ def _group_similar_changes(findings: Iterable[DetectedChange]) -> Iterator[Detec
 def _store_change(broker: Broker, finding: DetectedChange, since_ms: int, at_ms: int) -> None:
     common = {
         "broker": broker,
-        "vhost": _replace_nul_characters(finding.vhost),
+        "vhost": replace_nul_characters(finding.vhost, VISIBLE_NUL),
         "action": finding.action,
         "at_ms": at_ms,
     }
     change = ObservedChange.objects.create(
         **common,
         since_ms=since_ms,
-        title=_replace_nul_characters(finding.title),
-        detail=_replace_nul_characters(finding.detail),
+        title=replace_nul_characters(finding.title, VISIBLE_NUL),
+        detail=replace_nul_characters(finding.detail, VISIBLE_NUL),
     )
     rows = (
         AffectedObject(
             **common,
             change=change,
             kind=kind,
-            name=_replace_nul_characters(name),
+            name=replace_nul_characters(name, VISIBLE_NUL),
             before=finding.before,
             after=finding.after,
         )
         for kind, name in dict.fromkeys(finding.objects + finding.related)
     )
     AffectedObject.objects.bulk_create(rows, batch_size=_BATCH)
-
-
-def _replace_nul_characters(text: str) -> str:
-    """Replace NUL characters with a visible symbol.
-
-    Clients can put NUL in any name or property, but PostgreSQL can't store it.
-    """
-    return text.replace("\x00", "\N{SYMBOL FOR NULL}")

@@ -14,6 +14,7 @@ from typing import Final
 import yaml
 
 from brokers.alerts.rules_file import RulesFileError, report_yaml_errors
+from brokers.nul_characters import replace_nul_characters
 
 _RULE_WORD: Final = re.compile("alert|record|condition", re.IGNORECASE)
 _ALERT_KEY: Final = re.compile(r"""\balert["']?\s*:""")
@@ -179,7 +180,7 @@ def _get_text(node: yaml.Node) -> str:
         return "{{…}}" if is_template else "…"
     text: str = "" if node.tag.endswith(":null") else node.value
     # JSON escapes an emoji as two surrogates, which PyYAML doesn't join.
-    return text.encode("utf-16", "surrogatepass").decode("utf-16", "replace").replace("\0", "\ufffd").strip()
+    return replace_nul_characters(text.encode("utf-16", "surrogatepass").decode("utf-16", "replace")).strip()
 
 
 def _is_rule(fields: _Fields) -> bool:

@@ -21,6 +21,7 @@ from brokers.messages.scans.extract import summarize_group
 from brokers.messages.scans.index import GroupSummary, ScanIndex, load_summary
 from brokers.messages.scans.segments import iter_messages
 from brokers.messages.scans.variants import count_variants, find_shared_text
+from brokers.nul_characters import remove_nul_characters
 
 MAX_GROUPS: Final = 500
 # The key of the group that collects the messages of all further groups.
@@ -74,7 +75,7 @@ def save_scan_groups(scan: Scan, index: ScanIndex, groups: Sequence[ScanGroup], 
         # The scans of a queue and of its archive can find a group at the same time.
         group = known.get(key) or FailureGroup.objects.get_or_create(key=key, defaults={"read_ms": 0}, **place)[0]
         # Without an exception type, the name can be text from a message, which isn't stored unencrypted.
-        group.title = summary.name.replace("\x00", "") if summary.exception or not summary.message else ""
+        group.title = remove_nul_characters(summary.name) if summary.exception or not summary.message else ""
         group.read_ms = max(group.read_ms, scan.scanned_ms or 0)
         group.first_failure_s = min(filter(None, (group.first_failure_s, scanned.first_failure_s)), default=None)
         group.save(update_fields=["title", "read_ms", "first_failure_s"])

@@ -8,13 +8,13 @@ from typing import Final
 
 from brokers.collect.fetching.capability_cache import CachedCapabilities, decode_capabilities
 from brokers.collect.models import PollState
+from brokers.nul_characters import replace_nul_characters
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
 from brokers.registry.connections import get_http_clients
 from brokers.registry.models import Broker
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
-from brokers.usage.names import replace_nul_characters
 from dashboard.problems.checks import CheckResult
 from dashboard.queries.wording import format_truncated_list
 from dashboard.timeline.models import Baseline

@@ -11,6 +11,7 @@ from typing import Final
 from django.db.models import Max, QuerySet
 
 from brokers import clock
+from brokers.nul_characters import remove_nul_characters, replace_nul_characters
 from brokers.registry.models import Broker
 from brokers.usage.coverage import SourceCoverage, read_coverage
 from brokers.usage.evidence import PERIOD_MS, Usage, read_activity_per_user_and_vhost
@@ -167,7 +168,7 @@ def load_usage_status(broker: Broker) -> UsageStatus:
 def list_recent_access_failures(broker: Broker, operation: UsageOperation, vhost: str = "") -> list[RecordedAction]:
     """Return a broker's most recent denied operations or failed sign-ins."""
     rows = Observation.objects.filter(broker=broker, operation=operation)
-    return _list_latest_recorded_actions(rows.filter(vhost=vhost.replace("\x00", "")) if vhost else rows)
+    return _list_latest_recorded_actions(rows.filter(vhost=remove_nul_characters(vhost)) if vhost else rows)
 
 
 def get_last_seen_times(broker: Broker, users: Iterable[str], vhosts: Collection[str] | None) -> dict[str, dt.datetime]:
@@ -185,7 +186,7 @@ def get_user_activity(broker: Broker, user: str, vhosts: Collection[str] | None)
     Pass `vhosts=None` to cover the whole broker. Only then does the result include failed sign-ins.
     """
     now = clock.now_ms()
-    rows = _get_recorded_actions_in_vhosts(broker, vhosts).filter(user=user.replace("\x00", "\ufffd"))
+    rows = _get_recorded_actions_in_vhosts(broker, vhosts).filter(user=replace_nul_characters(user))
     recent = rows.filter(last_ms__gte=now - PERIOD_MS)
     used = sorted(recent.exclude(operation__in=FAILURES).values_list("vhost", flat=True).distinct())
     usages = read_activity_per_user_and_vhost(broker, [(user, vhost) for vhost in used[:_ROWS]], now - PERIOD_MS)

@@ -12,6 +12,7 @@ from django.db.models import F, Q
 from brokers.access import history
 from brokers.access.models import AccessChange, AccessSeen
 from brokers.access.records import Change
+from brokers.nul_characters import remove_nul_characters
 from brokers.registry.models import Broker
 from dashboard import formats
 from dashboard.charts.period import Period
@@ -81,7 +82,7 @@ def build_history_page(broker: Broker, params: Mapping[str, str], period: Period
         first = tuple(map(describe_change, changes[:MOST_DIFFERENCES]))
         unsure = tuple(_describe_history_gaps(reading, *span))
         return replace(page, difference=first, more=len(changes) - len(first), unsure=unsure)
-    rows = AccessChange.objects.filter(Q(vhost=vhost.replace("\x00", "")) if vhost else Q(), broker=broker).order_by(
+    rows = AccessChange.objects.filter(Q(vhost=remove_nul_characters(vhost)) if vhost else Q(), broker=broker).order_by(
         "-id"
     )
     before = params.get("before", "")

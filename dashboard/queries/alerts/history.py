@@ -13,6 +13,7 @@ from typing import Any
 from django.db.models import Case, Count, F, Max, Min, Q, When
 
 from brokers.alerts.models import AlertPhase, Change, Notification, Recipient, Rule
+from brokers.nul_characters import replace_nul_characters
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard import formats
@@ -156,7 +157,7 @@ def _query_alert_state_changes(
     ).exclude(before=AlertPhase.RECOVERING, after=AlertPhase.FIRING)
     groups = (
         rows.annotate(place=_CHANGED_PLACE)
-        .filter(Q(place__in=["", vhost.replace("\0", "\ufffd")]) if vhost else Q())
+        .filter(Q(place__in=["", replace_nul_characters(vhost)]) if vhost else Q())
         .values("at_ms", "alert__rule_id", "alert__broker_id", "after", "alert__kind", "place")
         .annotate(
             count=Count("pk"),

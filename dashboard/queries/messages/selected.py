@@ -17,6 +17,7 @@ from brokers.messages.scans.job import refresh_scan
 from brokers.messages.scans.selection import SelectedMessages, Selection, select_messages
 from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan, get_scan_id, retry_if_rescanned
 from brokers.messages.scans.variants import count_variants
+from brokers.nul_characters import remove_nul_characters, replace_nul_characters
 from brokers.registry.models import Broker
 from dashboard import formats
 from dashboard.accounts.guards import require_permission
@@ -93,14 +94,14 @@ def is_archive_requested(query: QueryDict) -> bool:
 
 
 def read_param(query: QueryDict, name: str) -> str:
-    """Return a query parameter's value with NUL characters removed, because PostgreSQL rejects them."""
-    return str(query.get(name, "")).replace("\x00", "\N{REPLACEMENT CHARACTER}")
+    """Return a query parameter's value with NUL characters replaced, because PostgreSQL rejects them."""
+    return replace_nul_characters(str(query.get(name, "")))
 
 
 def parse_message_selection(query: QueryDict) -> Selection:
     """Parse the query parameters that select messages by error, digest, search text or field value."""
     return Selection(
-        groups=tuple(dict.fromkeys(key.replace("\x00", "") for key in query.getlist("group"))),
+        groups=tuple(dict.fromkeys(remove_nul_characters(key) for key in query.getlist("group"))),
         digests=tuple(query.getlist("digest")),
         text=read_param(query, "text").strip()[:MAX_SEARCH],
         field=read_param(query, "field"),

@@ -19,6 +19,7 @@ from brokers.health import problem as health
 from brokers.health.analysis import analyze_snapshot
 from brokers.health.filling import CRITICAL_S
 from brokers.health.problem import Code, Severity
+from brokers.nul_characters import replace_nul_characters
 from brokers.problems.faults import (
     ProblemIdentity,
     build_problem_code_for_permission_issue,
@@ -51,7 +52,7 @@ class ProblemSelection:
     def __post_init__(self) -> None:
         # Stored names never contain NUL, and PostgreSQL rejects it in a query.
         for name in ("vhost", "name"):
-            object.__setattr__(self, name, getattr(self, name).replace("\0", "\ufffd"))
+            object.__setattr__(self, name, replace_nul_characters(getattr(self, name)))
 
     def includes(self, fault: ProblemIdentity) -> bool:
         """Return whether a problem belongs to the selected vhost or object."""

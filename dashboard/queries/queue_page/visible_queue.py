@@ -10,6 +10,7 @@ from functools import cached_property
 from brokers.health.analysis import analyze_snapshot
 from brokers.health.failures import QueueFailure
 from brokers.metrics.current_values import get_metric_column, get_metric_value
+from brokers.nul_characters import remove_nul_characters
 from brokers.registry.details import DOWN, QueueDetail
 from brokers.registry.models import BrokerObject
 from brokers.registry.slots import UNDEFINED, KnownObject
@@ -103,7 +104,7 @@ def find_queue(rights: Rights, broker_id: int, vhost: str, name: str, now_ms: in
     """
     all_facts = list_broker_states(rights, now_ms, [broker_id])
     # Names never contain NUL, and PostgreSQL rejects it in a query.
-    lookup = {"vhost": vhost.replace("\x00", ""), "name": name.replace("\x00", "")}
+    lookup = {"vhost": remove_nul_characters(vhost), "name": remove_nul_characters(name)}
     row = _find_stored_queue(broker_id, all_facts[0].snapshot if all_facts else None, **lookup)
     if lookup != {"vhost": vhost, "name": name} or not all_facts or not rights.can_see_vhost(broker_id, vhost):
         return None

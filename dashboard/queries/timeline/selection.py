@@ -9,6 +9,7 @@ from typing import Final, NamedTuple, TypeVar
 import msgspec
 from django.db.models import Q, QuerySet
 
+from brokers.nul_characters import remove_nul_characters
 from brokers.rabbitmq import policy
 from brokers.rabbitmq.structs import Policy
 from brokers.registry.details import QueueDetail, VhostDetail
@@ -130,7 +131,7 @@ class EventSelection:
 
         A term may appear in any of the given fields.
         """
-        terms = self.search.replace("\x00", "").split()[:10]
+        terms = remove_nul_characters(self.search).split()[:10]
         return Q(*(Q(*((f"{name}__icontains", term) for name in fields), _connector=Q.OR) for term in terms))
 
     def get_ordering(self, time_field: str) -> tuple[str, str]:
