@@ -40,10 +40,6 @@ class RedisConfig:
     transport_options: dict[str, Any] = field(repr=False)
     tls: dict[str, Any] | None = None
 
-    @property
-    def uses_sentinel(self) -> bool:
-        return "master_name" in self.transport_options
-
 
 def load_redis_config() -> RedisConfig | None:
     """Return the Redis settings from the environment, or None if Redis isn't used.

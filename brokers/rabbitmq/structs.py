@@ -201,11 +201,6 @@ class Vhost(ApiStruct, frozen=True, kw_only=True):
         return _parse_tags(self.tags or "")
 
     @property
-    def state_by_node(self) -> dict[str, str]:
-        """The vhost's state on each node, or an empty dict if unknown."""
-        return self.cluster_state if isinstance(self.cluster_state, dict) else {}
-
-    @property
     def stats(self) -> MessageStats:
         """The message statistics. All values are None if the broker reports none."""
         return _normalize_stats(self.message_stats)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -100,17 +100,6 @@ class Topology:
             policy_name=queue.policy or "",
             version=self.version,
         )
-
-
-def build_topology(
-    queues: Iterable[Queue], exchanges: Iterable[Exchange], bindings: Iterable[Binding], version: str = ""
-) -> Topology:
-    return Topology(
-        {queue.name: queue for queue in queues},
-        {exchange.name: exchange for exchange in exchanges},
-        tuple(bindings),
-        version=version,
-    )
 
 
 def fetch_topology(broker: Broker, vhost: str) -> Topology:

@@ -7,6 +7,7 @@ from fractions import Fraction
 from itertools import pairwise
 from typing import Final, NamedTuple
 
+from brokers.clock import DAY_MS, HOUR_MS, MINUTE_MS, WEEK_MS
 from brokers.units.numbers import NotANumberError, check_magnitude, normalize_text, read_number
 
 UNIT_SECONDS: Final = {
@@ -14,11 +15,11 @@ UNIT_SECONDS: Final = {
     for milliseconds, names in (
         (1, "ms msec msecs millis millisecond milliseconds"),
         (1000, "s sec secs second seconds"),
-        (60_000, "m min mins minute minutes"),
-        (3_600_000, "h hr hrs hour hours"),
-        (86_400_000, "d day days"),
-        (7 * 86_400_000, "w wk wks week weeks"),
-        (365 * 86_400_000, "y yr yrs year years"),
+        (MINUTE_MS, "m min mins minute minutes"),
+        (HOUR_MS, "h hr hrs hour hours"),
+        (DAY_MS, "d day days"),
+        (WEEK_MS, "w wk wks week weeks"),
+        (365 * DAY_MS, "y yr yrs year years"),
     )
     for name in names.split()
 }

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from brokers import clock
-from brokers.collect.definitions.fetch import MOST_CHANNELS, BrokerDefinitions, fetch_definitions
+from brokers.collect.definitions.fetch import MOST_CHANNELS, BrokerDefinitions
 from brokers.rabbitmq.channels import ChannelInfo, ConnectionInfo
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
@@ -27,11 +27,6 @@ MAX_CONNECTIONS: Final = 20_000
 # A broker with more connections or consumers than this is polled for usage every ten minutes.
 _LARGE: Final = MOST_CHANNELS
 _LARGE_EVERY_MS: Final = 600_000
-
-
-def poll_and_record_user_activity(broker: Broker) -> None:
-    """Poll a broker immediately and record which users are connected and consuming. Raises BrokerError."""
-    record_user_activity_after_poll(broker, fetch_definitions(get_http_clients_or_raise(broker)))
 
 
 def record_user_activity_after_poll(broker: Broker, definitions: BrokerDefinitions) -> None:

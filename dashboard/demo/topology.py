@@ -14,7 +14,7 @@ from urllib.parse import quote
 import pika
 import requests
 
-from brokers.clock import HOUR_MS
+from brokers.clock import DAY_MS, HOUR_MS
 from brokers.usage.queue_limits import build_queue_arguments
 from dashboard.demo.local_rabbitmq import LocalBroker
 
@@ -26,7 +26,7 @@ WATCHER = "warren-watch"
 # The management user. It reads and moves messages for replays, declares queues, and edits permissions.
 ACTOR = "warren-act"
 # Limit dead letters by age and count, so that an unattended demo doesn't fill the disk.
-_MESSAGES = {"x-max-length": 5000, "x-message-ttl": 24 * 3600 * 1000}
+_MESSAGES = {"x-max-length": 5000, "x-message-ttl": DAY_MS}
 
 
 @dataclass(frozen=True, slots=True)

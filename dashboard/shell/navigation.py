@@ -246,11 +246,6 @@ class Navigation:
         ]
 
     @property
-    def production_broker_ids(self) -> set[int]:
-        """The IDs of the production brokers."""
-        return {pk for pk, row in self._rows.items() if row.production}
-
-    @property
     def broker(self) -> BrokerChoice | None:
         """The selected broker."""
         return next((choice for choice in self.brokers if choice.id == self.scope.broker_id), None)

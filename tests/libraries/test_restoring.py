@@ -17,10 +17,10 @@ from brokers.messages.scans.extract import extract_index_entry
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import decode_headers
 from brokers.rabbitmq.structs import Queue
-from brokers.topology.reading import build_topology
 from tests.libraries.samples import SAMPLES, Sample, build_deaths, wrap_as_easynetq
 from tests.libraries.test_messages import MISREAD, RELEASED_KEYS
 from tests.support.cases import all_cases
+from tests.support.topologies import build_topology
 
 SOURCE, WORK = Target("own_queue"), Target("queue", queue="work")
 REJECTED = build_deaths(("work", "rejected"))

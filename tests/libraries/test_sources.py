@@ -5,8 +5,8 @@ from __future__ import annotations
 from brokers.messages.replay.sources import SourceFinder
 from brokers.rabbitmq.deaths import Origin
 from brokers.rabbitmq.structs import Binding, Exchange, Queue
-from brokers.topology.reading import build_topology
 from tests.support.cases import all_cases
+from tests.support.topologies import build_topology
 
 MANY = " ".join(f"a{number}" for number in range(30))
 # The dead-letter queue, the subscribers, the queues that dead-letter to it, and the source.

@@ -42,7 +42,7 @@ def test_empty_list_is_accepted_as_empty_object() -> None:
     overview = decode_object(b'{"queue_totals":[],"object_totals":[],"churn_rates":[],"listeners":[]}', Overview)
     assert overview.message_totals.messages is None
     assert overview.totals.queues is None
-    assert decode_object(b'{"name":"v","cluster_state":[]}', Vhost).state_by_node == {}
+    assert decode_object(b'{"name":"v","cluster_state":[]}', Vhost).cluster_state == []
 
 
 def test_strings_in_numeric_fields_become_none() -> None:

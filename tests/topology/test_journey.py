@@ -8,8 +8,8 @@ from brokers.rabbitmq.amqp.json_fields import table_from_json
 from brokers.rabbitmq.structs import Binding, Exchange, Queue
 from brokers.topology.inflow import find_inbound_routes
 from brokers.topology.journey import End, trace_message
-from brokers.topology.reading import build_topology
 from tests.support.cases import all_cases
+from tests.support.topologies import build_topology
 
 
 def bound(source: str, target: str, key: str = "", to: str = "queue", **arguments: Any) -> Binding:

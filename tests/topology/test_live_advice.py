@@ -15,7 +15,7 @@ from brokers.rabbitmq.structs import Queue
 from brokers.topology.advice import Advice, AdviceItem
 from brokers.topology.clients import Client
 from brokers.topology.live_advice import LiveMetrics, get_advice_from_live_metrics
-from brokers.topology.reading import build_topology, fetch_topology
+from brokers.topology.reading import fetch_topology
 from dashboard.accounts.models import Role
 from dashboard.problems.advice import collect_configuration_advice
 from dashboard.problems.advice_fixes import build_fix_links
@@ -25,6 +25,7 @@ from tests.problems.support import store_poll
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user, snapshot_queue
 from tests.support.cases import all_cases
+from tests.support.topologies import build_topology
 from tests.topology.test_advice import queue
 
 QUEUES = [

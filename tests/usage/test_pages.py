@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from brokers.collect.definitions.fetch import fetch_definitions
+from brokers.registry.connections import get_http_clients_or_raise
 from brokers.topology.clients import Client
 from brokers.usage.evidence import read_user_activity
 from brokers.usage.models import UsageState
-from brokers.usage.polling import poll_and_record_user_activity
+from brokers.usage.polling import record_user_activity_after_poll
 from brokers.usage.publishers import resolve_unknown_exchanges
 from brokers.usage.store import ActivityKey
 from dashboard.accounts.models import AuditEntry, Role
@@ -35,7 +37,7 @@ def test_polling_records_which_users_consume(broker, vhost, app_user):
         channel.basic_consume(channel.queue_declare("invoices", durable=True).method.queue, print)
 
         def polled():
-            poll_and_record_user_activity(shop)
+            record_user_activity_after_poll(shop, fetch_definitions(get_http_clients_or_raise(shop)))
             usage = read_user_activity(shop, app_user, vhost, 0)
             return usage.uses and usage.clients and usage
 

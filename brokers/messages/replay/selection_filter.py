@@ -35,11 +35,6 @@ class ReplayFilter:
         self._digests = Counter(bytes.fromhex(text) for text in selection.digests)
         self._left = Counter(self._digests)
 
-    @property
-    def selects_by_digest(self) -> bool:
-        """Whether the selection lists individual messages."""
-        return bool(self._selection.digests)
-
     def mask_message_id(self, message: Delivery, message_id: bytes) -> bytes:
         """Return the message ID with personal data masked, for storage in the replay's log.
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from brokers.access.queue_findings import OTHER_QUEUES
-from brokers.clock import DAY_MS
+from brokers.clock import DAY_MS, HOUR_MS, MINUTE_MS
 from brokers.reviews.snapshot import Coverage
 from brokers.suggestions.limits import RECOMMENDED_AFTER_DAYS, UNUSED_AFTER_DAYS
 from dashboard.queries.access.through_warren import WarrenAccess
@@ -34,7 +34,7 @@ class Statement:
 
 def format_observed_time(duration_ms: int) -> str:
     """Format a duration in words, rounding down: `12 minutes`, `36 hours`, `90 days`."""
-    for unit, unit_ms, minimum in (("day", DAY_MS, 2), ("hour", 3_600_000, 2), ("minute", 60_000, 1)):
+    for unit, unit_ms, minimum in (("day", DAY_MS, 2), ("hour", HOUR_MS, 2), ("minute", MINUTE_MS, 1)):
         if duration_ms >= minimum * unit_ms:
             return format_quantity(duration_ms // unit_ms, unit)
     return "less than a minute"
