@@ -136,6 +136,7 @@ export async function showPage(page, url) {
 export function showError(title, ...message) {
   if (!dialog) {
     const cancel = Object.assign(createElement("button", "btn", "Cancel"), { type: "button" });
+    cancel.dataset.cancel = "";
     const parts = [
       createElement("h1", "dialog__h", title),
       createElement("div", "dialog__b"),

@@ -11,9 +11,7 @@ let busy = null;
 // Signing in again replaces the CSRF token.
 let tokenMayBeStale = false;
 
-const isCancel = (button) =>
-  button.matches("[data-cancel]") ||
-  (button.textContent.trim() === "Cancel" && !(button.form && button.type === "submit"));
+const isCancel = (button) => button.matches("[data-cancel]");
 const parse = async (response) => new DOMParser().parseFromString(await response.text(), "text/html");
 
 function request(url, options = {}) {
