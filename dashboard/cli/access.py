@@ -17,8 +17,8 @@ from dashboard.cli.access_io import (
     reaches_severity,
     read_question,
 )
-from dashboard.cli.client import Client, Json
-from dashboard.cli.output import CliError, print_json, print_line, print_to_stderr, read_file
+from dashboard.cli.client import Client
+from dashboard.cli.output import CliError, Json, print_json, print_line, print_to_stderr, read_file
 
 _BATCH_SIZE: Final = 500
 

@@ -14,7 +14,7 @@ from urllib.parse import quote, urlsplit
 import requests
 
 from brokers import clock
-from dashboard.cli.output import CliError, print_to_stderr
+from dashboard.cli.output import CliError, Json, print_to_stderr
 
 # Seconds to connect and to wait for a response. A dry run or a comparison can read from the broker for minutes.
 _TIMEOUT: Final = (10, 600)
@@ -24,8 +24,6 @@ _OUTAGE_S: Final = 60.0
 _MAX_NAMES: Final = 20
 _UNAVAILABLE: Final = frozenset({502, 503, 504})
 _OUTCOME_UNKNOWN: Final = " The request may have been carried out. Check Warren's audit log before you try again."
-
-Json = dict[str, Any]
 
 
 class ApiError(CliError):

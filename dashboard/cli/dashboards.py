@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 from argparse import Namespace
+from dataclasses import dataclass
 
 from dashboard.cli.client import Client
-from dashboard.cli.output import print_line, read_file, write_file
-from dashboard.cli.reports import describe_changes_from_file
+from dashboard.cli.yaml_files import FileChanges, export_or_apply_file
 
 
 def run(client: Client, options: Namespace) -> int:
-    if options.verb == "export":
-        write_file(options.file, client.get_text("/dashboard-file", "text/yaml", private=options.private))
-        return 0
-    flags = {name: getattr(options, name) for name in ("dry_run", "prune", "private")}
-    summary = client.post("/dashboard-file/apply", read_file(options.file), **flags)
-    for line in describe_changes_from_file(summary, prune=options.prune):
-        print_line(line)
-    return 0
+    return export_or_apply_file(_RemoteTransport(client), options)
+
+
+@dataclass(frozen=True, slots=True)
+class _RemoteTransport:
+    client: Client
+
+    def export_file(self, options: Namespace) -> str:
+        return self.client.get_text("/dashboard-file", "text/yaml", private=options.private)
+
+    def apply_file(self, data: bytes, options: Namespace) -> FileChanges:
+        flags = {name: getattr(options, name) for name in ("dry_run", "prune", "private")}
+        return FileChanges(self.client.post("/dashboard-file/apply", data, **flags))

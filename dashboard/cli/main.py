@@ -15,7 +15,7 @@ from django.core.exceptions import ImproperlyConfigured
 
 from dashboard import environment as env
 from dashboard.cli.arguments import PARSERS
-from dashboard.cli.output import CliError, print_to_stderr
+from dashboard.cli.output import CliError, discard_stdout, print_to_stderr
 from dashboard.data_folder import COMMAND, is_offline_check
 
 _ALWAYS_REMOTE: Final = frozenset({"brokers", "queues", "problems", "readiness", "search"})
@@ -56,8 +56,7 @@ def run_command_if_remote(arguments: Sequence[str]) -> int | None:
         print_to_stderr(str(error))
         return get_error_status(name)
     except BrokenPipeError:
-        # The reader, such as `head`, has exited. Python would report the error again when it closes stdout.
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        discard_stdout()  # the reader, such as `head`, has exited
         return get_error_status(name)
     except KeyboardInterrupt:
         return 130

@@ -11,7 +11,9 @@ import re
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
+
+Json = dict[str, Any]
 
 _CONTROL: Final = re.compile("[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
 # JSON escapes the other control characters itself.
@@ -41,6 +43,11 @@ def _escape_matched_character(match: re.Match[str]) -> str:
     return f"\\u{ord(match[0]):04x}"
 
 
+def discard_stdout() -> None:
+    """Call this after a BrokenPipeError. Otherwise, Python reports the error again when it closes standard output."""
+    os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+
+
 def print_line(text: str = "") -> None:
     sys.stdout.write(f"{escape_for_terminal(text)}\n")
 
@@ -50,8 +57,12 @@ def print_to_stderr(text: str) -> None:
     sys.stderr.write(f"{escape_multiline_text(text)}\n")
 
 
-def print_json(value: object, *, indent: int | None = 2) -> None:
-    sys.stdout.write(escape_json_for_terminal(json.dumps(value, indent=indent, ensure_ascii=False)) + "\n")
+def print_json(value: object, *, indent: int | None = 2, compact: bool = False, ascii_only: bool = False) -> None:
+    """Print JSON. Non-ASCII characters are escaped if `ascii_only` is true or standard output isn't UTF-8."""
+    is_utf8 = (getattr(sys.stdout, "encoding", None) or "utf-8").lower().replace("-", "") == "utf8"
+    separators = (",", ":") if compact else None
+    text = json.dumps(value, indent=indent, separators=separators, ensure_ascii=ascii_only or not is_utf8)
+    sys.stdout.write(f"{escape_json_for_terminal(text)}\n")
 
 
 def print_table(headers: Sequence[str], rows: Sequence[Sequence[str]], *, numeric: Sequence[str] = ()) -> None:

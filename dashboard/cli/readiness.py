@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from argparse import Namespace
 
-from dashboard.cli.client import Client, Json
-from dashboard.cli.output import print_json, print_line
+from dashboard.cli.client import Client
+from dashboard.cli.output import Json, print_json, print_line
 
 
 def run(client: Client, options: Namespace) -> int:

@@ -6,8 +6,8 @@ import re
 from argparse import Namespace
 from collections.abc import Iterator
 
-from dashboard.cli.client import Client, Json
-from dashboard.cli.output import CliError, print_json, print_table, print_to_stderr
+from dashboard.cli.client import Client
+from dashboard.cli.output import CliError, Json, print_json, print_table, print_to_stderr
 from dashboard.cli.reports import format_message_count
 
 _STATES = {"queued": "in the dead-letter queue", "archived": "in the archive"}

@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 from argparse import Namespace
+from dataclasses import dataclass
 
 from dashboard.cli.client import Client
-from dashboard.cli.output import print_line, read_file, write_file
-from dashboard.cli.reports import describe_changes_from_file
+from dashboard.cli.yaml_files import FileChanges, export_or_apply_file
 
 
 def run(client: Client, options: Namespace) -> int:
-    if options.verb == "export":
-        write_file(options.file, client.get_text("/team-file", "text/yaml"))
-        return 0
-    summary = client.post("/team-file/apply", read_file(options.file), dry_run=options.dry_run, prune=options.prune)
-    for line in describe_changes_from_file(summary, prune=options.prune):
-        print_line(line)
-    return 0
+    return export_or_apply_file(_RemoteTransport(client), options)
+
+
+@dataclass(frozen=True, slots=True)
+class _RemoteTransport:
+    client: Client
+
+    def export_file(self, _options: Namespace) -> str:
+        return self.client.get_text("/team-file", "text/yaml")
+
+    def apply_file(self, data: bytes, options: Namespace) -> FileChanges:
+        return FileChanges(self.client.post("/team-file/apply", data, dry_run=options.dry_run, prune=options.prune))

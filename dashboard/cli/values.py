@@ -6,8 +6,8 @@ import math
 from collections.abc import Callable
 
 from dashboard import formats
-from dashboard.cli.client import Client, Json
-from dashboard.cli.output import print_to_stderr
+from dashboard.cli.client import Client
+from dashboard.cli.output import Json, print_to_stderr
 
 UNKNOWN = formats.UNKNOWN
 

@@ -33,9 +33,13 @@ class WarrenCommand(BaseCommand):
 class SharedCommand(WarrenCommand):
     """A command that can run locally or against a remote Warren. Remote runs are handled by `dashboard.cli`."""
 
+    @property
+    def command_name(self) -> str:
+        return type(self).__module__.rpartition(".")[2]
+
     def add_arguments(self, parser: CommandParser) -> None:
         parser.epilog = CONNECTION_HELP
-        PARSERS[type(self).__module__.rpartition(".")[2]](parser)
+        PARSERS[self.command_name](parser)
 
 
 class RemoteCommand(SharedCommand):

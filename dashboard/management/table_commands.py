@@ -1,9 +1,12 @@
-"""Helpers for commands that use the database: a clear error for missing tables, and lookups by name."""
+"""Helpers for commands that use the database: a base class, a clear error for missing tables, and lookups by name."""
 
 from __future__ import annotations
 
+import argparse
+import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, redirect_stderr, redirect_stdout
+from typing import Any
 
 from django.conf import settings
 from django.core.management.base import CommandError
@@ -11,12 +14,44 @@ from django.db import DatabaseError, OperationalError, ProgrammingError, connect
 from django.db.migrations.executor import MigrationExecutor
 
 from brokers.registry.models import Broker
+from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.models import User
+from dashboard.cli.main import get_error_status
+from dashboard.cli.output import CliError, discard_stdout
 from dashboard.data_folder import COMMAND
 from dashboard.keys.required import WrongKeysError, verify_and_record_keys
+from dashboard.management.base import SharedCommand
 from dashboard.supervisor.start_checks import describe_database_settings, get_url_of_running_instance
 
 _MOST_NAMED = 20
+
+
+class LocalFlowCommand(SharedCommand):
+    """A command that runs its flow from `dashboard.cli` with a transport that uses the local database."""
+
+    def run_flow(self, options: argparse.Namespace) -> int:
+        """Run the flow, and return the exit status."""
+        raise NotImplementedError
+
+    def handle(self, *_args: Any, **options: Any) -> None:
+        error_status = get_error_status(self.command_name)
+        try:
+            with (
+                # Flows print to the standard streams, but `call_command` can pass others.
+                redirect_stdout(options.get("stdout") or sys.stdout),
+                redirect_stderr(options.get("stderr") or sys.stderr),
+                convert_db_errors_to_command_errors(),
+            ):
+                status = self.run_flow(argparse.Namespace(**options))
+        except (ActionRefusedError, CliError, CommandError) as error:
+            raise CommandError(str(error), returncode=error_status) from error
+        except BrokenPipeError:
+            discard_stdout()  # the reader, such as `head`, has exited
+            status = error_status
+        except KeyboardInterrupt:
+            status = 130  # the shell's exit status for Ctrl-C
+        if status:
+            raise SystemExit(status)
 
 
 @contextmanager

@@ -2,34 +2,33 @@
 
 from __future__ import annotations
 
-from typing import Any
+from argparse import Namespace
 
 from django.core.management.base import CommandError
 
-from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
+from brokers.alerts.rule_import import summarize_difference
+from dashboard.accounts.audit import get_command_line_actor
+from dashboard.cli.yaml_files import FileChanges, export_or_apply_file
 from dashboard.dashboards.actions import apply_dashboards
 from dashboard.dashboards.files import dump_all_dashboards, read_dashboards
 from dashboard.dashboards.queries import Viewer
-from dashboard.management.base import SharedCommand
-from dashboard.management.table_commands import convert_db_errors_to_command_errors
-from dashboard.management.yaml_files import print_file_changes, read_and_parse_file, write_to_file_or_stdout
+from dashboard.management.table_commands import LocalFlowCommand
+from dashboard.management.yaml_files import convert_file_errors
 
 
-class Command(SharedCommand):
+class Command(LocalFlowCommand):
     help = "Export dashboards to a YAML file, or apply a dashboards file."
 
-    @convert_db_errors_to_command_errors()
-    def handle(self, *_args: Any, **options: Any) -> None:
-        if options["private"]:
+    def run_flow(self, options: Namespace) -> int:
+        if options.private:
             raise CommandError("Private dashboards belong to a member. Use --private with --url and their API token.")
-        actor = get_command_line_actor()
-        if options["verb"] == "export":
-            text = dump_all_dashboards(Viewer(actor.rights), shared=True)
-            write_to_file_or_stdout(self.stdout, options["file"], text)
-            return
-        documents, prune = read_and_parse_file(options["file"], read_dashboards), options["prune"]
-        try:
-            difference = apply_dashboards(actor, documents, shared=True, prune=prune, dry_run=options["dry_run"])
-        except ActionRefusedError as error:
-            raise CommandError(f"{error}\nNothing was changed.") from error
-        print_file_changes(self.stdout, difference, prune=prune)
+        return export_or_apply_file(self, options)
+
+    def export_file(self, _options: Namespace) -> str:
+        return dump_all_dashboards(Viewer(get_command_line_actor().rights), shared=True)
+
+    @convert_file_errors()
+    def apply_file(self, data: bytes, options: Namespace) -> FileChanges:
+        actor, documents = get_command_line_actor(), read_dashboards(data)
+        difference = apply_dashboards(actor, documents, shared=True, prune=options.prune, dry_run=options.dry_run)
+        return FileChanges(summarize_difference(difference))

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import json
-import os
 import sys
-from typing import Any
+from argparse import Namespace
+from dataclasses import dataclass
 
 from django.core.management.base import CommandError
 
@@ -21,16 +21,14 @@ from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.raw_message import message_to_json
 from brokers.registry.models import Broker
 from brokers.text_encoding import FileError
-from dashboard import formats
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.actions import messages as acting
 from dashboard.actions.publish_file import PublishTarget, publish_file
 from dashboard.actions.reveal import get_masked_or_unmasked_content_reader
 from dashboard.cli.arguments import ALL_MESSAGES
-from dashboard.cli.output import escape_json_for_terminal
-from dashboard.cli.reports import describe_masked_messages
-from dashboard.management.base import SharedCommand
-from dashboard.management.table_commands import convert_db_errors_to_command_errors, get_broker_by_name
+from dashboard.cli.messages import ReadMessage, ReadResult, print_messages
+from dashboard.cli.output import print_json, print_to_stderr
+from dashboard.management.table_commands import LocalFlowCommand, get_broker_by_name
 
 _FATES = {
     PublishStatus.UNROUTABLE: "they were unroutable",
@@ -39,118 +37,83 @@ _FATES = {
 }
 
 
-class Command(SharedCommand):
-    """Writes messages to stdout as JSON lines, and progress and errors to stderr."""
-
+class Command(LocalFlowCommand):
     help = (
         "Peek at, export or publish messages as JSON lines on stdin and stdout. The exit status is 0 only if there "
         "were no errors."
     )
 
-    @convert_db_errors_to_command_errors()
-    def handle(self, *_args: Any, **options: Any) -> None:
-        broker = get_broker_by_name(options["broker"])
-        try:
-            if options["verb"] == "publish":
-                self._publish_messages_from_stdin(broker, options["vhost"], options["exchange"], options["key"])
-            else:
-                self._read_messages(broker, options)
-        except ActionRefusedError as error:
-            raise CommandError(str(error)) from error
-        except BrokenPipeError:
-            # The reader, such as `head`, has exited. Python would report the error again when it closes stdout.
-            os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-            raise SystemExit(1) from None
+    def run_flow(self, options: Namespace) -> int:
+        broker = get_broker_by_name(options.broker)
+        if options.verb == "publish":
+            return _publish_messages_from_stdin(PublishTarget(broker, options.vhost, options.exchange, options.key))
+        with Spool() as spool:
+            return print_messages(_LocalTransport(broker, spool), options)
 
-    def _read_messages(self, broker: Broker, options: dict[str, Any]) -> None:
-        vhost, queue, max_count, take = options["vhost"], options["queue"], options["count"], options["take"]
-        if max_count < 1:
-            raise CommandError(f"--count is {max_count}; it must be at least 1.")
+
+@dataclass(frozen=True, slots=True)
+class _LocalTransport:
+    broker: Broker
+    spool: Spool
+
+    def read_messages(self, options: Namespace) -> ReadResult:
+        actor, queue, count = get_command_line_actor(), (self.broker, options.vhost, options.queue), options.count
+        if count < 1:
+            raise CommandError(f"--count is {count}; it must be at least 1.")
         try:
-            start = parse_stream_offset(options["offset"])
+            start = parse_stream_offset(options.offset)
         except InvalidOffsetError as error:
             raise CommandError(str(error)) from error
         reader = get_masked_or_unmasked_content_reader(
-            get_command_line_actor(),
-            broker,
-            vhost,
-            queue,
-            options["reveal"],
-            messages=None if max_count == ALL_MESSAGES else max_count,
+            actor, *queue, options.reveal, messages=None if count == ALL_MESSAGES else count
         )
-        masked = 0
-        with Spool() as spool:
-            try:
-                report = acting.export_queue_messages(
-                    get_command_line_actor(),
-                    broker,
-                    vhost,
-                    queue,
-                    max_count,
-                    spool,
-                    offset=start,
-                    take=take,
-                    archive=options["archive"],
-                )
-            except ActionRefusedError as error:
-                cause = error.__cause__
-                can_archive = isinstance(cause, PeekRefusedError) and cause.plan.method is PeekMethod.TAKE
-                hint = " Use --take to archive the messages." if can_archive else ""
-                raise CommandError(f"{error}{hint}") from error
-            for message in spool:
-                content = reader.read(message.letter)
-                masked += bool(content.masked_value_count)
-                self._print_message(message, content, alone=options["verb"] == "export")
-        if masked:
-            self.write_note_to_stderr(describe_masked_messages(masked))
-        if report.taken:
-            self.write_note_to_stderr(
-                f"Archived {formats.format_count(report.taken)} of {formats.format_count(report.read)} messages "
-                "in Warren."
+        try:
+            report = acting.export_queue_messages(
+                actor, *queue, count, self.spool, offset=start, take=options.take, archive=options.archive
             )
-        if report.fewer:
-            hint = " Use --archive to do that and print them." if report.is_memory_limited else ""
-            self.write_note_to_stderr(f"Not all messages were read. {report.fewer}{hint}")
-        elif not report.order_kept:
-            self.write_note_to_stderr(REORDERED)
-        if report.fewer or (report.taken and not take and not options["archive"]):
-            raise SystemExit(1)
+        except ActionRefusedError as error:
+            cause = error.__cause__
+            can_archive = isinstance(cause, PeekRefusedError) and cause.plan.method is PeekMethod.TAKE
+            hint = " Use --take to archive the messages." if can_archive else ""
+            raise CommandError(f"{error}{hint}") from error
+        is_peek = options.verb != "export"
+        messages = (_convert_message(one, reader.read(one.letter), is_peek=is_peek) for one in self.spool)
+        hint = " Use --archive to do that and print them." if report.fewer and report.is_memory_limited else ""
+        notes = () if report.fewer or report.order_kept else (REORDERED,)
+        return ReadResult(messages, report.taken, f"{report.fewer}{hint}", notes)
 
-    def _print_message(self, message: PeekedMessage, content: Content, *, alone: bool) -> None:
-        try:
-            letter = message_to_json(content.export())
-        except CodecError as error:
-            raise CommandError(f"Message {message.position} can't be written as JSON: {error}") from error
-        if not alone:
-            beside = {
-                "position": message.position,
-                "offset": message.offset,
-                "redelivered": message.redelivered,
-                "delivery_count": message.delivery_count,
-                "inbox_id": message.inbox_id,
-                "decoded": json.loads(content.json) if content.body.form is BodyForm.DECODED else None,
-            }
-            letter = {name: value for name, value in beside.items() if value is not None} | letter
-        utf8 = (getattr(self.stdout, "encoding", None) or "utf-8").lower().replace("-", "") == "utf8"
-        self.stdout.write(escape_json_for_terminal(json.dumps(letter, ensure_ascii=not utf8)))
 
-    def _publish_messages_from_stdin(self, broker: Broker, vhost: str, exchange: str, key: str | None) -> None:
-        if sys.stdin.isatty():
-            self.write_note_to_stderr("Enter one JSON message per line. Press Ctrl-D to finish.")
-        target = PublishTarget(broker, vhost, exchange, key)
-        try:
-            outcome = publish_file(get_command_line_actor(), target, sys.stdin.buffer)
-        except (FileError, ActionRefusedError) as error:
-            raise CommandError(f"{error} Nothing was published.") from error
-        if not outcome.total:
-            self.write_note_to_stderr("No messages on stdin. Nothing was published.")
-        for failure in outcome.failures:
-            self.write_note_to_stderr(failure)
-        if outcome.error:
-            raise CommandError(outcome.error)
-        self.stdout.write(json.dumps({fate.value: outcome.counts[fate] for fate in PublishStatus}))
-        for fate, why in _FATES.items():
-            if outcome.counts[fate]:
-                self.write_note_to_stderr(f"{outcome.counts[fate]:,} of {outcome.total:,} messages failed: {why}.")
-        if not outcome.is_success:
-            raise SystemExit(1)
+def _convert_message(message: PeekedMessage, content: Content, *, is_peek: bool) -> ReadMessage:
+    try:
+        exported = message_to_json(content.export())
+    except CodecError as error:
+        raise CommandError(f"Message {message.position} can't be written as JSON: {error}") from error
+    details = {
+        "position": message.position,
+        "offset": message.offset,
+        "redelivered": message.redelivered,
+        "delivery_count": message.delivery_count,
+        "inbox_id": message.inbox_id,
+        "decoded": json.loads(content.json) if is_peek and content.body.form is BodyForm.DECODED else None,
+    }
+    return ReadMessage(exported, details, bool(content.masked_value_count))
+
+
+def _publish_messages_from_stdin(target: PublishTarget) -> int:
+    if sys.stdin.isatty():
+        print_to_stderr("Enter one JSON message per line. Press Ctrl-D to finish.")
+    try:
+        outcome = publish_file(get_command_line_actor(), target, sys.stdin.buffer)
+    except (FileError, ActionRefusedError) as error:
+        raise CommandError(f"{error} Nothing was published.") from error
+    if not outcome.total:
+        print_to_stderr("No messages on stdin. Nothing was published.")
+    for failure in outcome.failures:
+        print_to_stderr(failure)
+    if outcome.error:
+        raise CommandError(outcome.error)
+    print_json({fate.value: outcome.counts[fate] for fate in PublishStatus}, indent=None)
+    for fate, why in _FATES.items():
+        if outcome.counts[fate]:
+            print_to_stderr(f"{outcome.counts[fate]:,} of {outcome.total:,} messages failed: {why}.")
+    return int(not outcome.is_success)

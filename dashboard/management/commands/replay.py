@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import json
-from typing import Any
+from argparse import Namespace
+from collections.abc import Iterator
 
 import msgspec
 from django.conf import settings
@@ -14,90 +14,64 @@ from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
 from brokers.messages.replay.spec import parse_replay_spec
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
+from dashboard.accounts.audit import get_command_line_actor
 from dashboard.actions.replay_confirmation import preview_replay
 from dashboard.actions.replay_request import ReplayRequest
 from dashboard.actions.replays import simulate_replay, start_audited_replay
-from dashboard.cli.reports import (
-    REPLAY_COUNTS,
-    describe_dry_run,
-    describe_failed_replay,
-    has_dry_run_failed,
-    has_wait_failed,
-    is_outcome_pending,
-)
+from dashboard.cli.output import Json, print_to_stderr
+from dashboard.cli.replay import REPLAY_COUNTS, StartedReplay, run_replay
 from dashboard.confirmations.contract import Consent, issue_confirmation_token
 from dashboard.data_folder import COMMAND
-from dashboard.management.base import SharedCommand
-from dashboard.management.table_commands import convert_db_errors_to_command_errors, get_broker_by_name
-from dashboard.queries.messages.replay_outcome import ReplayResult, get_replay_result
+from dashboard.management.table_commands import LocalFlowCommand, get_broker_by_name
+from dashboard.queries.messages.replay_outcome import get_replay_result
 from dashboard.supervisor.start_checks import get_url_of_running_instance
 
 # How long a replay can stay queued before we assume that no worker is running. Workers check twice a second.
 NO_WORKER_AFTER_S = 7.0
 _LOOK_S = 0.2
-_INTERRUPTED = 130
 
 
-class Command(SharedCommand):
-    """Writes counts to stdout, and progress and errors to stderr."""
-
+class Command(LocalFlowCommand):
     help = (
         "Replay the messages currently in a queue to their original exchange and routing key, to the queue they were "
         "dead-lettered from, or to a queue or exchange that you choose. Waits for the replay to finish and prints "
         "the counts and the outcome as one JSON object. The exit status is 0 if every message was delivered."
     )
 
-    @convert_db_errors_to_command_errors()
-    def handle(self, *_args: Any, **options: Any) -> None:
-        broker = get_broker_by_name(options["broker"])
-        request = ReplayRequest(
-            vhost=options["vhost"],
-            queue=options["queue"],
-            to_queue=options["to_queue"],
-            to_exchange=options["to_exchange"],
-            to_own_queue=options["to_own_queue"],
-            key=options["key"],
-            to_vhost=options["to_vhost"],
-            to_broker=get_broker_by_name(options["to_broker"]) if options["to_broker"] is not None else None,
-            first=options["first"],
-            rate=options["rate"],
-            often=options["often"],
-            pause_on_failures=options["pause_on_failures"],
-            max_backlog=options["max_backlog"],
-        )
-        if options["dry_run"]:
-            self._dry_run(broker, request)
-            return
-        try:
-            job = start_audited_replay(
-                get_command_line_actor(), broker, request, consent=Consent(options["confirmation"], unchecked=True)
-            )
-        except (ActionRefusedError, jobs.BusyError) as error:
-            raise CommandError(str(error)) from error
-        try:
-            self.write_note_to_stderr(f"Replay {job.pk} on {broker.name}: {job.title}.")
-            self._wait_for_job(job)
-            result = _wait_for_outcome(job, options["wait"])
-        except KeyboardInterrupt:
-            self.write_note_to_stderr(f"\nReplay {job.pk} is still running. To cancel it, use {_build_replay_url(job)}")
-            raise SystemExit(_INTERRUPTED) from None
-        self._print_result(job, result, options["wait"])
+    def run_flow(self, options: Namespace) -> int:
+        return run_replay(self, options, compact_dry_run=True)
 
-    def _dry_run(self, broker: Broker, request: ReplayRequest) -> None:
-        """Print the result of a dry run. Exit with 1 if any message can't be sent or would overflow a queue."""
-        try:
-            report = simulate_replay(get_command_line_actor(), broker, request)
-        except ActionRefusedError as error:
-            raise CommandError(str(error)) from error
+    def dry_run(self, options: Namespace, fields: Json) -> Json:
+        actor, (broker, request) = get_command_line_actor(), _build_request(options, fields)
+        report = simulate_replay(actor, broker, request)
         preview = preview_replay(broker, request, report)
-        token = issue_confirmation_token(get_command_line_actor(), preview)
-        fields = {**msgspec.to_builtins(report), "redelivery_warning": preview.warning}
-        self.stdout.write(msgspec.json.encode({**fields, "confirmation": token}).decode())
-        for line in describe_dry_run(fields):
-            self.write_note_to_stderr(line)
-        if has_dry_run_failed(fields):
-            raise SystemExit(1)
+        token = issue_confirmation_token(actor, preview)
+        return {**msgspec.to_builtins(report), "redelivery_warning": preview.warning, "confirmation": token}
+
+    def start_replay(self, options: Namespace, fields: Json) -> StartedReplay:
+        (broker, request), consent = _build_request(options, fields), Consent(options.confirmation, unchecked=True)
+        try:
+            job = start_audited_replay(get_command_line_actor(), broker, request, consent=consent)
+        except jobs.BusyError as error:
+            raise CommandError(str(error)) from error
+        return StartedReplay(job.pk, _build_replay_url(job), job.title)
+
+    def follow_replay(self, replay_id: int) -> Iterator[Json]:
+        job = Job.objects.get(pk=replay_id)
+        self._wait_for_job(job)
+        spec = parse_replay_spec(job.params)
+        while True:
+            result = get_replay_result(job, spec)
+            yield {
+                "state": job.state,
+                "sentence": job.sentence,
+                "counts": {name: job.counts.get(name, None if name == "left" else 0) for name in REPLAY_COUNTS},
+                "outcome": result.outcome,
+                "outcome_summary": result.summary,
+                "watching": job.follow_up_ms is not None,
+            }
+            clock.sleep(_LOOK_S)
+            job.refresh_from_db()
 
     def _wait_for_job(self, job: Job) -> None:
         """Wait for the job to finish. If it stops making progress, print the reason."""
@@ -110,7 +84,7 @@ class Command(SharedCommand):
                 self._cancel_unclaimed_job(job)
             sentence = _explain_why_job_is_waiting(job)
             if sentence and sentence != last_sentence:
-                self.write_note_to_stderr(sentence)
+                print_to_stderr(sentence)
             last_sentence = sentence
 
     def _cancel_unclaimed_job(self, job: Job) -> None:
@@ -122,28 +96,11 @@ class Command(SharedCommand):
             f"with `{COMMAND} up`, then try again."
         )
 
-    def _print_result(self, job: Job, result: ReplayResult, wait: int | None) -> None:
-        counts = {name: job.counts.get(name, None if name == "left" else 0) for name in REPLAY_COUNTS}
-        self.write_note_to_stderr(result.summary)
-        self.stdout.write(json.dumps(counts | {"outcome": result.outcome}))
-        lines = describe_failed_replay(job.pk, job.state, job.sentence, counts, _build_replay_url(job))
-        for line in lines:
-            self.write_note_to_stderr(line)
-        if lines or has_wait_failed(result.outcome, wait):
-            raise SystemExit(1)
 
-
-def _wait_for_outcome(job: Job, wait: int | None) -> ReplayResult:
-    spec, ended_at = parse_replay_spec(job.params), clock.monotonic()
-    while is_outcome_pending(
-        (result := get_replay_result(job, spec)).outcome,
-        clock.monotonic() - ended_at,
-        wait,
-        is_watching=job.follow_up_ms is not None,
-    ):
-        clock.sleep(_LOOK_S)
-        job.refresh_from_db()
-    return result
+def _build_request(options: Namespace, fields: Json) -> tuple[Broker, ReplayRequest]:
+    broker = get_broker_by_name(options.broker)
+    to_broker = None if options.to_broker is None else get_broker_by_name(options.to_broker)
+    return broker, ReplayRequest(**fields, to_broker=to_broker)
 
 
 def _is_worker_offline(job: Job) -> bool:

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import json
-from functools import partial
-from typing import Any
+from argparse import Namespace
+from collections.abc import Iterator, Sequence
 
 from django.core.management.base import CommandError
 
@@ -13,99 +12,70 @@ from brokers.alerts import rule_import
 from brokers.alerts.backtest import SimulatedAlert, run_backtest
 from brokers.alerts.compiled_rule import compile_rule
 from brokers.alerts.document import RuleDocument, document_to_rule
-from brokers.alerts.import_file import ImportFile, prepare_import, read_import_file
+from brokers.alerts.import_file import prepare_import, read_import_file
 from brokers.alerts.models import Rule
-from brokers.alerts.rules_file import Difference, dump_rules
+from brokers.alerts.rules_file import dump_rules
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
-from brokers.units.durations import parse_duration_seconds
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.actions import alert_rules as acting
 from dashboard.api.schemas import format_timestamp, serialize_number_or_infinity
-from dashboard.cli.conversion_report import NOT_SAVED, describe_conversions
-from dashboard.cli.output import escape_for_terminal
-from dashboard.cli.reports import convert_rules_to_json, describe_backtest
-from dashboard.management.base import SharedCommand
-from dashboard.management.table_commands import convert_db_errors_to_command_errors
-from dashboard.management.yaml_files import print_file_changes, read_and_parse_file, write_to_file_or_stdout
+from dashboard.cli.conversion_report import NOT_SAVED
+from dashboard.cli.output import Json
+from dashboard.cli.rules import Backtest, BacktestAlert, run_rules
+from dashboard.cli.yaml_files import FileChanges
+from dashboard.management.table_commands import LocalFlowCommand
+from dashboard.management.yaml_files import convert_file_errors
 
 
-class Command(SharedCommand):
+class Command(LocalFlowCommand):
     help = "Export alert rules to a YAML file, apply a rules file, or test one against stored history."
 
-    @convert_db_errors_to_command_errors()
-    def handle(self, *_args: Any, **options: Any) -> None:
-        if options["verb"] == "export":
-            text = dump_rules(Rule.objects.order_by("name"))
-            write_to_file_or_stdout(
-                self.stdout, options["file"], convert_rules_to_json(text) if options["json"] else text
-            )
-        elif options["verb"] == "backtest":
-            file = read_and_parse_file(options["file"], read_import_file)
-            for line in describe_conversions(file.summarize_conversions()):
-                self.write_note_to_stderr(escape_for_terminal(line))
-            self._backtest_rules(file.documents, options["span"])
-        else:
-            self._apply_rules(options)
+    def run_flow(self, options: Namespace) -> int:
+        return run_rules(self, options, ascii_json=True)
 
-    def _apply_rules(self, options: dict[str, Any]) -> None:
-        parse = partial(prepare_import, broker=options["broker"], prune=options["prune"], is_accepted=options["yes"])
-        file = read_and_parse_file(options["file"], parse)
-        documents = file.documents
-        if options["prune"] and not documents:
+    def export_file(self, _options: Namespace) -> str:
+        return dump_rules(Rule.objects.order_by("name"))
+
+    def apply_file(self, data: bytes, options: Namespace) -> FileChanges:
+        with convert_file_errors():
+            file = prepare_import(data, broker=options.broker, prune=options.prune, is_accepted=options.yes)
+        if options.prune and not file.documents:
             raise CommandError("The file has no rules, and --prune would delete every rule. Nothing was changed.")
-        if options["dry_run"] or (file.conversions and not options["yes"]):
-            diff = rule_import.preview_rule_import(documents)
-            problems = rule_import.find_missing_channels(documents)
-            self._print_changes(file, diff, options)
-            if problems:
-                raise CommandError("\n".join(f"{name}: {sentence}" for name, sentence in problems.items()))
-            if not options["dry_run"]:
-                raise CommandError(NOT_SAVED)
-            return
-        try:
-            diff = acting.import_alert_rules(get_command_line_actor(), documents, prune=options["prune"])
-        except ActionRefusedError as error:
-            raise CommandError(f"{error} Nothing was changed.") from error
-        self._print_changes(file, diff, options)
-
-    def _print_changes(self, file: ImportFile, diff: Difference, options: dict[str, Any]) -> None:
-        conversions = file.summarize_conversions()
-        if options["json"]:
-            self.stdout.write(
-                json.dumps(rule_import.summarize_difference(diff) | {"conversions": conversions}, indent=2)
-            )
+        problem = ""
+        if options.dry_run or (file.conversions and not options.yes):
+            diff = rule_import.preview_rule_import(file.documents)
+            missing = rule_import.find_missing_channels(file.documents)
+            problem = "\n".join(f"{name}: {message}" for name, message in missing.items())
+            if not problem and not options.dry_run:
+                problem = NOT_SAVED
         else:
-            for line in describe_conversions(conversions):
-                self.stdout.write(escape_for_terminal(line))
-            print_file_changes(self.stdout, diff, prune=options["prune"])
+            try:
+                diff = acting.import_alert_rules(get_command_line_actor(), file.documents, prune=options.prune)
+            except ActionRefusedError as error:
+                raise CommandError(f"{error} Nothing was changed.") from error
+        return FileChanges(
+            rule_import.summarize_difference(diff) | {"conversions": file.summarize_conversions()}, problem
+        )
 
-    def _backtest_rules(self, documents: list[RuleDocument], span: str) -> None:
-        try:
-            span_ms = round(parse_duration_seconds(span) * 1000)
-        except ValueError as error:
-            raise CommandError(f"--span: {error}") from error
-        now = clock.now_ms()
-        brokers = list(Broker.objects.order_by("name"))
-        for document in documents:
-            rule, count = compile_rule(document_to_rule(document)), 0
-            for broker in brokers:
-                if rule.scope.matches_broker(broker.name):
-                    directory = ObjectIndex(broker.pk, past=True)
-                    directory.refresh()
-                    for episode in run_backtest(rule, broker, directory, now - span_ms, now):
-                        count += 1
-                        self.stdout.write(json.dumps(_serialize_backtest_alert(document.name, broker.name, episode)))
-            self.write_note_to_stderr(describe_backtest(document.name, count))
+    @convert_file_errors()
+    def backtest_file(self, data: bytes, span_s: float) -> tuple[Sequence[Json], Iterator[Backtest]]:
+        file, now = read_import_file(data), clock.now_ms()
+        backtests = (_backtest_rule(document, now - round(span_s * 1000), now) for document in file.documents)
+        return file.summarize_conversions(), backtests
 
 
-def _serialize_backtest_alert(rule: str, broker: str, episode: SimulatedAlert) -> dict[str, object]:
-    moments = {"began": episode.began_ms, "fired": episode.fired_ms, "ended": episode.ended_ms}
-    return {
-        "rule": rule,
-        "broker": broker,
-        "vhost": episode.vhost,
-        "object": episode.object,
-        **{name: format_timestamp(at_ms) for name, at_ms in moments.items()},
-        "peak": serialize_number_or_infinity(episode.peak),
-    }
+def _backtest_rule(document: RuleDocument, start_ms: int, end_ms: int) -> Backtest:
+    rule, alerts = compile_rule(document_to_rule(document)), list[BacktestAlert]()
+    for broker in Broker.objects.order_by("name"):
+        if rule.scope.matches_broker(broker.name):
+            directory = ObjectIndex(broker.pk, past=True)
+            directory.refresh()
+            alerts += (_serialize_alert(broker, one) for one in run_backtest(rule, broker, directory, start_ms, end_ms))
+    return Backtest(document.name, alerts, len(alerts))
+
+
+def _serialize_alert(broker: Broker, alert: SimulatedAlert) -> BacktestAlert:
+    began, fired, ended = map(format_timestamp, (alert.began_ms, alert.fired_ms, alert.ended_ms))
+    peak = serialize_number_or_infinity(alert.peak)
+    return BacktestAlert(broker.name, alert.vhost, alert.object, began, fired, ended, peak)
