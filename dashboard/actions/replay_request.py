@@ -186,6 +186,8 @@ def check_source_and_target(rights: Rights, broker: Broker, request: ReplayReque
     Return None if the broker refuses to report that number. The check uses AMQP with the same credentials as the
     replay, so it has the same access. Raises UnavailableSourceOrTargetError.
     """
+    target, vhost = request.to_broker or broker, request.target_vhost
+    is_same_vhost = (target, vhost) == (broker, request.vhost)
     if request.inbox:
         ready: int | None = get_archived_messages(broker, request.vhost, request.queue).count()
         if not ready:
@@ -193,19 +195,24 @@ def check_source_and_target(rights: Rights, broker: Broker, request: ReplayReque
     else:
         with _connect_to_vhost(rights, broker, request.vhost, "vhost") as source:
             ready = _count_ready_messages(rights, source, broker, request.vhost, request.queue, "queue")
-    target, vhost = request.to_broker or broker, request.target_vhost
-    if request.to_queue is not None or request.to_exchange is not None or (target, vhost) != (broker, request.vhost):
+            if is_same_vhost:
+                _check_target_exists(rights, source, target, request)
+                return ready
+    if request.to_queue is not None or request.to_exchange is not None or not is_same_vhost:
         with _connect_to_vhost(
             rights, target, vhost, "to_broker" if request.to_vhost is None else "to_vhost"
         ) as connection:
-            if request.to_queue is not None:
-                _count_ready_messages(rights, connection, target, vhost, request.to_queue, "to_queue")
-            elif request.to_exchange:
-                with _convert_lookup_errors(
-                    rights, target, "to_exchange", f"exchange {request.to_exchange} in vhost {vhost}"
-                ):
-                    connection.channel().check_exchange_exists(request.to_exchange.encode())
+            _check_target_exists(rights, connection, target, request)
     return ready
+
+
+def _check_target_exists(rights: Rights, connection: Connection, target: Broker, request: ReplayRequest) -> None:
+    vhost = request.target_vhost
+    if request.to_queue is not None:
+        _count_ready_messages(rights, connection, target, vhost, request.to_queue, "to_queue")
+    elif request.to_exchange:
+        with _convert_lookup_errors(rights, target, "to_exchange", f"exchange {request.to_exchange} in vhost {vhost}"):
+            connection.channel().check_exchange_exists(request.to_exchange.encode())
 
 
 def _connect_to_vhost(rights: Rights, broker: Broker, vhost: str, field: str) -> Connection:
@@ -222,7 +229,11 @@ def _count_ready_messages(
 ) -> int | None:
     suspend_auto_scans(broker.pk, vhost, queue)
     with _convert_lookup_errors(rights, broker, field, f"queue {queue} in vhost {vhost}"):
-        return connection.channel().fetch_queue_counts(queue.encode())[0]
+        channel = connection.channel()
+        ready, _ = channel.fetch_queue_counts(queue.encode())
+        # The target's lookup opens another channel, and the broker may limit them.
+        channel.close()
+        return ready
     return None
 
 

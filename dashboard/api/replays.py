@@ -93,12 +93,14 @@ def start_replay(
     - The target queue would drop messages to make room. To accept this, do a dry run that shows the warning, and send
       its token as `confirmation`.
     """
-    person = get_api_rights(request)
-    broker = get_broker_or_404(person, body.broker_id)
-    require_vhost_access(person, broker, body.vhost)
-    spec = _build_replay_request(person, body).normalize_target(broker)
+    actor = get_api_actor(request)
+    broker = get_broker_or_404(actor.rights, body.broker_id)
+    require_vhost_access(actor.rights, broker, body.vhost)
+    spec = _build_replay_request(actor.rights, body).normalize_target(broker)
     if body.scan_id is not None:
-        spec = _limit_replay_to_scanned_messages(person, broker, spec, body.scan_id, body.variants or (), body.q or "")
+        spec = _limit_replay_to_scanned_messages(
+            actor.rights, broker, spec, body.scan_id, body.variants or (), body.q or ""
+        )
     elif body.variants or body.q:
         raise ProblemError(422, errors={"scan_id": "Required with `variants` or `q`."})
     problem = spec.find_validation_error()
@@ -106,12 +108,12 @@ def start_replay(
         raise ProblemError(422, problem)
     try:
         if body.dry_run:
-            dry_run = acting.simulate_replay(get_api_actor(request), broker, spec)
+            dry_run = acting.simulate_replay(actor, broker, spec)
             preview = preview_replay(broker, spec, dry_run)
-            token = issue_confirmation_token(get_api_actor(request), preview)
+            token = issue_confirmation_token(actor, preview)
             fields = {**asdict(dry_run), "redelivery_warning": preview.warning, "confirmation": token}
             return Status(HTTPStatus.OK, DryRunAnswer.model_validate(fields))
-        job = acting.start_audited_replay(get_api_actor(request), broker, spec, consent=body.to_consent())
+        job = acting.start_audited_replay(actor, broker, spec, consent=body.to_consent())
     except UnavailableSourceOrTargetError as error:
         field = "to_broker_id" if error.field == "to_broker" else error.field
         raise ProblemError(422, errors={field: str(error)}) from error
