@@ -30,6 +30,7 @@ from brokers.messages.replay.dry_run import (
 from brokers.messages.replay.replay_job import build_queue_lock_key, describe_target, start_replay
 from brokers.messages.replay.spec import parse_replay_spec
 from brokers.registry.models import Broker
+from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.guards import PermissionTarget, require_permission
 from dashboard.accounts.rights import Power
@@ -67,7 +68,7 @@ def simulate_replay(actor: Actor, broker: Broker, request: ReplayRequest) -> Dry
     ):
         report = _perform_dry_run(actor, broker, request, check_source_and_target(actor.rights, broker, request))
         done.sentence = (
-            f"Read {report.examined:,} message{'' if report.examined == 1 else 's'}. Nothing was sent."
+            f"Read {format_count_with_noun(report.examined, 'message')}. Nothing was sent."
             if report.examined
             else report.why
         )

@@ -18,6 +18,7 @@ from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.rabbitmq.permissions.model import AccessIndex
 from brokers.rabbitmq.permissions.question import parse_access_question
 from brokers.text_encoding import FileError, read_json
+from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.actions.access import apply_plan, plan_edits, preview_message_loss
 from dashboard.api.access_schemas import serialize_plan
@@ -40,7 +41,6 @@ from dashboard.queries.access.findings import split_open_and_accepted_findings
 from dashboard.queries.access.index import PermissionIndex
 from dashboard.queries.access.permission_check import decide_access_with_external_auth
 from dashboard.queries.access.visible_permissions import list_external_auth_backends
-from dashboard.queries.access_edits.descriptions import format_count_with_noun
 
 # The exit status of argparse for invalid arguments.
 _MISUSED = 2
