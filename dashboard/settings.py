@@ -88,7 +88,7 @@ WARREN_LEAST_ROOM_MB = env.get_int("WARREN_LEAST_ROOM_MB", 64)
 # Private networks that notifications may go to.
 WARREN_NOTIFY_NETWORKS = _read_allowed_notification_networks()
 WARREN_OUTBOUND_PROXY = _configure_outbound_proxy()
-# Hours between reminders for an alert that is still firing. 0 disables reminders.
+# Hours between reminders for a problem that is still open. 0 disables reminders.
 WARREN_REMIND_HOURS = env.get_int("WARREN_REMIND_HOURS", 4)
 # If set, this URL is called every minute, so that an external monitor notices when Warren is down.
 WARREN_HEARTBEAT_URL = env.get_text("WARREN_HEARTBEAT_URL").strip()

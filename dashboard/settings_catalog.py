@@ -112,7 +112,7 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
         ),
         Setting(
             "WARREN_REMIND_HOURS",
-            "Hours between reminders for an alert that is still firing. 0 disables reminders",
+            "Hours between reminders for a problem that is still open. 0 disables reminders",
             "4",
         ),
         Setting(
