@@ -29,6 +29,20 @@ def declare_url(broker_id: int, operation: str, **values: object) -> str:
     return link(page, broker_id, **query) if page else link("pages:operation", broker_id, operation, **query)
 
 
+@register.simple_tag(takes_context=True)
+def access_tab_url(context: template.Context, page: str, *, tab: str | None = None) -> str:
+    """Return the URL of an Access tab, keeping the current tab's vhost or, on a detail page, the top bar's.
+
+    `tab` overrides the context's current tab.
+    """
+    if context.get("tab") if tab is None else tab:
+        vhost = context["request"].GET.get("vhost")
+    else:
+        vhost = (nav := context.get("nav")) and nav.scope.vhost
+    name, broker_id = f"pages:{page}", context["broker"].pk
+    return link(name, broker_id, vhost=vhost) if vhost else reverse(name, args=[broker_id])
+
+
 @register.simple_tag
 def api_root() -> str:
     """Return the path of the REST API, without a trailing slash."""

@@ -39,9 +39,24 @@ _DIALOGS = {
 
 @register.filter(is_safe=True)
 @stringfilter
-def unturned(text: str) -> str:
+def escape_bidi(text: str) -> str:
     """Escape Unicode bidirectional control characters, so that they are visible and can't reorder the text."""
     return formats.escape_bidi_controls(text)
+
+
+@register.simple_tag
+def bdi(name: object) -> SafeString:
+    """Render a user-chosen name in a `<bdi>` element, with its bidirectional control characters escaped.
+
+    If the element needs attributes or other content, write it by hand and use the `escape_bidi` filter.
+    """
+    return SafeString(f"<bdi>{formats.escape_bidi_controls(conditional_escape(name))}</bdi>")
+
+
+@register.simple_block_tag
+def trim(content: SafeString) -> SafeString:
+    """Remove the whitespace around this block's content, such as before punctuation or at the end of a link."""
+    return SafeString(content.strip())
 
 
 @register.simple_tag
@@ -87,14 +102,17 @@ def callout(content: SafeString, tone: str, *, role: str = "") -> SafeString:
 def slot(context: template.Context, content: SafeString, name: str) -> str:
     """Pass this block's content to the enclosing component tag as the keyword argument `name`.
 
-    Both tags must be in the same template.
+    Both tags must be in the same template. The content is trimmed, so a blank slot is empty.
     """
-    context.render_context[_SLOTS][name] = content
+    context.render_context[_SLOTS][name] = trim(content)
     return ""
 
 
 class _ComponentNode(SimpleBlockNode):
-    """A block tag that receives the content of nested `{% slot %}` tags as keyword arguments."""
+    """A block tag that receives the content of nested `{% slot %}` tags as keyword arguments.
+
+    Its own content is trimmed.
+    """
 
     def get_resolved_arguments(self, context: template.Context) -> tuple[list[Any], dict[str, Any]]:
         outer = context.render_context.get(_SLOTS)
@@ -102,6 +120,8 @@ class _ComponentNode(SimpleBlockNode):
         context.render_context[_SLOTS] = slots
         args, kwargs = super().get_resolved_arguments(context)
         context.render_context[_SLOTS] = outer
+        content_index = 1 if self.takes_context else 0
+        args[content_index] = trim(args[content_index])
         return args, kwargs | slots
 
 
@@ -139,8 +159,8 @@ def _render_if_not_empty(name: str, css: str, content: object) -> str:
 
 
 def _extract_plain_text(markup: str) -> str:
-    """Return the text of a title, for an `aria-label`."""
-    return html.unescape(strip_tags(markup)).strip() if isinstance(markup, SafeString) else markup
+    """Return the text of a title on one line, for an `aria-label`."""
+    return " ".join(html.unescape(strip_tags(markup)).split()) if isinstance(markup, SafeString) else markup
 
 
 @register_component

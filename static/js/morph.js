@@ -26,6 +26,12 @@ export function morphChildren(old, fresh, shouldSkip = () => false) {
   let cursor = old.firstChild;
   for (const newChild of newChildren) {
     while (cursor && isPreserved(cursor) && !keys.has(getKey(cursor))) cursor = cursor.nextSibling;
+    // Whitespace that a moved or removed element left behind must not keep the next element from matching.
+    while (newChild.nodeType === Node.ELEMENT_NODE && isWhitespace(cursor)) {
+      const blank = cursor;
+      cursor = cursor.nextSibling;
+      blank.remove();
+    }
     const key = getKey(newChild);
     const match = key ? byKey.get(key) : matchUnkeyed(cursor, newChild);
     if (key) byKey.delete(key);
@@ -43,6 +49,10 @@ export function morphChildren(old, fresh, shouldSkip = () => false) {
     if (!isPreserved(cursor)) cursor.remove();
     cursor = next;
   }
+}
+
+function isWhitespace(node) {
+  return node?.nodeType === Node.TEXT_NODE && !node.nodeValue.trim();
 }
 
 function isPreserved(node) {

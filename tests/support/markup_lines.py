@@ -1,8 +1,8 @@
 """Lints the formatting of templates, style sheets and scripts: `python -m tests.support.markup_lines`.
 
 Lines have at most 120 characters. Templates have one element per line, and closing tags align with their opening tags.
-Style sheets have one declaration per line. Markup that a component renders must not be written by hand. `make lint`
-runs this module.
+Style sheets have one declaration per line. Markup that a component renders must not be written by hand. Variables in
+`<bdi>` must use `escape_bidi`. `make lint` runs this module.
 """
 
 from __future__ import annotations
@@ -12,9 +12,12 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from dashboard.template_source import DJANGO_TAG, ELEMENT, VOID
-
 WIDTH = 120
+DJANGO_TAG = r"\{%.*?%\}|\{\{.*?\}\}|\{\#.*?\#\}"
+ELEMENT = rf"""</?[a-zA-Z!](?:{DJANGO_TAG}|"(?:{DJANGO_TAG}|[^"])*+"|'(?:{DJANGO_TAG}|[^'])*+'|[^>])*+>"""
+VOID = frozenset({"area", "br", "col", "embed", "hr", "img", "input", "link", "meta", "source", "track", "wbr"})
+# Django doesn't allow a line break inside a tag, and a tooltip would show one.
+_UNBREAKABLE = re.compile(r"""\s*(\{%(?:(?!%\}).)*%\}|data-tip="[^"]*">?)""")
 _TAG = re.compile(rf"{DJANGO_TAG}|{ELEMENT}", re.DOTALL)
 _NAME = re.compile(r"(?:\{%\s*|</?)([\w-]*)")
 _QUOTED = re.compile(r""""[^"]*"|'[^']*'""")
@@ -45,11 +48,17 @@ Fault = tuple[int, str]
 def find_markup_errors(suffix: str, source: str, *, exempt: str = "") -> list[Fault]:
     """Return the formatting errors in an `.html`, `.css` or `.js` file."""
     lines = source.split("\n")
-    found = [(number, f"{len(line)} characters") for number, line in enumerate(lines, 1) if len(line) > WIDTH]
+    found = [
+        (number, f"{len(line)} characters")
+        for number, line in enumerate(lines, 1)
+        if len(line) > WIDTH and not _UNBREAKABLE.fullmatch(line)
+    ]
     if suffix == ".html":
         found += [
             *_find_crowded_lines(lines),
             *_find_misplaced_tags(source),
+            *_find_bad_line_breaks(source),
+            *_find_unescaped_names(source),
             *_find_handwritten_components(source, exempt=exempt),
         ]
     elif suffix == ".css":
@@ -59,14 +68,36 @@ def find_markup_errors(suffix: str, source: str, *, exempt: str = "") -> list[Fa
 
 
 def _find_crowded_lines(lines: list[str]) -> Iterator[Fault]:
-    """Yield errors for lines with adjacent elements, or with a trailing space that won't be rendered."""
+    """Yield errors for lines with adjacent elements, or with a trailing space."""
     for number, line in enumerate(lines, 1):
         # <bdi> isolates external text, and may sit next to another element like a quotation mark.
-        bare = re.sub(r"</?bdi[^>]*>|\{%.*?%\}", "", re.sub(r"\{\{.*?\}\}", "text", line))
+        bare = re.sub(r"</?bdi[^>]*>|\{%.*?%\}", "", re.sub(r"\{\{.*?\}\}|\{% bdi .*?%\}", "text", line))
+        # A line break between two inline elements would render as a space.
+        bare = re.sub(r"</(?:a|span)>(?=<(?:a|span)\b)", "", bare)
         if re.search(r"><[a-z]", _QUOTED.sub("", bare)):
             yield number, "2 elements"
         if line != line.rstrip():
-            yield number, "a space at the end of a line is not on the page: write &#32;"
+            yield number, "trailing whitespace"
+
+
+def _find_bad_line_breaks(source: str) -> Iterator[Fault]:
+    """Yield errors for line breaks inside a Django tag, which Django then prints as text, or inside a tooltip."""
+    for found in re.finditer(DJANGO_TAG, source, re.DOTALL):
+        if "\n" in found[0]:
+            yield source.count("\n", 0, found.start()) + 1, "line break in a Django tag"
+    for found in re.finditer(rf'data-tip="(?:{DJANGO_TAG}|[^"\n])*+\n', source):
+        yield source.count("\n", 0, found.start()) + 1, "line break in a tooltip"
+
+
+def _find_unescaped_names(source: str) -> Iterator[Fault]:
+    """Yield errors for variables in `<bdi>` whose last filter isn't `escape_bidi`."""
+    for tag in _TAG.finditer(source):
+        if re.match(r"<bdi\b", tag[0]):
+            content = source[tag.end() :].partition("</bdi>")[0]
+            for variable in re.finditer(r"\{\{\s*(.*?)\s*\}\}", content):
+                if not variable[1].endswith("|escape_bidi"):
+                    number = source.count("\n", 0, tag.end() + variable.start()) + 1
+                    yield number, f"use {{% bdi {variable[1]} %}} or |escape_bidi"
 
 
 def _find_handwritten_components(source: str, *, exempt: str) -> Iterator[Fault]:

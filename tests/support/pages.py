@@ -13,6 +13,53 @@ from dashboard.accounts.models import User
 
 # Inline elements. Every other element starts a new word.
 _INLINE = frozenset({"b", "bdi", "code", "s"})
+# Elements that browsers render the same with or without whitespace next to their tags.
+_BLOCK = re.compile(
+    r"</?(article|aside|body|br|caption|dd|details|dialog|div|dl|dt|fieldset|figure|footer|form|h[1-6]|head|header|hr"
+    r"|html|legend|li|main|nav|ol|optgroup|option|p|pre|section|summary|table|tbody|td|tfoot|th|thead|title|tr|ul)[\s>]"
+)
+_VOID = re.compile(r"<(img|input|link|meta|wbr)\b|<[^>]*/>")
+_TOKEN = re.compile(
+    r"""(?P<verbatim><(?P<name>pre|textarea|script)\b.*?</(?P=name)>)"""
+    r"""|(?P<tag><[a-zA-Z/!](?:"[^"]*"|'[^']*'|[^>])*+>)|(?P<space>[ \n]+)|[^< \n]+|<""",
+    re.DOTALL,
+)
+
+
+def normalize_html(html: str) -> str:
+    """Remove a template's line breaks and indentation from HTML, but keep each space that a reader could see.
+
+    A line break next to a block element's tag is dropped. Any other becomes one space, which moves outside of the
+    inline elements that it starts or ends: `<b>⏎1⏎</b>,` becomes ` <b>1</b> ,`.
+    """
+    parts: list[str] = []
+    pending = False
+    for token in _TOKEN.finditer(html):
+        text = re.sub(r" *\n\s*", " ", token[0]) if token["tag"] else token[0]
+        if token["space"] and (pending or "\n" in text):
+            pending = True
+            continue
+        if _BLOCK.match(text):
+            pending = False
+        elif pending and not text.startswith("</"):
+            pending = False
+            at = len(parts)
+            while at and _opens_inline_element(parts[at - 1]):
+                at -= 1
+            if at and parts[at - 1] != " " and not _BLOCK.match(parts[at - 1]):
+                parts.insert(at, " ")
+        parts.append(text)
+    return "".join(parts)
+
+
+def _opens_inline_element(part: str) -> bool:
+    return bool(re.match(r"<[a-z]", part)) and not (_BLOCK.match(part) or _VOID.match(part) or "</" in part)
+
+
+def read_html(response: Any) -> str:
+    """Return a response's body for comparing with strings. HTML is normalized, and other content is unchanged."""
+    body: str = response.content.decode()
+    return normalize_html(body) if "text/html" in response.headers.get("Content-Type", "") else body
 
 
 def signed_in(user: User) -> Client:
