@@ -17,7 +17,7 @@ from dashboard.accounts.models import AuditEntry, Role, User
 from tests.access_editing.conftest import BrokerSandbox
 from tests.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import Page
+from tests.support.pages import Page, read_html
 
 # One of each operation.
 EDITS: tuple[dict[str, Any], ...] = (
@@ -155,10 +155,10 @@ def test_a_stale_plan_is_refused(any_place: BrokerSandbox) -> None:
     made = json.loads(admin.call("POST", path, {"edits": [edit]}).content)
     place.permit(user, vhost, read="c")
     answer = admin.call("POST", f"{path}/{made['id']}/apply")
-    assert (answer.status_code, "Create a new plan" in answer.content.decode()) == (409, True)
+    assert (answer.status_code, "Create a new plan" in read_html(answer)) == (409, True)
     browser = Client()
     browser.force_login(admin.user)
-    assert "Refresh plan" in browser.post(f"{path}/{made['id']}/apply").content.decode()
+    assert "Refresh plan" in read_html(browser.post(f"{path}/{made['id']}/apply"))
     new = browser.post(f"{path}/{made['id']}/again").url
-    assert "<del>c</del>" in browser.get(new).content.decode()
+    assert "<del>c</del>" in read_html(browser.get(new))
     assert place.row(user, vhost) == {"configure": "", "write": "", "read": "c"}

@@ -22,6 +22,7 @@ from tests.access_editing.conftest import BrokerSandbox
 from tests.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases
+from tests.support.pages import read_html
 
 ENTERED = {
     "user": "billing",
@@ -95,13 +96,13 @@ def test_form_is_prefilled_from_the_query_string() -> None:
     browser = make_api_client(None).client
     browser.force_login(make_user("root", Role.ADMINISTRATOR))
     page = f"/brokers/{broker.pk}/access/edit"
-    shown = browser.get(page, {"user": "billing", "vhost": "/", "read": "^a$"}).content.decode()
+    shown = read_html(browser.get(page, {"user": "billing", "vhost": "/", "read": "^a$"}))
     for value in ("billing", "/", "^a$"):
         assert f'value="{value}"' in shown
     for operation in OPERATIONS:
         assert browser.get(page, {"operation": operation}).status_code == 200
     answer = browser.post(page, {"operation": "add_user", "user": ""})
-    assert (answer.status_code, "name is empty" in answer.content.decode()) == (422, True)
+    assert (answer.status_code, "name is empty" in read_html(answer)) == (422, True)
 
 
 @pytest.mark.django_db
@@ -110,7 +111,7 @@ def test_non_numeric_limit_shows_a_field_error() -> None:
     browser.force_login(make_user("root", Role.ADMINISTRATOR))
     asked = {"operation": "set_user_limits", "user": "billing", "max-connections": "many"}
     answer = browser.post(f"/brokers/{make_broker('shop').pk}/access/edit", asked)
-    assert (answer.status_code, "Enter a whole number" in answer.content.decode()) == (422, True)
+    assert (answer.status_code, "Enter a whole number" in read_html(answer)) == (422, True)
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-32"])
@@ -163,8 +164,8 @@ def test_form_loads_current_values_for_user_and_vhost(monkeypatch: pytest.Monkey
     browser.force_login(make_user("root", Role.ADMINISTRATOR))
     page, asked = f"/brokers/{broker.pk}/access/edit", {"user": "billing", "vhost": "/", "read": "left over"}
     answer = browser.get(page, asked, headers={"HX-Target": "edit-values"})
-    assert 'value="^a$"' in answer.content.decode()
-    assert "left over" not in answer.content.decode()
+    assert 'value="^a$"' in read_html(answer)
+    assert "left over" not in read_html(answer)
     answer = browser.get(page, {"user": "billing", "vhost": ""}, headers={"HX-Target": "edit-values"})
     assert answer.status_code == 204
     # Submitting the form before it has loaded the current values does not clear them.
@@ -182,9 +183,9 @@ def test_form_loads_current_values_for_user_and_vhost(monkeypatch: pytest.Monkey
     shown = {"user": "billing", "write": "^a$", "read": "^typed$", "of": "billing/%2F"}
     browser.post(page, {**shown, "vhost": "shop"})
     assert (planned[-1][0].write, planned[-1][0].read) == ("^shop$", "^typed$")
-    limits = browser.get(
-        page, {"operation": "set_user_limits", "user": "billing"}, headers={"HX-Target": "edit-values"}
-    ).content.decode()
+    limits = read_html(
+        browser.get(page, {"operation": "set_user_limits", "user": "billing"}, headers={"HX-Target": "edit-values"})
+    )
     assert 'value="5"' in limits
     assert "-1" not in limits
     answer = browser.get(page, {"operation": "add_user", "user": "new"}, headers={"HX-Target": "edit-values"})

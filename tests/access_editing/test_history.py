@@ -13,6 +13,7 @@ from dashboard.accounts.models import Role
 from tests.access_editing.conftest import BrokerSandbox
 from tests.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
+from tests.support.pages import read_html
 
 
 def trigger_access_read(place: BrokerSandbox) -> None:
@@ -71,7 +72,7 @@ def test_long_diff_is_truncated(monkeypatch: pytest.MonkeyPatch) -> None:
     history.record_access_changes(broker, {Key(RecordKind.USER, f"user-{number}"): {"tags": []} for number in range(5)})
     browser = make_api_client(None).client
     browser.force_login(make_user("operator", Role.OPERATOR))
-    shown = browser.get(f"/brokers/{broker.pk}/access/history?from=2020-01-01T00:00").content.decode()
+    shown = read_html(browser.get(f"/brokers/{broker.pk}/access/history?from=2020-01-01T00:00"))
     assert ("user-1" in shown, "user-2" in shown, "3 more changes." in shown) == (True, False, True)
 
 
@@ -88,7 +89,7 @@ def test_diff_reports_gaps_in_the_history() -> None:
 
     def shown(start: str, end: str) -> str:
         asked = f"/brokers/{broker.pk}/access/history?from={start}&to={end}"
-        return str(browser.get(asked).content.decode())
+        return str(read_html(browser.get(asked)))
 
     page = shown("2023-11-15T00:00", "2023-11-15T12:00")
     assert "Permissions were not read between" in page
@@ -125,9 +126,9 @@ def test_history_page_shows_changes_and_diffs(any_place: BrokerSandbox) -> None:
     browser.force_login(make_user("operator", Role.OPERATOR))
     page = f"/brokers/{place.broker.pk}/access/history"
     for query in ("", "?from=2020-01-01T00:00"):
-        shown = browser.get(page + query).content.decode()
+        shown = read_html(browser.get(page + query))
         assert "^a$" in shown
         assert "<b>billing</b>" not in shown
-    assert "Enter a date and time" in browser.get(f"{page}?from=someday").content.decode()
+    assert "Enter a date and time" in read_html(browser.get(f"{page}?from=someday"))
     empty = make_broker("empty")
-    assert "has not read" in browser.get(f"/brokers/{empty.pk}/access/history").content.decode()
+    assert "has not read" in read_html(browser.get(f"/brokers/{empty.pk}/access/history"))

@@ -10,6 +10,7 @@ from dashboard.accounts.models import Role
 from dashboard.queries.access_edits.plan import format_plan_title
 from tests.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db
 
@@ -33,13 +34,13 @@ def test_page_shows_progress_and_offers_to_resume() -> None:
     browser = make_api_client(None).client
     browser.force_login(make_user("root", Role.ADMINISTRATOR))
     page = f"/brokers/{plan.broker_id}/access/plans/{plan.pk}"
-    shown = browser.get(page).content.decode()
+    shown = read_html(browser.get(page))
     assert 'hx-trigger="every 2s"' in shown
     assert "1 of 3 changes applied" in shown
     assert "remaining change" not in shown
 
     Plan.objects.filter(pk=plan.pk).update(claimed_until_ms=now - 1)
-    shown = browser.get(page).content.decode()
+    shown = read_html(browser.get(page))
     assert "hx-trigger" not in shown
     assert "Apply 2 remaining changes" in shown
     assert "Undo 1 change" in shown
@@ -70,5 +71,5 @@ def test_page_links_to_the_new_users_permissions() -> None:
     )
     browser = make_api_client(None).client
     browser.force_login(make_user("root", Role.ADMINISTRATOR))
-    shown = browser.get(f"/brokers/{broker.pk}/access/plans/{plan.pk}").content.decode()
+    shown = read_html(browser.get(f"/brokers/{broker.pk}/access/plans/{plan.pk}"))
     assert "operation=set_permissions&amp;user=billing" in shown

@@ -23,6 +23,7 @@ from brokers.rabbitmq.permissions.model import Definitions, build_access_index
 from dashboard.accounts.models import Role
 from tests.access_editing.conftest import BrokerSandbox, apply, describe_plan
 from tests.support.builders import make_broker, make_user
+from tests.support.pages import read_html
 from tests.support.played_cluster import simulated_cluster
 
 ROW = {"configure": "", "write": "", "read": "^new$"}
@@ -184,8 +185,8 @@ def test_pages_show_changes_applied_by_another_process() -> None:
         cluster.refuses["/api/definitions"] = (200, told)
         broker = make_broker("depot", management_url=cluster.url())
         asked = f"/brokers/{broker.pk}/access?operation=connect&user=billing&vhost=/"
-        assert "No." in browser.get(asked).content.decode()
+        assert "No." in read_html(browser.get(asked))
         told["permissions"].append(row)
         now = now_ms()
         Plan.objects.create(broker=broker, edits=[], preview={}, state=PlanState.APPLIED, made_ms=now, ended_ms=now)
-        assert "Yes." in browser.get(asked).content.decode()
+        assert "Yes." in read_html(browser.get(asked))

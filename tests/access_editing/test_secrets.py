@@ -17,6 +17,7 @@ from dashboard.accounts.models import Role
 from tests.access_editing.conftest import BrokerSandbox
 from tests.api.conftest import make_api_client
 from tests.support.builders import make_user
+from tests.support.pages import read_html
 
 
 def dump_database() -> str:
@@ -45,7 +46,7 @@ def test_a_password_is_shown_once(any_place: BrokerSandbox, caplog: pytest.LogCa
     planned = browser.post(f"{base}/edit", {"operation": "add_user", "user": names[0]})
     answer = browser.post(f"{planned.url}/apply")
     (password,) = answer.context["passwords"]
-    assert password[1] in answer.content.decode()
+    assert password[1] in read_html(answer)
     secrets.append(password[1])
 
     body = {
@@ -64,7 +65,7 @@ def test_a_password_is_shown_once(any_place: BrokerSandbox, caplog: pytest.LogCa
         assert place.real.api("GET", f"users/{name}")["name"] == name
         assert len(one) >= 24
     pages = [planned.url, f"{base}/history", f"{base}/edit", "/settings/audit", f"/api/v1{path}/{made['id']}"]
-    shown = "\n".join(browser.get(page).content.decode() for page in pages)
+    shown = "\n".join(read_html(browser.get(page)) for page in pages)
     stored = dump_database()
     for secret in secrets:
         assert secret not in shown

@@ -11,6 +11,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.rights import Role
 from tests.shell.test_landmarks import faults
 from tests.support.builders import make_broker, make_user
+from tests.support.pages import read_html
 
 RISK = "code=unanchored&user=shipping&vhost=shop&permission=read&expression=orders"
 PAGES = (
@@ -45,5 +46,5 @@ def test_every_page_passes_accessibility_checks(shop: Broker) -> None:
     client.force_login(make_user("mara", (Role.ADMINISTRATOR, shop)))
     asked = "?user=billing&operation=queue.purge&queue=orders.paid&vhost=shop"
     pages = [path for path in (*PAGES, *FOR_ADMINISTRATORS, asked) if not re.search("csv|names|totals|match", path)]
-    found = {path: faults(client.get(f"/brokers/{shop.pk}/access{path}").content.decode()) for path in pages}
+    found = {path: faults(read_html(client.get(f"/brokers/{shop.pk}/access{path}"))) for path in pages}
     assert {path: said for path, said in found.items() if said} == {}

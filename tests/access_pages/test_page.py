@@ -16,13 +16,14 @@ from dashboard.queries.access import permission_cache
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases
+from tests.support.pages import read_html
 from tests.support.played_cluster import SimulatedCluster
 
 
 def page(client: Client, broker: Broker, path: str = "", status: int = 200, **asked: Any) -> str:
     answer = client.get(f"/brokers/{broker.pk}/access{path}", asked)
     assert answer.status_code == status
-    return answer.content.decode()
+    return read_html(answer)
 
 
 def words(html: str) -> str:
@@ -121,7 +122,7 @@ def test_viewers_are_refused(shop: Broker) -> None:
     client = Client()
     client.force_login(make_user("vera", (Role.VIEWER, shop)))
     assert "requires the operator role" in page(client, shop, status=403)
-    assert "Access" not in words(client.get(f"/brokers/{shop.pk}").content.decode())
+    assert "Access" not in words(read_html(client.get(f"/brokers/{shop.pk}")))
 
 
 def test_permission_check_mentions_the_external_auth_backend(

@@ -10,12 +10,13 @@ from django.utils.html import strip_tags
 
 from brokers.usage.store import ActivityKey
 from tests.access_pages.conftest import definitions
+from tests.support.pages import read_html
 from tests.usage.conftest import observe
 
 
 def read_text(response) -> str:
     assert response.status_code == 200
-    return " ".join(unescape(strip_tags(re.sub("</(li|dt|code)>", " ", response.content.decode()))).split())
+    return " ".join(unescape(strip_tags(re.sub("</(li|dt|code)>", " ", read_html(response)))).split())
 
 
 def preview(client, broker, pattern, **params) -> str:

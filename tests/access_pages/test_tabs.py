@@ -15,6 +15,7 @@ from dashboard.queries.access.visible_permissions import PermissionsUnavailableE
 from tests.access_pages.conftest import row
 from tests.access_pages.test_page import page, words
 from tests.support.builders import make_user
+from tests.support.pages import read_html
 from tests.support.played_cluster import SimulatedCluster
 
 
@@ -68,7 +69,7 @@ def test_tabs_are_filtered_by_the_selected_vhost(operator: Client, shop: Broker,
 
 
 def test_summary_shows_the_number_of_findings(operator: Client, shop: Broker) -> None:
-    assert f"/brokers/{shop.pk}/access/totals" in operator.get("/access").content.decode()
+    assert f"/brokers/{shop.pk}/access/totals" in read_html(operator.get("/access"))
     html = page(operator, shop, "/totals", vhost="mail")
     assert ('aria-label="3 findings"' in html, "hx-get" in html) == (True, False)
     Broker.objects.filter(pk=shop.pk).update(paused=True)

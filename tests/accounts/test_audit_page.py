@@ -16,6 +16,7 @@ from dashboard.accounts import audit_queries
 from dashboard.accounts.models import AuditEntry, Role, User
 from dashboard.accounts.rights import NOBODY
 from tests.support.builders import make_broker, make_user
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db
 
@@ -68,7 +69,7 @@ def test_filter_options_come_from_visible_entries_only(client: Client) -> None:
     entry("broker.add", make_user("mara"), shop)
     client.force_login(make_user("noor", Role.VIEWER))
     # The layout around the page may name the broker, which this user can see.
-    _, page = client.get(AUDIT).content.decode().split("<main", 1)
+    _, page = read_html(client.get(AUDIT)).split("<main", 1)
     for hidden in ("mara", "shop", "broker.add"):
         assert hidden not in page
 
@@ -79,7 +80,7 @@ def test_audit_log_can_be_filtered(client: Client) -> None:
     entry("broker.remove", None, shop, outcome="failed")
     entry("user.add", admin, outcome="refused")
     assert list_visible_actions(client, admin, "?who=mara") == ["user.add", "broker.add"]
-    assert "<b>2</b> matching entries." in client.get(f"{AUDIT}?who=mara").content.decode()
+    assert "<b>2</b> matching entries." in read_html(client.get(f"{AUDIT}?who=mara"))
     assert list_visible_actions(client, admin, "?broker=shop") == ["broker.remove", "broker.add"]
     assert list_visible_actions(client, admin, "?action=user.add") == ["user.add"]
     assert list_visible_actions(client, admin, "?outcome=failed") == ["broker.remove"]
@@ -109,7 +110,7 @@ def test_pagination_works_both_ways_and_keeps_filters(client: Client) -> None:
     shown = client.get(f"{AUDIT}?who=mara").context["shown"]
     assert (shown.total, shown.newer) == (120, None)
     second = client.get(f"{AUDIT}?who=mara&before={shown.older}")
-    assert f"?who=mara&amp;before={second.context['shown'].older}" in second.content.decode()
+    assert f"?who=mara&amp;before={second.context['shown'].older}" in read_html(second)
     third = client.get(f"{AUDIT}?who=mara&before={second.context['shown'].older}").context
     assert [row.activity.entry.action for row in third["rows"]] == [f"act-{number}" for number in range(19, -1, -1)]
     assert third["shown"].older is None
@@ -125,7 +126,7 @@ def test_page_escapes_html_in_names(client: Client) -> None:
     name = "<script>alert(1)</script>\u202e\"'%2F"
     entry("x", admin, make_broker(name), vhost=name, subject=name, intent={name: name}, sentence=name)
     client.force_login(admin)
-    page = client.get(AUDIT).content.decode()
+    page = read_html(client.get(AUDIT))
     assert "<script>alert" not in page
     assert list_visible_actions(client, admin, "?broker=%3Cscript%3Ealert(1)%3C/script%3E%E2%80%AE%22%27%252F") == ["x"]
 
@@ -153,7 +154,7 @@ def test_replay_entry_has_a_link_to_the_replay(client: Client) -> None:
         started = entry(f"letters.{kind}", broker=shop)
         Job.objects.create(kind=kind, broker=shop, audit_id=started.pk, created_ms=1)
     client.force_login(make_user("ada", (Role.ADMINISTRATOR, None)))
-    page = client.get(AUDIT).content.decode()
+    page = read_html(client.get(AUDIT))
     replay = Job.objects.get(kind="replay").pk
     assert re.findall(r'href="(/replays/\d+)"', page) == [f"/replays/{replay}"]
 
@@ -165,4 +166,4 @@ def test_broker_error_details_are_hidden_from_vhost_operators(client: Client) ->
     entry("letters.look", noor, shop, vhost="tenant-a", outcome="failed", sentence=said)
     for user, reads in ((noor, False), (make_user("ann", (Role.ADMINISTRATOR, shop)), True)):
         client.force_login(user)
-        assert (said in client.get(AUDIT).content.decode()) == reads
+        assert (said in read_html(client.get(AUDIT))) == reads

@@ -15,6 +15,7 @@ from dashboard.accounts.rights import load_rights
 from dashboard.pages import users
 from tests.support.builders import PASSWORD, make_broker, make_user
 from tests.support.cases import all_cases
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db
 
@@ -56,7 +57,7 @@ def test_members_pages_require_a_global_administrator(client: Client) -> None:
         for address in gets:
             answer = client.get(address)
             assert answer.status_code == 403
-            assert "This requires the administrator role on all brokers" in answer.content.decode()
+            assert "This requires the administrator role on all brokers" in read_html(answer)
         for address in posts:
             data = {"name": "other", "username": "new", "role": "viewer"}
             assert client.post(address, data).status_code == 403
@@ -69,15 +70,15 @@ def test_list_shows_members_with_their_roles(client: Client, admin: User) -> Non
     shop = make_broker("shop-prod-eu")
     make_user("noor", (Role.OPERATOR, shop, "tenant-*"), (Role.VIEWER, shop))
     make_user("idle")
-    page = client.get("/settings/members").content.decode()
+    page = read_html(client.get("/settings/members"))
     assert "operator on shop-prod-eu, vhosts tenant-*" in page
     assert "viewer on shop-prod-eu" in page
     assert "administrator on all brokers" in page
     assert '<span class="t3">None</span>' in page
-    filtered = client.get("/settings/members?q=NOO").content.decode()
+    filtered = read_html(client.get("/settings/members?q=NOO"))
     assert "noor" in filtered
     assert ">idle<" not in filtered
-    assert "No members match" in client.get("/settings/members", {"q": "<x>"}).content.decode()
+    assert "No members match" in read_html(client.get("/settings/members", {"q": "<x>"}))
     names = [row["person"].username for row in client.get("/settings/members?sort=-name").context["listed"]]
     assert names == ["noor", "mara", "idle"]
     assert client.get("/settings/members?sort=password&page=abc").status_code == 200
@@ -99,12 +100,12 @@ def test_adding_a_member_shows_the_password_once(client: Client, admin: User) ->
         {"username": "ines", "role": "operator", "broker": str(shop.pk), "vhost_pattern": "tenant-*"},
     )
     password = answer.context["password"]
-    assert password in answer.content.decode()
+    assert password in read_html(answer)
     assert "no-store" in answer.headers["Cache-Control"]
     ines = User.objects.get(username="ines")
     assert ines.check_password(password)
     assert describe_user_grants(ines) == ["operator on shop, vhosts tenant-*"]
-    assert password not in client.get(f"/settings/members/{ines.pk}").content.decode()
+    assert password not in read_html(client.get(f"/settings/members/{ines.pk}"))
     entry = AuditEntry.objects.get()
     assert (entry.who, entry.action, entry.subject, entry.outcome) == ("mara", "user.add", "ines", "done")
     assert password not in str(AuditEntry.objects.values().get())
@@ -126,7 +127,7 @@ def test_adding_a_member_shows_the_password_once(client: Client, admin: User) ->
 def test_invalid_form_adds_no_member(client: Client, admin: User, form: dict[str, str], sentence: str) -> None:
     answer = client.post("/settings/members/add", {"username": "ines", "role": "viewer", **form})
     assert answer.status_code == 422
-    assert sentence in answer.content.decode()
+    assert sentence in read_html(answer)
     assert User.objects.count() == 1
 
 
@@ -134,18 +135,18 @@ def test_preview_lists_the_vhosts_matching_a_pattern(client: Client, admin: User
     shop = make_broker("shop")
     slots.assign_object_ids(shop, "vhost", [ObjectName("", name) for name in ("/", "tenant-<b>", "tenant-b")], 1)
     asked = {"broker": str(shop.pk), "vhost_pattern": "tenant-*"}
-    part = client.get("/settings/members/matches", asked).content.decode()
+    part = read_html(client.get("/settings/members/matches", asked))
     assert "Currently matches 2 of 3 vhosts on shop" in part
     assert "<code>tenant-&lt;b&gt;</code>" in part
     assert "<html" not in part
     noor = make_user("noor")
     for address in (f"/settings/members/{noor.pk}/grants", "/settings/members/add"):
         shown = client.post(address, {"username": "new", "role": "viewer", "preview": "1", **asked})
-        assert "Currently matches 2 of 3 vhosts on shop" in shown.content.decode()
+        assert "Currently matches 2 of 3 vhosts on shop" in read_html(shown)
     assert not describe_user_grants(noor)
     assert User.objects.count() == 2
     for odd in ({}, {"broker": "x"}, {"broker": "999", "vhost_pattern": "*"}, {"vhost_pattern": "*"}):
-        assert "Currently matches" not in client.get("/settings/members/matches", odd).content.decode()
+        assert "Currently matches" not in read_html(client.get("/settings/members/matches", odd))
 
 
 def test_roles_can_be_granted_replaced_and_withdrawn(client: Client, admin: User) -> None:
@@ -155,7 +156,7 @@ def test_roles_can_be_granted_replaced_and_withdrawn(client: Client, admin: User
     assert client.post(f"{here}/grants", {"role": "viewer", **scope}).status_code == 302
     assert client.post(f"{here}/grants", {"role": "operator", **scope}).status_code == 302
     assert describe_user_grants(noor) == ["operator on shop, vhosts [[]x]\u202e<i>*"]
-    page = client.get(here).content.decode()
+    page = read_html(client.get(here))
     assert "&lt;i&gt;" in page
     assert "<i>" not in page
     client.post(f"{here}/grants/{noor.grants.get().pk}/withdraw")
@@ -175,7 +176,7 @@ def test_operator_message_permissions_can_be_changed(client: Client, admin: User
     switches = client.get(here).context["grants"][0]["switches"]
     assert [one["value"] for one in switches if one["on"]] == ["look", "replay"]
     row = noor.grants.get()
-    said = client.post(f"{here}/grants/{row.pk}/messages", {"may": ["purge"]}, follow=True).content.decode()
+    said = read_html(client.post(f"{here}/grants/{row.pk}/messages", {"may": ["purge"]}, follow=True))
     assert "noor is operator on all brokers (can purge messages)." in said
     refused = client.post(f"{here}/grants/{row.pk}/messages", {"may": "read"})
     assert refused.status_code == 422
@@ -192,7 +193,7 @@ def test_message_permissions_are_rejected_for_viewers(client: Client, admin: Use
     noor = make_user("noor", Role.VIEWER)
     answer = client.post(f"/settings/members/{noor.pk}/grants/{noor.grants.get().pk}/messages", {"may": "look"})
     assert answer.status_code == 409
-    assert "Someone else just changed this role." in answer.content.decode()
+    assert "Someone else just changed this role." in read_html(answer)
     assert client.get(f"/settings/members/{noor.pk}").context["grants"][0]["switches"] is None
     assert not noor.grants.get().powers
 
@@ -213,7 +214,7 @@ def test_removing_the_last_administrator_shows_an_error(client: Client, admin: U
     ):
         answer = client.post(address, data)
         assert answer.status_code == 409
-        assert "Give this role to another member who has a password first." in answer.content.decode()
+        assert "Give this role to another member who has a password first." in read_html(answer)
     assert describe_user_grants(admin) == ["administrator on all brokers"]
     assert set(AuditEntry.objects.values_list("outcome", flat=True)) == {"refused"}
 
@@ -226,7 +227,7 @@ def test_member_can_be_deactivated_and_reactivated(client: Client, admin: User) 
     client.post(f"/settings/members/{noor.pk}/active", {"active": "0"})
     assert theirs.get("/account/tokens").status_code == 302
     assert tokens.authenticate_token(text) is None
-    assert "Deactivated" in client.get(f"/settings/members/{noor.pk}").content.decode()
+    assert "Deactivated" in read_html(client.get(f"/settings/members/{noor.pk}"))
     client.post(f"/settings/members/{noor.pk}/active", {"active": "1"})
     noor.refresh_from_db()
     assert noor.is_active
@@ -251,7 +252,7 @@ def test_password_reset_issues_a_temporary_password(client: Client, admin: User)
 def test_removing_a_member_requires_the_typed_name(client: Client, admin: User) -> None:
     noor = make_user("noor", Role.VIEWER)
     tokens.create_token(noor, "ci")
-    asked = client.get(f"/settings/members/{noor.pk}/remove").content.decode()
+    asked = read_html(client.get(f"/settings/members/{noor.pk}/remove"))
     assert "1 role</b>" in asked
     assert "1 token</b>" in asked
     assert client.post(f"/settings/members/{noor.pk}/remove", {"name": "Noor"}).status_code == 422

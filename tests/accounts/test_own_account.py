@@ -11,6 +11,7 @@ from pytest_django import DjangoAssertNumQueries
 from dashboard.accounts import members, tokens
 from dashboard.accounts.models import ApiToken, AuditEntry, Role, User
 from tests.support.builders import PASSWORD, make_broker, make_user
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db
 
@@ -48,7 +49,7 @@ def test_invalid_password_change_shows_an_error(client: Client, wrong: dict[str,
     client.force_login(user)
     answer = client.post("/account/password", {**CHANGE, **wrong})
     assert answer.status_code == 422
-    assert sentence in answer.content.decode()
+    assert sentence in read_html(answer)
     user.refresh_from_db()
     assert user.check_password(PASSWORD)
 
@@ -94,12 +95,12 @@ def test_new_token_is_shown_once(client: Client) -> None:
     answer = client.post("/account/tokens", {"name": "<ci>", "lifetime": "30"})
     row = ApiToken.objects.get()
     text = answer.context["made"]
-    assert text in answer.content.decode()
+    assert text in read_html(answer)
     assert "no-store" in answer.headers["Cache-Control"]
     assert tokens.authenticate_token(text) == user
     assert row.expires_at is not None
     assert round((row.expires_at - row.created_at).total_seconds() / 86400) == 30
-    again = client.get("/account/tokens").content.decode()
+    again = read_html(client.get("/account/tokens"))
     assert text not in again
     assert row.prefix in again
     assert "&lt;ci&gt;" in again
@@ -110,10 +111,10 @@ def test_new_token_is_shown_once(client: Client) -> None:
 def test_token_can_be_limited_to_one_visible_broker(client: Client) -> None:
     shop, mill = make_broker("shop"), make_broker("mill")
     client.force_login(make_user("mara", (Role.OPERATOR, shop)))
-    assert "mill" not in client.get("/account/tokens").content.decode()
+    assert "mill" not in read_html(client.get("/account/tokens"))
     asked = {"name": "exporter", "lifetime": "30", "role": "viewer", "broker": shop.pk}
     assert client.post("/account/tokens", {**asked, "broker": mill.pk}).status_code == 422
-    assert "read-only on shop" in client.post("/account/tokens", asked).content.decode()
+    assert "read-only on shop" in read_html(client.post("/account/tokens", asked))
 
 
 @pytest.mark.parametrize("wrong", [{"name": ""}, {"name": "x" * 81}, {"lifetime": "9999"}])
@@ -130,7 +131,7 @@ def test_tokens_per_user_are_limited(client: Client) -> None:
         tokens.create_token(user, str(number))
     answer = client.post("/account/tokens", {"name": "ci", "lifetime": "30"})
     assert answer.status_code == 422
-    assert "Revoke one first" in answer.content.decode()
+    assert "Revoke one first" in read_html(answer)
 
 
 def test_users_can_revoke_only_their_own_tokens(client: Client) -> None:

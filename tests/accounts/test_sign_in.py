@@ -16,6 +16,7 @@ from dashboard.accounts.models import AuditEntry, Role, User
 from dashboard.accounts.request_info import get_client_ip_address
 from dashboard.accounts.throttle import ADDRESS_FACTOR, format_wait_time
 from tests.support.builders import PASSWORD, make_user
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db
 
@@ -67,7 +68,7 @@ def test_all_sign_in_failures_show_the_same_error(client: Client, name: str, pas
     members.deactivate_user(make_user("asleep"))
     answer = try_sign_in(client, name, password)
     assert not signed_in(client)
-    assert "Incorrect username or password" in answer.content.decode()
+    assert "Incorrect username or password" in read_html(answer)
 
 
 @pytest.mark.parametrize(
@@ -76,12 +77,12 @@ def test_all_sign_in_failures_show_the_same_error(client: Client, name: str, pas
 def test_malformed_usernames_redisplay_the_form(client: Client, name: str, password: str) -> None:
     answer = try_sign_in(client, name, password)
     assert answer.status_code == 200
-    assert "<b>" not in answer.content.decode()
+    assert "<b>" not in read_html(answer)
 
 
 def test_overlong_username_is_not_recorded_as_an_attempt(client: Client) -> None:
     answer = try_sign_in(client, "x" * 300, "y")
-    assert "Incorrect username or password." in answer.content.decode()
+    assert "Incorrect username or password." in read_html(answer)
     assert not AccessAttempt.objects.exists()
 
 
@@ -113,7 +114,7 @@ def test_repeated_failures_lock_the_username_for_one_ip(client: Client) -> None:
     locked = try_sign_in(client)
     assert locked.status_code == 429
     assert not signed_in(client)
-    assert "for 15 min" in locked.content.decode()
+    assert "for 15 min" in read_html(locked)
     assert 890 < int(locked.headers["Retry-After"]) <= 900
     # Neither another name from here nor this name from elsewhere is locked.
     assert try_sign_in(Client(), "noor").status_code == 302
@@ -126,7 +127,7 @@ def test_attempts_during_lockout_do_not_extend_it(client: Client) -> None:
     for _ in range(settings.AXES_FAILURE_LIMIT):
         try_sign_in(client, password="wrong")
     AccessAttempt.objects.update(attempt_time=timezone.now() - timedelta(minutes=14))
-    assert "for 1 min" in try_sign_in(client).content.decode()
+    assert "for 1 min" in read_html(try_sign_in(client))
     AccessAttempt.objects.update(attempt_time=timezone.now() - timedelta(minutes=16))
     assert try_sign_in(client).status_code == 302
     assert not AccessAttempt.objects.exists()
@@ -142,7 +143,7 @@ def test_guessing_many_usernames_does_not_lock_out_others(client: Client) -> Non
     assert try_sign_in(Client(), password="wrong").status_code == 200
     assert try_sign_in(Client()).status_code == 302
     assert [try_sign_in(client, password="wrong").status_code for _ in range(2)] == [200, 429]
-    assert "user password NAME" in try_sign_in(client).content.decode()
+    assert "user password NAME" in read_html(try_sign_in(client))
 
 
 def test_sign_ins_and_failures_are_audited_and_logged(client: Client, caplog: pytest.LogCaptureFixture) -> None:
@@ -248,7 +249,7 @@ def test_post_with_an_expired_session_redirects_to_the_referrer(client: Client) 
 def test_first_administrator_is_prompted_to_change_the_password(client: Client) -> None:
     User.objects.filter(pk=make_user("mara", Role.ADMINISTRATOR).pk).update(should_change_password=True)
     try_sign_in(client)
-    assert "Change it" in client.get(reverse("accounts:tokens")).content.decode()
+    assert "Change it" in read_html(client.get(reverse("accounts:tokens")))
 
 
 @pytest.mark.parametrize(

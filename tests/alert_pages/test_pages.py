@@ -17,6 +17,7 @@ from dashboard.queries.alerts.history import PAGE_SIZE
 from dashboard.time_zone import parse_time_zone
 from tests.alerts.rows import make_rule, make_webhook
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -28,7 +29,7 @@ def make_client(user):
 
 
 def get_page_text(answer):
-    page = answer.content.decode()
+    page = read_html(answer)
     page = page[page.index("<main") :] if "<main" in page else page
     return " ".join(unescape(re.sub(r"<[^>]+>", " ", page)).split())
 
@@ -180,7 +181,7 @@ def test_history_pagination_skips_no_entries(shop, admin, monkeypatch, read_at_o
         alert = fire(rule, shop, "payments", "capture", fired_ms=fired_ms)
         alert.changes.create(at_ms=fired_ms, before="pending", after="firing")
     first = admin.get("/alerts/history")
-    older = admin.get("/alerts/history" + re.search(r'href="(\?before=\d+)"', first.content.decode())[1])
+    older = admin.get("/alerts/history" + re.search(r'href="(\?before=\d+)"', read_html(first))[1])
     shown = [re.findall(r"Rule \d\d", get_page_text(answer)) for answer in (first, older)]
     assert shown[1] == [f"Rule {PAGE_SIZE + 1}"]
     assert sorted(shown[0] + shown[1]) == [f"Rule {number:02}" for number in range(PAGE_SIZE + 2)]

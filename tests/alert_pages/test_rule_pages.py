@@ -10,6 +10,7 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from tests.alert_pages.test_pages import get_page_text, make_client
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db(transaction=True)
 ASKED = {"measure": "queue.time_lag", "object": "pay.*", "compare": "above", "threshold": "120", "for": "0"}
@@ -36,12 +37,12 @@ def shop(clock):
 
 
 def test_queue_page_links_to_a_prefilled_rule_form(shop, admin):
-    page = admin.get(f"/brokers/{shop.pk}/queue?vhost=v&name=pay.in").content.decode()
+    page = read_html(admin.get(f"/brokers/{shop.pk}/queue?vhost=v&name=pay.in"))
     link = f"/alerts/rules/new?exact=yes&amp;broker_id={shop.pk}&amp;vhost=v&amp;object=pay.in"
     assert link in page
     form = admin.get(link.replace("&amp;", "&"))
     assert "This rule applies to 1 queue: pay.in." in get_page_text(form)
-    assert 'placeholder="Consumer lag above 5 min"' in form.content.decode()
+    assert 'placeholder="Consumer lag above 5 min"' in read_html(form)
     assert not form.context["form"]["clear"].value()
     assert admin.post("/alerts/rules/new", ASKED | {"threshold": "300", "vhost": "v"}).url == "/alerts/rules"
     rule = Rule.objects.get()
@@ -51,7 +52,7 @@ def test_queue_page_links_to_a_prefilled_rule_form(shop, admin):
     admin.post(f"/alerts/rules/{rule.pk}", ASKED | {"name": "Slow", "for": "90s"})
     rule.refresh_from_db()
     assert (rule.name, rule.above, rule.for_ms, rule.enabled) == ("Slow", 120, 90_000, False)
-    assert 'value="1m30s"' in admin.get(f"/alerts/rules/{rule.pk}").content.decode()
+    assert 'value="1m30s"' in read_html(admin.get(f"/alerts/rules/{rule.pk}"))
     admin.post(f"/alerts/rules/{rule.pk}/delete")
     assert not Rule.objects.exists()
 
@@ -60,7 +61,7 @@ def test_rule_matches_queue_name_with_trailing_space(admin):
     broker = make_broker("shop")
     append_snapshot(broker, {Kind.QUEUE: [snapshot_queue("v", "orders ")]})
     address = f"/alerts/rules/new?exact=yes&broker_id={broker.pk}&vhost=v&object=orders%20"
-    entered = dict(re.findall(r'<input[^>]*name="([a-z]+)"[^>]*value="([^"]*)"', admin.get(address).content.decode()))
+    entered = dict(re.findall(r'<input[^>]*name="([a-z]+)"[^>]*value="([^"]*)"', read_html(admin.get(address))))
     admin.post("/alerts/rules/new", ASKED | {"object": entered["object"]})
     assert "This rule applies to 1 queue" in get_page_text(admin.get(f"/alerts/rules/{Rule.objects.get().pk}"))
 
@@ -135,7 +136,7 @@ def test_save_does_not_overwrite_a_concurrent_edit(admin):
     address = f"/alerts/rules/{rule.pk}"
 
     def get_changed_field(answer):
-        return re.search(r'name="changed" value="(\d+)"', answer.content.decode())[1]
+        return re.search(r'name="changed" value="(\d+)"', read_html(answer))[1]
 
     opened = {"name": "Slow", "changed": get_changed_field(admin.get(address))}
     anna = make_client(make_user("anna", Role.ADMINISTRATOR))
@@ -147,7 +148,7 @@ def test_save_does_not_overwrite_a_concurrent_edit(admin):
         assert "anna changed this rule while you were editing" in get_page_text(refused)
         assert "The rule is now “Slow”: consumer lag above 2 min, on queues pay.*; warning;" in get_page_text(refused)
         assert "Look here." in get_page_text(refused)
-        assert 'name="threshold" value="300"' in refused.content.decode()
+        assert 'name="threshold" value="300"' in read_html(refused)
     rule.refresh_from_db()
     assert (rule.above, rule.note) == (120, "")
     again = {"threshold": "300", "note": "Look here.", "changed": get_changed_field(refused)}
@@ -165,7 +166,7 @@ def test_editing_only_a_rules_note_keeps_its_revision(shop, admin):
         )
     ):
         rule = Rule.objects.create(name=f"Rule {number}", changed_ms=1, **fields)
-        page = admin.get(f"/alerts/rules/{rule.pk}").content.decode()
+        page = read_html(admin.get(f"/alerts/rules/{rule.pk}"))
         entered = dict(re.findall(r'<input[^>]*name="([a-z]+)"[^>]*value="([^"]*)"', page))
         entered |= {"measure": f"{rule.kind}.{rule.measure}", "severity": "warning", "note": "Look here."}
         entered |= {"compare": "above"} if rule.above is not None else {"is": rule.states}

@@ -16,6 +16,7 @@ from dashboard.accounts.rights import load_rights
 from dashboard.queries.broker.exchanges import EXCHANGES_SHOWN, build_column_headers, build_exchange_table
 from dashboard.queries.metrics.facts import VisibleBrokerState, list_broker_states
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db
 HOSTILE = "<script>alert('x')</script>"
@@ -130,7 +131,7 @@ def test_page_shows_charts_and_dropped_messages() -> None:
     broker = polled()
     client = Client()
     client.force_login(make_user("v", Role.VIEWER))
-    text = client.get(f"/brokers/{broker.pk}/cluster?exchanges=-drop_rate").content.decode()
+    text = read_html(client.get(f"/brokers/{broker.pk}/cluster?exchanges=-drop_rate"))
     assert HOSTILE not in text
     assert "(default exchange)" in text
     assert "s=drop_rate%3Aexchange%3A" in text

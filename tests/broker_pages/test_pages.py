@@ -15,6 +15,7 @@ from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, Role, User
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db
 HOSTILE = "<script>alert('x')</script>\"%2F../\u202eabc\n😀"
@@ -72,9 +73,9 @@ def test_pages_render_for_reachable_and_unreachable_brokers(path: str) -> None:
     client = signed_in(make_user("admin", Role.ADMINISTRATOR))
     answers = client.get(path.format(id=broker.pk))
     assert answers.status_code == 200
-    assert "shop" in answers.content.decode()
+    assert "shop" in read_html(answers)
     fail(broker)
-    silent = client.get(path.format(id=broker.pk)).content.decode()
+    silent = read_html(client.get(path.format(id=broker.pk)))
     assert f"Connection refused on {HOST}:15672." in silent
 
 
@@ -87,7 +88,7 @@ def test_pages_leak_nothing_to_a_vhost_viewer(path: str, down: bool) -> None:
         fail(broker)
     page = signed_in(make_user("v", (Role.VIEWER, broker, "mine"))).get(path.format(id=broker.pk))
     assert page.status_code == 200
-    text = page.content.decode()
+    text = read_html(page)
     for hidden in ("theirs", "other-broker", "secret-node", HOST, "7,654,321", "4,321", "event-of-the-whole", "watch"):
         assert hidden not in text
     assert signed_in(make_user("w", (Role.VIEWER, broker, "mine"))).get(f"/brokers/{other.pk}").status_code == 404
@@ -98,7 +99,7 @@ def test_vhost_with_a_down_queue_shows_a_problem() -> None:
     vhosts = [SnapshotObject("", name, {"queues": 1, "ready": 0}, VhostDetail()) for name in ("calm", "pay")]
     queues = [snapshot_queue("calm", "mails", ready=0, consumers=1), snapshot_queue("pay", "orders", detail=gone)]
     append_snapshot(broker, {Kind.VHOST: vhosts, Kind.QUEUE: queues})
-    page = signed_in(make_user("v", Role.VIEWER)).get(f"/brokers/{broker.pk}/cluster").content.decode()
+    page = read_html(signed_in(make_user("v", Role.VIEWER)).get(f"/brokers/{broker.pk}/cluster"))
     assert ">Queue down</span>" in page
     assert page.count(">No problems</span>") == 1
 
@@ -106,22 +107,22 @@ def test_vhost_with_a_down_queue_shows_a_problem() -> None:
 def test_vhost_viewer_sees_a_note_about_hidden_data() -> None:
     broker = polled()
     limited = signed_in(make_user("v", (Role.VIEWER, broker, "mine")))
-    text = limited.get("/settings/collector").content.decode()
+    text = read_html(limited.get("/settings/collector"))
     assert "1 broker is hidden because your access is limited to some vhosts." in text
     assert "Polling details require access to all" in text
     assert "Add a broker to start polling." not in text
     # They can't see nodes, and a column of empty cells would suggest that there are none.
-    assert ">Nodes up</th>" not in limited.get("/").content.decode()
+    assert ">Nodes up</th>" not in read_html(limited.get("/"))
     whole = make_broker("whole")
     both = signed_in(make_user("b", (Role.VIEWER, broker, "mine"), (Role.VIEWER, whole, "")))
-    fleet = both.get("/").content.decode()
+    fleet = read_html(both.get("/"))
     assert ">Nodes up</th>" in fleet
     assert fleet.count(">No access</td>") == 2
 
 
 def test_empty_overview_prompts_administrators_to_add_a_broker() -> None:
-    assert "/settings/brokers/add" in signed_in(make_user("a", Role.ADMINISTRATOR)).get("/").content.decode()
-    nobody = signed_in(make_user("n")).get("/").content.decode()
+    assert "/settings/brokers/add" in read_html(signed_in(make_user("a", Role.ADMINISTRATOR)).get("/"))
+    nobody = read_html(signed_in(make_user("n")).get("/"))
     assert "/settings/brokers/add" not in nobody
     assert "You don’t have access to any broker yet" in nobody
 
@@ -129,7 +130,7 @@ def test_empty_overview_prompts_administrators_to_add_a_broker() -> None:
 def test_pages_render_before_the_first_poll() -> None:
     broker = make_broker("fresh")
     client = signed_in(make_user("a", Role.ADMINISTRATOR))
-    assert "fresh" in client.get("/").content.decode()
+    assert "fresh" in read_html(client.get("/"))
     assert client.get(f"/brokers/{broker.pk}").status_code == 200
     assert client.get("/settings/collector").status_code == 200
 
@@ -144,7 +145,7 @@ def test_pages_escape_every_name(path: str) -> None:
     BrokerEvent.objects.create(broker=broker, at_ms=now(), kind="x", severity="notice", sentence=HOSTILE)
     page = signed_in(make_user("a", Role.ADMINISTRATOR)).get(path.format(id=broker.pk))
     assert page.status_code == 200
-    assert "<script>alert" not in page.content.decode()
+    assert "<script>alert" not in read_html(page)
 
 
 @pytest.mark.parametrize("path", ["/brokers/999999", "/brokers/999999/try-now"])
@@ -167,8 +168,8 @@ def test_polling_on_demand_requires_the_operator_role() -> None:
 def test_poll_now_button_is_hidden_from_viewers() -> None:
     broker = polled()
     fail(broker)
-    viewer = signed_in(make_user("v", (Role.VIEWER, broker))).get(f"/brokers/{broker.pk}").content.decode()
-    operator = signed_in(make_user("o", (Role.OPERATOR, broker))).get(f"/brokers/{broker.pk}").content.decode()
+    viewer = read_html(signed_in(make_user("v", (Role.VIEWER, broker))).get(f"/brokers/{broker.pk}"))
+    operator = read_html(signed_in(make_user("o", (Role.OPERATOR, broker))).get(f"/brokers/{broker.pk}"))
     assert "Poll now" not in viewer
     assert "Poll now" in operator
 

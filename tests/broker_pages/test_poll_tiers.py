@@ -15,6 +15,7 @@ from brokers.collect.responses.costs import PollCosts, RequestCost, encode_costs
 from dashboard.accounts.models import Role
 from dashboard.queries.collector.broker_polling import build_polling_interval_rows, build_polling_summary
 from tests.support.builders import make_broker, make_user
+from tests.support.pages import read_html
 
 NOW_MS = 1_800_000_000_000
 READ = LastFetches(
@@ -58,7 +59,7 @@ def test_collector_page_has_a_row_per_metric_group() -> None:
     )
     client = Client()
     client.force_login(make_user("v", Role.VIEWER))
-    page = client.get("/settings/collector").content.decode()
+    page = read_html(client.get("/settings/collector"))
     assert f'data-live="b.{broker.pk}.poll.tier.depth.every"' in page
     assert "Capacity, bytes, memory" in page
     assert "of one CPU" in page

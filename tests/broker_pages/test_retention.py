@@ -22,6 +22,7 @@ from dashboard.forms.retention import RetentionForm
 from dashboard.queries.retention.page import FIELDS, build_retention_plan
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.cases import all_cases
+from tests.support.pages import read_html
 
 # Audited actions commit their intent first, so these tests need real transactions.
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -84,7 +85,7 @@ def test_storage_size_includes_uncompacted_data() -> None:
 
 
 def test_page_shows_retention_and_storage_use(admin: Client, shop: Broker) -> None:
-    text = admin.get(address(shop)).content.decode()
+    text = read_html(admin.get(address(shop)))
     assert "Recent history is stored at full resolution." in text
     assert "29 MiB" in text
     assert "48 MiB" in text
@@ -93,14 +94,14 @@ def test_page_shows_retention_and_storage_use(admin: Client, shop: Broker) -> No
 
 
 def test_preview_reports_deletions_without_saving(admin: Client, shop: Broker) -> None:
-    text = admin.post(address(shop, "/plan"), {**USUAL, "raw_h": "10"}).content.decode()
+    text = read_html(admin.post(address(shop, "/plan"), {**USUAL, "raw_h": "10"}))
     assert "This deletes" in text
     assert "within an hour" in text
     assert "Type" in text
     assert "Save and delete" in text
-    longer = admin.post(address(shop, "/plan"), {**USUAL, "hour_d": "800"}).content.decode()
+    longer = read_html(admin.post(address(shop, "/plan"), {**USUAL, "hour_d": "800"}))
     assert "No history will be deleted." in longer
-    wrong = admin.post(address(shop, "/plan"), {**USUAL, "hour_d": "3"}).content.decode()
+    wrong = read_html(admin.post(address(shop, "/plan"), {**USUAL, "hour_d": "3"}))
     assert "must be kept at least as long as" in wrong
     assert get_broker_retention(shop.pk) == Retention()
     assert not AuditEntry.objects.filter(action="broker.retention").exists()
@@ -110,7 +111,7 @@ def test_deleting_history_requires_confirmation(admin: Client, shop: Broker) -> 
     for confirm in ("", "Shop", "sho"):
         answer = admin.post(address(shop), {**USUAL, "raw_h": "10", "confirm": confirm})
         assert answer.status_code == 422
-        assert "Nothing was changed." in answer.content.decode()
+        assert "Nothing was changed." in read_html(answer)
     assert get_broker_retention(shop.pk) == Retention()
     assert not AuditEntry.objects.filter(action="broker.retention").exists()
     answer = admin.post(address(shop), {**USUAL, "raw_h": "10", "confirm": "shop"})
@@ -147,7 +148,7 @@ def test_longer_retention_needs_no_confirmation(admin: Client, shop: Broker) -> 
 def test_invalid_value_shows_a_field_error(admin: Client, shop: Broker, fields: dict[str, str], field: str) -> None:
     answer = admin.post(address(shop), {**USUAL, **fields})
     assert answer.status_code == 422
-    assert f'id="f-{field}-e"' in answer.content.decode()
+    assert f'id="f-{field}-e"' in read_html(answer)
     assert get_broker_retention(shop.pk) == Retention()
 
 

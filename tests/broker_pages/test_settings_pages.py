@@ -11,7 +11,7 @@ from dashboard.accounts.models import AuditEntry, Role, User
 from tests.support import misbehaving
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases
-from tests.support.pages import Page
+from tests.support.pages import Page, read_html
 from tests.support.played_cluster import simulated_cluster
 
 # Audited actions commit their intent first, so these tests need real transactions.
@@ -61,7 +61,7 @@ def test_adding_a_broker_with_rejected_credentials_needs_confirmation(admin: Cli
         form = {**FORM, "management_url": shop.url}
         answer = admin.post("/settings/brokers/add", form)
         assert answer.status_code == 422
-        assert "does not accept the credentials of watch" in answer.content.decode()
+        assert "does not accept the credentials of watch" in read_html(answer)
         assert not Broker.objects.exists()
         assert admin.post("/settings/brokers/add", {**form, "anyway": "1"}).status_code == 302
     assert Broker.objects.get().name == "shop"
@@ -78,7 +78,7 @@ def test_host_and_port_are_enough_to_add_a_broker(admin: Client) -> None:
 def test_invalid_form_shows_errors_without_the_password(admin: Client) -> None:
     answer = admin.post("/settings/brokers/add", {**FORM, "name": "x" * 81, "cadence_s": "soon"})
     assert answer.status_code == 422
-    text = answer.content.decode()
+    text = read_html(answer)
     assert "The maximum is 80." in text
     assert "whole seconds" in text
     assert "typed-secret" not in text
@@ -91,7 +91,7 @@ def test_invalid_form_shows_errors_without_the_password(admin: Client) -> None:
 @all_cases("password", ["wint3r", "18098#wint3r", "18098/wint3r", "wint3r?me", "18098 wint3r", "wint3r%"])
 def test_password_in_url_is_rejected_and_never_echoed(admin: Client, path: str, field: str, password: str) -> None:
     answer = admin.post(f"/settings/brokers/{path}", {**FORM, field: f"http://me:{password}@127.0.0.1:9#depot"})
-    text = answer.content.decode()
+    text = read_html(answer)
     assert "contains credentials" in text
     assert "http://127.0.0.1:9" in text
     assert "wint3r" not in text
@@ -101,7 +101,7 @@ def test_password_in_url_is_rejected_and_never_echoed(admin: Client, path: str, 
 
 
 def test_blank_password_field_keeps_the_stored_password(admin: Client, shop: Broker) -> None:
-    page = admin.get(f"/settings/brokers/{shop.pk}").content.decode()
+    page = read_html(admin.get(f"/settings/brokers/{shop.pk}"))
     assert SECRET not in page
     assert "Leave blank to keep the saved value" in page
     answer = admin.post(f"/settings/brokers/{shop.pk}", {**FORM, "password": "", "cadence_s": "9"})
@@ -116,7 +116,7 @@ def test_stored_password_is_not_sent_to_another_host(admin: Client, shop: Broker
     form = {**FORM, "management_url": "http://127.0.0.2:9", "password": ""}
     answer = admin.post(f"/settings/brokers/{shop.pk}{path}", form)
     assert answer.status_code == 422
-    assert "Enter the password again" in answer.content.decode()
+    assert "Enter the password again" in read_html(answer)
     shop.refresh_from_db()
     assert shop.management_url == "http://127.0.0.1:9"
     assert not AuditEntry.objects.exists()
@@ -124,11 +124,11 @@ def test_stored_password_is_not_sent_to_another_host(admin: Client, shop: Broker
 
 def test_connection_test_works_with_the_stored_password(admin: Client, shop: Broker) -> None:
     form = {**FORM, "password": ""}
-    parts = admin.post(f"/settings/brokers/{shop.pk}/test", form, headers={"HX-Request": "true"}).content.decode()
+    parts = read_html(admin.post(f"/settings/brokers/{shop.pk}/test", form, headers={"HX-Request": "true"}))
     assert "<html" not in parts
     assert "127.0.0.1:9" in parts
     assert SECRET not in parts
-    whole = admin.post(f"/settings/brokers/{shop.pk}/test", form).content.decode()
+    whole = read_html(admin.post(f"/settings/brokers/{shop.pk}/test", form))
     assert "<html" in whole
     assert "127.0.0.1:9" in whole
     assert AuditEntry.objects.filter(action="broker.test").count() == 2
@@ -137,7 +137,7 @@ def test_connection_test_works_with_the_stored_password(admin: Client, shop: Bro
 def test_connection_can_be_tested_before_saving(admin: Client) -> None:
     answer = admin.post("/settings/brokers/test", {**FORM, "name": ""})
     assert answer.status_code == 200
-    assert "typed-secret" not in answer.content.decode()
+    assert "typed-secret" not in read_html(answer)
     assert not Broker.objects.exists()
 
 
@@ -145,7 +145,7 @@ def test_broker_can_be_paused_and_resumed(admin: Client, shop: Broker) -> None:
     admin.post(f"/settings/brokers/{shop.pk}/pause", {"do": "pause"})
     shop.refresh_from_db()
     assert shop.paused
-    assert "Resume" in admin.get("/settings/brokers").content.decode()
+    assert "Resume" in read_html(admin.get("/settings/brokers"))
     admin.post(f"/settings/brokers/{shop.pk}/pause", {"do": "resume"})
     shop.refresh_from_db()
     assert not shop.paused
@@ -163,7 +163,7 @@ def test_removing_a_broker_requires_its_typed_name(admin: Client, shop: Broker) 
 def test_broker_administrator_can_edit_only_that_broker(shop: Broker) -> None:
     other = make_broker("other")
     client = signed_in(make_user("mine", (Role.ADMINISTRATOR, shop)))
-    listed = client.get("/settings/brokers").content.decode()
+    listed = read_html(client.get("/settings/brokers"))
     assert "shop" in listed
     assert "other" not in listed
     assert client.get(f"/settings/brokers/{shop.pk}").status_code == 200
@@ -178,8 +178,8 @@ def test_broker_administrator_can_edit_only_that_broker(shop: Broker) -> None:
 def test_only_global_administrators_can_change_broker_urls(admin: Client, shop: Broker, field: str) -> None:
     mine = signed_in(make_user("mine", (Role.ADMINISTRATOR, shop)))
     address = f"/settings/brokers/{shop.pk}"
-    assert "Only administrators of all brokers can change this setting." in mine.get(address).content.decode()
-    assert "Only administrators" not in admin.get(address).content.decode()
+    assert "Only administrators of all brokers can change this setting." in read_html(mine.get(address))
+    assert "Only administrators" not in read_html(admin.get(address))
     # Nothing listens on either port, and the second one must not be contacted.
     new = FORM | {field: f"{'amqp' if field == 'amqp_urls' else 'http'}://127.0.0.1:1"}
     for path in ("", "/test"):
@@ -211,6 +211,6 @@ def test_undecryptable_credentials_are_reported(admin: Client, shop: Broker) -> 
     Broker.objects.filter(pk=shop.pk).update(sealed=b"gAAAAABnonsense")
     page = admin.get(f"/settings/brokers/{shop.pk}")
     assert page.status_code == 200
-    assert "key" in page.content.decode()
+    assert "key" in read_html(page)
     assert admin.post(f"/settings/brokers/{shop.pk}", {**FORM, "password": ""}).status_code == 422
     assert admin.post(f"/settings/brokers/{shop.pk}", FORM).status_code == 302

@@ -17,6 +17,7 @@ from dashboard.annotations.models import Annotation
 from tests.charts.conftest import signed_in
 from tests.charts.test_explore_page import DAY_MS, build_chart_url, format_series, make_polled_broker, now
 from tests.support.builders import make_user
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -42,7 +43,7 @@ def test_old_alerts_are_shown_even_if_many_newer_exist(viewer: Client) -> None:
     Annotation.objects.bulk_create(Annotation(at_ms=at_ms, text="v1", kind="deploy", who="ci") for at_ms in hours)
     window = {"from": str(then - 600_000), "to": str(then + 600_000)}
     series = format_series("ready", "queue", broker, "mine", "orders")
-    shown = parse_marks(viewer.get(build_chart_url("", series, **window)).content.decode())
+    shown = parse_marks(read_html(viewer.get(build_chart_url("", series, **window))))
     assert {mark["summary"] for mark in shown if mark["at"] == then} == {"Backlog", "v1"}
 
 
@@ -52,7 +53,7 @@ def test_firing_alert_is_marked_as_ongoing(viewer: Client) -> None:
     build_alert(broker, rule, now() - 7_200_000, None).save()
     build_alert(broker, rule, now() - 9_000_000, now() - 8_000_000).save()
     series = format_series("ready", "queue", broker, "mine", "orders")
-    shown = parse_marks(viewer.get(build_chart_url("", series, range="1h")).content.decode())
+    shown = parse_marks(read_html(viewer.get(build_chart_url("", series, range="1h"))))
     assert [mark.get("lasts", False) for mark in shown] == [True, False]
 
 
@@ -64,7 +65,7 @@ def test_new_note_appears_on_all_charts() -> None:
     answer = client.post(build_chart_url("", series, range="5m"), fields)
     assert answer.status_code == 302
     assert answer.headers["Location"] == build_chart_url("", series, range="5m")
-    shown = client.get(answer.headers["Location"]).content.decode()
+    shown = read_html(client.get(answer.headers["Location"]))
     assert "<b>&" not in shown
     assert [mark["summary"] for mark in parse_marks(shown)] == ["v1 <b>&"]
     for path in ("queue/points?vhost=mine&name=orders&", "points?"):
@@ -99,7 +100,7 @@ def test_invalid_note_is_rejected_with_a_reason(change: dict[str, str], status: 
     fields = {"kind": "note", "text": "kept text", "at": "", "end": "", "scope": str(broker.pk), **change}
     answer = client.post(build_chart_url("", format_series("ready", "queue", broker, "mine", "orders")), fields)
     assert answer.status_code == status
-    content = html.unescape(answer.content.decode())
+    content = html.unescape(read_html(answer))
     assert says in content
     if status == 422 and "text" not in change:
         assert 'value="kept text"' in content

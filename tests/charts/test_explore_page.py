@@ -22,6 +22,7 @@ from dashboard.charts.chart_url import ChartSeries
 from tests.charts.conftest import signed_in
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.cases import all_cases
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db(transaction=True)
 DAY_MS = 86_400_000
@@ -70,7 +71,7 @@ def fetch_points(client: Client, *series: str, **more: str) -> dict[str, Any]:
 def fetch_page(client: Client, *series: str, **more: str) -> str:
     answer = client.get(build_chart_url("", *series, **more))
     assert answer.status_code == 200
-    return html.unescape(answer.content.decode())
+    return html.unescape(read_html(answer))
 
 
 def drop_nulls(column: list[float | None]) -> list[float]:
@@ -137,7 +138,7 @@ def test_series_without_data_shows_the_reason(viewer: Client) -> None:
     broker = make_polled_broker()
     PollState.objects.filter(broker=broker).update(unknown={"queue.memory": "The broker tells no memory."})
     shown = [format_series(name, "queue", broker, "mine", "orders") for name in ("memory", "ready")]
-    page = viewer.get(build_chart_url("", *shown)).content.decode()
+    page = read_html(viewer.get(build_chart_url("", *shown)))
     assert re.findall(r'"why": "([^"]*)"', page) == [
         "The broker tells no memory.",
         "No data for this time range.",
@@ -187,7 +188,7 @@ def test_restricted_user_sees_only_their_vhosts() -> None:
     assert fetch_points(client, *hidden, range="5m")["values"] == {}
     lines = client.get(build_chart_url("/csv", *hidden, range="5m")).content.decode().splitlines()
     assert lines == ["time"]
-    picked = client.get("/charts/pick?q=e&measure=ready").content.decode()
+    picked = read_html(client.get("/charts/pick?q=e&measure=ready"))
     assert "orders" in picked
     assert "secret" not in picked
     assert "theirs" not in picked
@@ -219,7 +220,7 @@ def test_hidden_and_missing_queues_get_identical_responses() -> None:
 def test_invalid_parameters_show_an_error(viewer: Client, params: dict[str, str], says: str) -> None:
     answer = viewer.get(f"/charts?{urlencode(params)}")
     assert answer.status_code == 200
-    assert says in html.unescape(answer.content.decode())
+    assert says in html.unescape(read_html(answer))
     assert b"<script>alert" not in answer.content
 
 
@@ -322,7 +323,7 @@ def test_csv_export_rejects_invalid_time_range(viewer: Client, window: dict[str,
     )
     assert answer.status_code == 422
     assert answer.headers["Content-Type"] == "text/plain"
-    assert re.fullmatch(r"[A-Z][^,]+\.\n", answer.content.decode())
+    assert re.fullmatch(r"[A-Z][^,]+\.\n", read_html(answer))
 
 
 @pytest.mark.usefixtures("without_problem_badge")
@@ -342,28 +343,28 @@ def test_query_count_is_independent_of_series_count(viewer: Client) -> None:
 def test_picker_searches_objects_by_name(viewer: Client) -> None:
     broker = make_polled_broker()
     drawn = format_series("ready", "queue", broker, "mine", "orders")
-    picked = html.unescape(viewer.get(build_chart_url("/pick", drawn, q="ORD", measure="memory")).content.decode())
+    picked = html.unescape(read_html(viewer.get(build_chart_url("/pick", drawn, q="ORD", measure="memory"))))
     both = urlencode([("s", drawn), ("s", format_series("memory", "queue", broker, "mine", "orders"))])
     assert f'href="/charts?{both}&measure=memory&q=ORD"' in picked
-    again = html.unescape(viewer.get(build_chart_url("/pick", drawn, q="orders", measure="ready")).content.decode())
+    again = html.unescape(read_html(viewer.get(build_chart_url("/pick", drawn, q="orders", measure="ready"))))
     assert "already added" in again
-    every = html.unescape(viewer.get("/charts/pick?measure=ready").content.decode())
+    every = html.unescape(read_html(viewer.get("/charts/pick?measure=ready")))
     kinds = re.findall(r">(broker|vhost|node|exchange|queue) · ", every)
     assert kinds == sorted(kinds, key=["broker", "vhost", "node", "exchange", "queue"].index)
     assert kinds[0] == "broker"
-    nothing = viewer.get("/charts/pick?q=nothing-like-it&measure=ready").content.decode()
+    nothing = read_html(viewer.get("/charts/pick?q=nothing-like-it&measure=ready"))
     assert "No match for" in nothing
     # A node has no messages.
-    assert "rabbit@one" not in viewer.get("/charts/pick?q=rabbit&measure=ready").content.decode()
-    assert "rabbit@one" in viewer.get("/charts/pick?q=rabbit&measure=memory_used").content.decode()
+    assert "rabbit@one" not in read_html(viewer.get("/charts/pick?q=rabbit&measure=ready"))
+    assert "rabbit@one" in read_html(viewer.get("/charts/pick?q=rabbit&measure=memory_used"))
 
 
 def test_queue_charts_have_a_link_to_the_charts_page(viewer: Client) -> None:
     broker = make_polled_broker()
     shown = viewer.get(f"/brokers/{broker.pk}/queue?{urlencode({'vhost': 'mine', 'name': 'orders', 'range': '15m'})}")
-    links = [html.unescape(link) for link in re.findall(r'href="([^"]+)" +data-tip="Explore"', shown.content.decode())]
+    links = [html.unescape(link) for link in re.findall(r'href="([^"]+)" +data-tip="Explore"', read_html(shown))]
     assert len(links) == 4
-    explored = html.unescape(viewer.get(links[0]).content.decode())
+    explored = html.unescape(read_html(viewer.get(links[0])))
     assert ">Ready<" in explored
     assert ">Unacked<" in explored
     assert "range=15m" in links[0]
@@ -388,14 +389,14 @@ def test_charts_page_starts_empty(viewer: Client) -> None:
 
 def test_pages_offer_to_add_a_broker_if_there_is_none() -> None:
     administrator = signed_in(make_user("a", Role.ADMINISTRATOR))
-    for shown in (fetch_page(administrator), administrator.get("/settings/collector").content.decode()):
+    for shown in (fetch_page(administrator), read_html(administrator.get("/settings/collector"))):
         assert "/settings/brokers/add" in shown
 
 
 def test_selecting_a_vhost_shows_its_longest_queues(viewer: Client) -> None:
     broker = make_polled_broker()
     answer = viewer.get(f"/charts?broker={broker.pk}&vhost=mine&range=5m", follow=True)
-    assert f"Ready by queue: orders, {HOSTILE}" in html.unescape(answer.content.decode())
+    assert f"Ready by queue: orders, {HOSTILE}" in html.unescape(read_html(answer))
     assert answer.context["nav"].scope.vhost == "mine"
     for unknown in ("broker=x", "vhost=missing"):
         assert viewer.get(f"/charts?{unknown}").headers["Location"] == "/charts"

@@ -38,6 +38,7 @@ from tests.support.misbehaving import (
     respond_with,
     route_by_path,
 )
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -81,7 +82,7 @@ def fetch_collector_page() -> str:
     client.force_login(make_user(None, Role.VIEWER))
     answer = client.get("/settings/collector")
     assert answer.status_code == 200
-    return answer.content.decode()
+    return read_html(answer)
 
 
 def poll_once(row: Broker) -> poll.PollOutcome:

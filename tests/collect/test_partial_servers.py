@@ -20,6 +20,7 @@ from dashboard.accounts.models import Role
 from tests.collect.conftest import Poll, load_detail, load_directory, load_latest_snapshot
 from tests.support.builders import make_broker, make_user
 from tests.support.misbehaving import Behaviour, misbehaving_server, respond_with, route_by_path
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -188,7 +189,7 @@ def test_unreadable_queue_list_is_a_problem_with_its_reason(tick: Poll, client: 
             assert str(status) in get_broker_state(Broker.objects.get(), now_ms()).reason
     assert [problem.code for problem in find_broker_problems(Broker.objects.get(), now_ms())] == ["queues_unreadable"]
     client.force_login(make_user("viewer", Role.VIEWER))
-    page = client.get("/", follow=True).content.decode()
+    page = read_html(client.get("/", follow=True))
     assert "Queue metrics unavailable" in page
     assert "No problems" not in page
 

@@ -13,6 +13,7 @@ from dashboard.queries.on_demand import compute_cache_ttl_seconds
 from tests.api.conftest import make_api_client
 from tests.collect.conftest import Poll
 from tests.support.builders import make_broker, make_user
+from tests.support.pages import read_html
 from tests.support.played_cluster import SimulatedCluster, SimulatedNode
 
 
@@ -42,10 +43,10 @@ def test_page_does_not_wait_for_a_slow_broker(read: Poll, tick: Poll) -> None:
         read(shop)
         tick(shop)
         page = f"/brokers/{shop.pk}/connections"
-        assert "Loading from shop…" in client.get(page).content.decode()
+        assert "Loading from shop…" in read_html(client.get(page))
         cluster.ready.set()
         assert make_api_client(admin).get(page)["total"] == 1
-        assert "order-api" in client.get(page).content.decode()
+        assert "order-api" in read_html(client.get(page))
 
 
 def test_connections_are_cached_to_limit_broker_load() -> None:

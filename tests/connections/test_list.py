@@ -16,7 +16,7 @@ from tests.api.conftest import make_api_client
 from tests.collect.conftest import Poll, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker, make_user
-from tests.support.pages import Page
+from tests.support.pages import Page, read_html
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -88,7 +88,7 @@ def test_client_holding_the_most_messages_can_be_closed(shop: Broker, vhost: str
     assert "stuck-worker Channel 1" in listed.text
     assert "20 / 20" in listed.text
     key = f"c.{shop.pk}.{api.get(f'{path}&full=true')['items'][0]['id']}"
-    assert f'name="row" value="{key}" aria-label="Close stuck-worker"' in client.get(path).content.decode()
+    assert f'name="row" value="{key}" aria-label="Close stuck-worker"' in read_html(client.get(path))
     asked = {"operation": "connection.close", "row": key}
     question = Page(client.post(path.replace("?", "/chosen?"), asked))
     assert "Close 1 connection?" in question.text
@@ -110,7 +110,7 @@ def test_vhost_user_sees_connections_without_hosts(shop: Broker, vhost: str, con
     path, channels = f"/brokers/{shop.pk}/connections", f"/brokers/{shop.pk}/channels"
     wait_until(lambda: api.get(channels)["total"] == 1, 60, "the broker lists the channel")
     for url in (path, channels):
-        page = client.get(url).content.decode()
+        page = read_html(client.get(url))
         assert "order-api" in page
         assert "127.0.0.1" not in page
         assert "Close…" not in page
@@ -123,9 +123,9 @@ def test_connections_are_unavailable_if_the_broker_is_unreachable() -> None:
     broker = make_broker("away")
     client = Client()
     client.force_login(make_user("looks", Role.VIEWER))
-    page = client.get(f"/brokers/{broker.pk}/connections").content.decode()
+    page = read_html(client.get(f"/brokers/{broker.pk}/connections"))
     assert "Connections unavailable" in page
     assert "Nothing to show" not in page
     limited = Client()
     limited.force_login(make_user("limited", (Role.VIEWER, broker, "one")))
-    assert "127.0.0.1" not in limited.get(f"/brokers/{broker.pk}/connections").content.decode()
+    assert "127.0.0.1" not in read_html(limited.get(f"/brokers/{broker.pk}/connections"))

@@ -20,6 +20,7 @@ from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.cases import all_cases
 from tests.support.letters import Shop
+from tests.support.pages import read_html
 
 __all__ = ["read"]
 EXCHANGES = [exchange("payments", "topic"), exchange("orders", "topic"), exchange("dlx", "fanout")]
@@ -83,7 +84,7 @@ def test_manual_classification_applies_immediately_and_survives_polls(
     def detected() -> list[bool]:
         return [load_detail(broker, Kind.QUEUE, vhost, name).is_dead_letter_queue for name in ("dead", "work")]
 
-    assert "receives dead letters from 1 queue." in operator.get(f"{url}dead").content.decode()
+    assert "receives dead letters from 1 queue." in read_html(operator.get(f"{url}dead"))
     assert viewer.post(f"{url}dead", {"dead_letter_queue": "no"}).status_code == 403
     operator.post(f"{url}dead", {"dead_letter_queue": "no"})
     operator.post(f"{url}work", {"dead_letter_queue": "yes"})

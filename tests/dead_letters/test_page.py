@@ -29,6 +29,7 @@ from dashboard.queries.queues.arrays import BrokerQueues
 from dashboard.time_zone import parse_time_zone
 from tests.dead_letters.conftest import fill
 from tests.support.builders import make_broker, make_user
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db
 
@@ -38,7 +39,7 @@ def get_page(user: User, address: str = "/dead-letters") -> str:
     client.force_login(user)
     answer = client.get(address)
     assert answer.status_code == 200, answer.content
-    return answer.content.decode()
+    return read_html(answer)
 
 
 def parse_queue_names(page: str) -> list[str]:

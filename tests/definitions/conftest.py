@@ -23,7 +23,7 @@ from tests.api.conftest import Api, make_api_client
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.letters import register_test_broker
-from tests.support.pages import Page, signed_in
+from tests.support.pages import Page, read_html, signed_in
 
 PASSWORD = "app-Passw0rd-1"
 
@@ -164,7 +164,7 @@ def submit(client: Client, broker: Broker, **fields: Any) -> Page:
 
 def post(api: Api, broker: Broker, verb: str, document: Any, status: int = 200, **query: Any) -> Any:
     response = api.call("POST", f"/brokers/{broker.pk}/definitions/{verb}?{urlencode(query)}", document)
-    assert response.status_code == status, response.content.decode()
+    assert response.status_code == status, read_html(response)
     return json.loads(response.content)
 
 

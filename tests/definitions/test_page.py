@@ -15,7 +15,7 @@ from dashboard.actions import definitions
 from tests.definitions.conftest import PASSWORD, post, queue_names, run_jobs, submit, upload, with_queues
 from tests.support.builders import make_broker, make_user
 from tests.support.misbehaving import misbehaving_server, respond_with
-from tests.support.pages import Page, signed_in
+from tests.support.pages import Page, read_html, signed_in
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -151,7 +151,7 @@ def test_a_large_file_is_imported_by_a_job(shop, admin, api, any_broker, vhost):
     data = json.dumps(file).encode() + b" " * 20_000_000
     page = submit(admin, shop, vhost=vhost, file=upload(data))
     assert "620 more bindings" in page.text
-    report = admin.post(page.path, page.fields("Download full list")).content.decode()
+    report = read_html(admin.post(page.path, page.fields("Download full list")))
     assert "+ binding amq.topic → service-19 (event.1199)" in report
     waiting = page.press("Import")
     assert "0 of 1,220" in waiting.text

@@ -24,6 +24,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from dashboard.queries.collector.page import describe_collector_status
 from tests.support.builders import make_broker, make_user
+from tests.support.pages import read_html
 
 NOW = 1_800_000_000_000
 MIB = 2**20
@@ -86,10 +87,10 @@ def test_pages_explain_full_disk_and_its_remedy(client: Client) -> None:
     long_ago = now_ms() - 600_000
     PollState.objects.filter(broker=broker).update(last_tick_ms=long_ago, last_ok_ms=long_ago)
     client.force_login(make_user("ann", Role.VIEWER))
-    fleet = client.get("/").content.decode()
+    fleet = read_html(client.get("/"))
     assert "Warren’s disk is full, so shop is not being polled" in fleet
     assert "5 MiB free" in fleet
-    collector = client.get("/settings/collector").content.decode()
+    collector = read_html(client.get("/settings/collector"))
     assert "Disk full" in collector
     assert "Free up disk space" in collector
     checks = {check["name"]: check for check in client.get("/readyz").json()["checks"]}

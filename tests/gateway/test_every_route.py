@@ -13,6 +13,7 @@ from dashboard.accounts.models import Grant, Power, Role
 from dashboard.gateway.routes import _ROUTES, RouteRequirement, find_route
 from dashboard.gateway.views import gateway_view
 from tests.support.builders import make_broker, make_user
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db
 
@@ -112,7 +113,7 @@ def test_every_route_enforces_roles_without_leaking_data(played, role, granted):
             )
             answer = gateway_view(request, "")
             allowed = is_allowed(role, granted, needs, vhost if placed else "")
-            told = answer.content.decode().replace(address, "")
+            told = read_html(answer).replace(address, "")
             secrets = ("theirs", NODE, str(TOTAL)) if granted or not role else ()
             if (answer.status_code == 200) != allowed or (played.changes and not allowed):
                 wrong.append(f"{method} {address}: {answer.status_code} {told[:200]}")

@@ -10,6 +10,7 @@ from tests.api.conftest import make_api_client
 from tests.gateway.test_permissions import GatewayClient
 from tests.support.builders import make_user
 from tests.support.letters import register_test_broker
+from tests.support.pages import read_html
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -92,6 +93,6 @@ def test_vhost_user_cannot_see_remote_uris_or_nodes(broker, vhost, with_two_user
         answer = wait_until(
             lambda path=path: (found := tenant.call("GET", path)).status_code == 200 and found, 30, path
         )
-        assert node not in answer.content.decode(), path
+        assert node not in read_html(answer), path
     assert tenant.call("DELETE", f"connections/{connection}").status_code == 204
     assert node not in AuditEntry.objects.get(action="connection.close").subject

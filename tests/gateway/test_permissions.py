@@ -17,6 +17,7 @@ from dashboard.actions import operations
 from dashboard.gateway.routes import _ROUTES, RouteRequirement
 from tests.support.builders import make_user
 from tests.support.letters import register_test_broker
+from tests.support.pages import read_html
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.timeout(200)]
 
@@ -64,9 +65,9 @@ def test_user_cannot_read_or_change_another_vhost(any_broker, place, vhost):
     for method, address, needs in iter_routes(vhost):
         answer = tool.call(method, address, json.dumps({"vhost": vhost}))
         if method == "GET":
-            assert vhost not in answer.content.decode() or answer.status_code >= 400, address
+            assert vhost not in read_html(answer) or answer.status_code >= 400, address
             # Everyone sees the cluster's name, which may be that of a node.
-            shown = re.sub(r'"cluster_name":"[^"]*"', "", answer.content.decode())
+            shown = re.sub(r'"cluster_name":"[^"]*"', "", read_html(answer))
             assert node not in shown or address == "cluster-name", address
             assert needs not in {RouteRequirement.SEE, RouteRequirement.ADMINISTER} or answer.status_code >= 400, (
                 address
@@ -81,7 +82,7 @@ def test_user_cannot_read_or_change_another_vhost(any_broker, place, vhost):
 def test_viewer_has_read_only_access(place, vhost):
     row, _, channel = place
     tool = GatewayClient(make_user("vera", Role.VIEWER), row)
-    assert vhost in tool.call("GET", "queues").content.decode()
+    assert vhost in read_html(tool.call("GET", "queues"))
     for method, address, needs in iter_routes(vhost):
         if method != "GET" or needs is RouteRequirement.ADMINISTER:
             assert tool.call(method, address, "{}").status_code in {403, 404}, f"{method} {address}"
@@ -131,4 +132,4 @@ def test_purge_permission_alone_cannot_read_messages(place, vhost):
 def test_detailed_queues_endpoint_does_not_leak_other_vhosts(place, vhost):
     row, _, _ = place
     answer = GatewayClient(make_user("dev", (Role.VIEWER, row, "d*")), row).call("GET", "queues/detailed")
-    assert vhost not in answer.content.decode()
+    assert vhost not in read_html(answer)

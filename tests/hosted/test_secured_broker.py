@@ -24,6 +24,7 @@ from tests.api.conftest import make_api_client
 from tests.hosted.secured_broker import MONITOR_SCOPE, SecuredBroker, secured_broker
 from tests.support.builders import make_user
 from tests.support.letters import Shop, replay
+from tests.support.pages import read_html
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
 
@@ -80,7 +81,7 @@ def check_topic_scopes(secured: SecuredBroker) -> None:
     job = replay(row, "/")
     assert (job.state, job.counts.get("in_doubt", 0), shop.count("work")) == ("failed", 0, 0)
     assert "rabbitmq.write:*/*/*" in job.sentence
-    refusal = api.call("POST", f"/brokers/{row.pk}/operations/binding.add", binding).content.decode()
+    refusal = read_html(api.call("POST", f"/brokers/{row.pk}/operations/binding.add", binding))
     assert "rabbitmq.read:*/*/*" in refusal
 
     settings = secured.oauth(documented)

@@ -23,6 +23,7 @@ from tests.install.separate_processes import manage, run_python, start
 from tests.support.builders import make_broker, make_user
 from tests.support.dashboard_server import free_port
 from tests.support.misbehaving import misbehaving_server, respond_with
+from tests.support.pages import read_html
 from tests.support.services import plain_redis
 from tests.support.waiting import wait_until
 
@@ -125,7 +126,7 @@ def test_probe_does_not_import_django() -> None:
 @pytest.mark.django_db
 def test_pages_name_redis(settings: Any, monkeypatch: pytest.MonkeyPatch, client: Client) -> None:
     def read_page() -> str:
-        return client.get(reverse("pages:collector")).content.decode()
+        return read_html(client.get(reverse("pages:collector")))
 
     broker = make_broker("shop")
     PollState.objects.update(last_tick_ms=1000, last_ok_ms=1000)
@@ -151,4 +152,4 @@ def test_pages_name_redis(settings: Any, monkeypatch: pytest.MonkeyPatch, client
     assert "Start it with" not in page
     assert "hunter2" not in page
     client.force_login(make_user(None, (Role.VIEWER, broker, "shop")))
-    assert host not in read_page() + readiness.content.decode()
+    assert host not in read_page() + read_html(readiness)

@@ -21,6 +21,7 @@ from dashboard.accounts.audit_queries import Filter
 from dashboard.accounts.models import AuditEntry, Role
 from tests.jobs.conftest import RunFunction
 from tests.support.builders import make_user
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db(transaction=True)
 ADMINISTRATOR = get_command_line_actor().rights
@@ -71,7 +72,7 @@ def test_entry_is_in_progress_until_the_job_ends(
     assert list_entry_states() == list_entry_states("running") == ["running"]
     assert list_entry_states("doubt") == list_entry_states("done") == []
     client.force_login(make_user("anna", Role.ADMINISTRATOR))
-    assert "In progress" in client.get("/settings/audit?outcome=running").content.decode()
+    assert "In progress" in read_html(client.get("/settings/audit?outcome=running"))
 
     services.resume_job(job.pk)
     worker.start_waiting_jobs()

@@ -348,6 +348,18 @@ def test_delete_button_is_disabled_after_rerendering(server: FakeServer, bare_pa
     expect(page.locator("#dgo")).to_be_enabled()
 
 
+def test_rerendering_reuses_elements_after_a_moved_one(server: FakeServer, bare_page: Show) -> None:
+    one, two = '<div id="one">1</div>', '<div id="two">2</div>'
+    page = bare_page(render_main(f"\n{one}\n{two}\n<p>old</p>\n", shape="one"))
+    paragraph = page.locator("main p").element_handle()
+    new = render_main(f"\n{two}\n{one}\n<p>new</p>\n", shape="two")
+    page.route(f"{HOST}/", lambda route: route.fulfill(body=f"<body>{new}</body>", content_type="text/html"))
+    server.wait_for("subscribe")
+    server.send("state", cells={}, shape="two")
+    expect(page.locator("main")).to_have_text("2 1 new")
+    assert paragraph.evaluate("(element) => element.isConnected")
+
+
 def test_rerendering_keeps_flash_messages_and_charts(server: FakeServer, bare_page: Show) -> None:
     said = (
         '<div data-keep role="status">Saved.</div><div>one</div><div data-chart="depth"><svg></svg></div><div>two</div>'

@@ -17,6 +17,7 @@ from dashboard.pages import manual
 from dashboard.shell.menu import PAGES
 from tests.support.browser import sign_in_page
 from tests.support.builders import make_user
+from tests.support.pages import read_html
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -53,12 +54,12 @@ def test_pages_of_earlier_releases_redirect(member_client):
 def test_other_paths_are_not_found(member_client, file):
     response = member_client.get(f"/manual/{file}")
     assert response.status_code == 404
-    assert str(BASE_DIR) not in response.content.decode()
+    assert str(BASE_DIR) not in read_html(response)
 
 
 def test_missing_manual_shows_build_instructions(member_client, monkeypatch, tmp_path):
     monkeypatch.setattr(manual, "SITE_DIR", tmp_path / "site")
-    assert "make docs" in member_client.get("/manual/").content.decode()
+    assert "make docs" in read_html(member_client.get("/manual/"))
 
 
 def test_links_to_repository_files_resolve():

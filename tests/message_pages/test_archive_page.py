@@ -13,7 +13,7 @@ from dashboard.accounts.models import AuditEntry, Role
 from tests.message_pages.test_queue_page import client_of
 from tests.support.builders import make_user
 from tests.support.letters import Shop
-from tests.support.pages import Page
+from tests.support.pages import Page, read_html
 from tests.support.scans import scan_queue
 
 DELETE = "Delete archived messages"
@@ -31,10 +31,10 @@ def archive_and_sign_in(here: Broker, vhost: str) -> Client:
 def test_archive_lists_queues_and_searches_messages(here: Broker, vhost: str, shop: Shop) -> None:
     client = archive_and_sign_in(here, vhost)
     for scope in ("/archive", f"/brokers/{here.pk}/archive?vhost={vhost}"):
-        assert "9 messages from 1 queue." in client.get(scope).content.decode()
+        assert "9 messages from 1 queue." in read_html(client.get(scope))
     assert client.get(f"/brokers/{here.pk}/inbox?vhost=v")["Location"] == f"/brokers/{here.pk}/archive?vhost=v"
-    assert "No archived messages" in client.get("/archive?vhost=other").content.decode()
-    page = client.get(build_url(here, vhost, text="CardRefused"), follow=True).content.decode()
+    assert "No archived messages" in read_html(client.get("/archive?vhost=other"))
+    page = read_html(client.get(build_url(here, vhost, text="CardRefused"), follow=True))
     assert "Replay 3…" in page
     assert "ProviderTimeout" not in page
     assert "No matching messages" in Page.open(client, build_url(here, vhost, text="nowhere")).text
@@ -77,7 +77,7 @@ def test_actions_ignore_messages_archived_after_the_page_loaded(here: Broker, vh
 def test_user_without_peek_permission_sees_only_counts(here: Broker, vhost: str, shop: Shop) -> None:
     archive_and_sign_in(here, vhost)
     client = client_of(make_user("v", Role.OPERATOR))
-    assert "9 messages" in client.get("/archive").content.decode()
+    assert "9 messages" in read_html(client.get("/archive"))
     assert client.get(build_url(here, vhost)).status_code == 403
     message = archiving.get_archived_messages(here, vhost, "dead")[0]
     assert client.get(f"/archive/messages/{message.pk}").status_code == 403

@@ -12,6 +12,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.rights import Role
 from tests.message_pages.test_queue_page import build_queue_url, client_of, make_user
 from tests.support.letters import Shop, replay
+from tests.support.pages import read_html
 from tests.support.waiting import wait_until
 
 
@@ -40,7 +41,7 @@ def test_messages_held_by_consumers_are_reported(here: Broker, vhost: str, shop:
     job = replay(here, vhost)
     assert job.sentence == f"5 sent. {sentence}"
     client = client_of(make_user("a", Role.ADMINISTRATOR))
-    assert sentence in client.get(f"/replays/{job.pk}").content.decode()
-    page = client.get(build_queue_url(here, vhost)).content.decode()
+    assert sentence in read_html(client.get(f"/replays/{job.pk}"))
+    page = read_html(client.get(build_queue_url(here, vhost)))
     assert sentence in page
     assert "is empty" not in page

@@ -18,6 +18,7 @@ from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.cases import all_cases
 from tests.support.letters import Shop
+from tests.support.pages import read_html
 
 
 def build_url(broker: Broker, vhost: str, **more: str) -> str:
@@ -38,7 +39,7 @@ def empty(any_broker: TestBroker, vhost: str) -> Iterator[Shop]:
 
 def test_message_can_be_published_to_a_queue(here: Broker, vhost: str, empty: Shop) -> None:
     client = administrator()
-    page = client.get(build_url(here, vhost, queue="dead")).content.decode()
+    page = read_html(client.get(build_url(here, vhost, queue="dead")))
     assert "This publishes 1 message to <bdi>dead</bdi>." in page
     assert f'/brokers/{here.pk}/queue?vhost={vhost}&amp;name=dead">Cancel<' in page
     given = {
@@ -52,7 +53,7 @@ def test_message_can_be_published_to_a_queue(here: Broker, vhost: str, empty: Sh
         "priority": "4",
     }
     answer = client.post(build_url(here, vhost), given)
-    page = answer.content.decode()
+    page = read_html(answer)
     assert answer.status_code == 200
     assert "Published and routed." in page
     assert "one\ntwo &lt;b&gt;</textarea>" in page
@@ -66,23 +67,23 @@ def test_message_can_be_published_to_a_queue(here: Broker, vhost: str, empty: Sh
 
 def test_message_can_be_published_to_an_exchange(here: Broker, vhost: str, empty: Shop) -> None:
     client = administrator()
-    page = client.get(build_url(here, vhost, exchange="orders")).content.decode()
+    page = read_html(client.get(build_url(here, vhost, exchange="orders")))
     assert "This publishes 1 message to the exchange <bdi>orders</bdi>" in page
     given = {"to": "exchange", "exchange": "orders", "key": "order.created", "body": "{}"}
-    assert "Published and routed." in client.post(build_url(here, vhost), given).content.decode()
+    assert "Published and routed." in read_html(client.post(build_url(here, vhost), given))
     [(method, properties, _)] = empty.take("work")
     assert (method.exchange, method.routing_key, properties.delivery_mode) == ("orders", "order.created", 1)
 
 
 def test_unroutable_message_is_reported(here: Broker, vhost: str, empty: Shop) -> None:
     client = administrator()
-    assert "No queue with this name was found." in client.get(build_url(here, vhost, queue="no")).content.decode()
-    page = client.post(build_url(here, vhost), {"to": "queue", "queue": "no"}).content.decode()
+    assert "No queue with this name was found." in read_html(client.get(build_url(here, vhost, queue="no")))
+    page = read_html(client.post(build_url(here, vhost), {"to": "queue", "queue": "no"}))
     assert "Not delivered. The message was not routed to any queue." in page
     answer = client.post(build_url(here, vhost), {"to": "exchange", "exchange": "no", "body": "kept"})
     assert answer.status_code == 422
-    assert "Nothing was published. There is no exchange" in answer.content.decode()
-    assert "kept</textarea>" in answer.content.decode()
+    assert "Nothing was published. There is no exchange" in read_html(answer)
+    assert "kept</textarea>" in read_html(answer)
 
 
 def test_invalid_input_shows_field_error_and_is_preserved(here: Broker, vhost: str, empty: Shop) -> None:
@@ -104,14 +105,14 @@ def test_invalid_input_shows_field_error_and_is_preserved(here: Broker, vhost: s
         ({"expiration": "1,5"}, "1,5 is ambiguous."),
     ):
         answer = client.post(build_url(here, vhost), good | wrong)
-        page = answer.content.decode()
+        page = read_html(answer)
         assert (answer.status_code, page.count('aria-invalid="true"')) == (422, 1), wrong
         assert sentence in page
         assert "Nothing was published. Correct the marked fields first." in page
         assert "typed &lt;i&gt;</textarea>" in page
     large = client.post(build_url(here, vhost, queue="dead"), good | {"body": "x" * 3_000_000})
     assert large.status_code == 422
-    assert "This form accepts at most 2.5 MiB." in large.content.decode()
+    assert "This form accepts at most 2.5 MiB." in read_html(large)
     assert empty.count("dead") == 0
     assert not AuditEntry.objects.filter(action="letters.publish").exists()
 
@@ -127,8 +128,8 @@ def test_page_names_the_missing_permission(here: Broker, vhost: str, empty: Shop
     client = client_of(make_user("o", (Role.OPERATOR, here, vhost)))
     page = client.get(build_url(here, vhost, queue="dead"))
     assert page.status_code == 200
-    assert f"operator role with the “{Power.REPLAY.label}” permission" in page.content.decode()
-    assert 'name="body"' not in page.content.decode()
+    assert f"operator role with the “{Power.REPLAY.label}” permission" in read_html(page)
+    assert 'name="body"' not in read_html(page)
     assert client.post(build_url(here, vhost), {"to": "queue", "queue": "dead"}).status_code == 403
     assert empty.count("dead") == 0
     assert AuditEntry.objects.get(action="letters.publish").outcome == "refused"
@@ -140,7 +141,7 @@ def test_broker_error_details_are_hidden_from_vhost_users(here: Broker, vhost: s
     person.grants.update(may_replay=True)
     answer = client_of(person).post(build_url(here, vhost), {"to": "exchange", "exchange": "inner"})
     assert answer.status_code == 422
-    page = answer.content.decode().split("<main")[1]
+    page = read_html(answer).split("<main")[1]
     assert "The broker rejected the message." in page
     assert "127.0.0.1" not in page
     assert empty.broker.username not in page
@@ -148,7 +149,7 @@ def test_broker_error_details_are_hidden_from_vhost_users(here: Broker, vhost: s
 
 def test_default_exchange_routes_by_queue_name(here: Broker, vhost: str, empty: Shop) -> None:
     client = administrator()
-    page = client.get(build_url(here, vhost, exchange="", key="dead")).content.decode()
+    page = read_html(client.get(build_url(here, vhost, exchange="", key="dead")))
     assert "This publishes 1 message to <bdi>dead</bdi>." in page
     client.post(build_url(here, vhost), {"to": "exchange", "exchange": "", "key": "dead"})
     assert empty.bodies("dead") == [b""]

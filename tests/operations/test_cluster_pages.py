@@ -6,6 +6,7 @@ from brokers.rabbitmq.cluster import NodeDetail
 from dashboard.accounts.models import Role
 from tests.collect.conftest import register
 from tests.support.builders import make_broker, make_user
+from tests.support.pages import read_html
 from tests.support.stream_reader import stalled_stream
 from tests.support.waiting import wait_until
 
@@ -16,7 +17,7 @@ pytestmark = pytest.mark.django_db(transaction=True)
 def part(client):
     """A function that fetches the lazily loaded part of a page."""
     client.force_login(make_user("vera", Role.VIEWER))
-    return lambda address, **query: client.get(address, query, headers={"HX-Request": "true"}).content.decode()
+    return lambda address, **query: read_html(client.get(address, query, headers={"HX-Request": "true"}))
 
 
 def test_cluster_page_shows_checks_and_feature_flags(broker, part):

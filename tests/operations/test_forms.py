@@ -16,7 +16,7 @@ from tests.collect.conftest import Poll, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.cases import all_cases
-from tests.support.pages import Page, signed_in
+from tests.support.pages import Page, read_html, signed_in
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -76,7 +76,7 @@ def test_every_form_shows_its_description_and_fields(shop: Broker, admin: Client
 
 
 def test_new_vhost_form_has_a_name_input(shop: Broker, admin: Client) -> None:
-    page = admin.get(f"/brokers/{shop.pk}/operations/vhost.set").content.decode()
+    page = read_html(admin.get(f"/brokers/{shop.pk}/operations/vhost.set"))
     assert re.search(r'<input[^>]* name="vhost"', page)
 
 

@@ -15,7 +15,7 @@ from dashboard.actions import step_report
 from tests.collect.conftest import Poll, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.pages import Page
+from tests.support.pages import Page, read_html
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -64,10 +64,10 @@ def test_large_bulk_delete_runs_as_an_undoable_job(
     sure = {**Page(admin.post(page, {"operation": "queue.delete", "all": "1"})).fields("Delete 2 queues"), "typed": "2"}
     any_broker.api("DELETE", f"queues/{quote(vhost, safe='')}/mails")
     answer = admin.post(page, sure)
-    assert "0 of 2" in admin.get(answer["Location"]).content.decode()
+    assert "0 of 2" in read_html(admin.get(answer["Location"]))
     assert worker.start_waiting_jobs() == 1
     wait_until(lambda: not Job.objects.get().is_live, 60, "the job ends")
-    assert "Deleted 1 of 2 queues. 1 was already gone." in admin.get(answer["Location"]).content.decode()
+    assert "Deleted 1 of 2 queues. 1 was already gone." in read_html(admin.get(answer["Location"]))
     place = f"queues/{quote(vhost, safe='')}"
     assert any_broker.api("GET", place) == []
     entry = AuditEntry.objects.get(action="queue.delete", outcome="done")

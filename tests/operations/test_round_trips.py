@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from dashboard.accounts.models import Role
 from tests.support.builders import make_user
 from tests.support.letters import register_test_broker
-from tests.support.pages import Page, signed_in
+from tests.support.pages import Page, read_html, signed_in
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]
 # Each example makes real calls, so shrinking a failure would take minutes.
@@ -95,7 +95,7 @@ class Bench:
 
     def form(self, operation, **names):
         page = Page.open(self.client, f"{self.base}/operations/{operation}", vhost=self.vhost, **names)
-        assert PASSWORD not in self.client.get(page.address).content.decode()
+        assert PASSWORD not in read_html(self.client.get(page.address))
         return page
 
     def snapshot(self):

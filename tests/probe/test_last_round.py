@@ -11,6 +11,7 @@ from brokers.series.codec import Snapshot, Table
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from tests.support.builders import append_snapshot, make_broker, make_user
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db
 
@@ -51,4 +52,4 @@ def test_overview_shows_the_probe_result(client: Client, failed, figures, said):
     store_rounds(broker, (3.1, failed))
     append_snapshot(broker, {}, whole={"ready": 1, **figures})
     client.force_login(make_user("vera", Role.VIEWER))
-    assert said in client.get("/").content.decode()
+    assert said in read_html(client.get("/"))

@@ -23,6 +23,7 @@ from dashboard.accounts import tokens
 from dashboard.accounts.models import AuditEntry, Role
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user
 from tests.support.letters import register_test_broker
+from tests.support.pages import read_html
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -189,7 +190,7 @@ def test_restricted_user_sees_no_host_names(client):
     ProbeRound.objects.create(broker=row, at_ms=now_ms(), vhost="mine", took_ms=0, **failure)
     client.force_login(make_user("vera", (Role.VIEWER, row, "mine")))
     for path in (f"/brokers/{row.pk}/probe", f"/api/v1/brokers/{row.pk}/probe"):
-        text = client.get(path).content.decode()
+        text = read_html(client.get(path))
         assert "This step failed" in text
         assert "secret" not in text
 
@@ -199,5 +200,5 @@ def list_supported_protocols(broker):
 
 
 def get_page_text(answer):
-    page = answer.content.decode()
+    page = read_html(answer)
     return " ".join(unescape(re.sub(r"<[^>]+>", " ", page[page.index("<main") :])).split())

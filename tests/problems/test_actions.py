@@ -28,7 +28,7 @@ from tests.problems.support import (
     store_poll,
 )
 from tests.support.builders import make_user, snapshot_queue
-from tests.support.pages import Page, signed_in
+from tests.support.pages import Page, read_html, signed_in
 
 pytestmark = pytest.mark.django_db(transaction=True)
 SILENCE = {"scope": "problem", "minutes": "60", "reason": "Known issue"}
@@ -50,7 +50,7 @@ def notify(minutes: int = 1) -> list[Alert]:
 
 def find_acknowledge_form(client: Client) -> tuple[str, dict[str, str]]:
     """Return the URL and the fields of the list's first Acknowledge button."""
-    form = re.search(r'action="([^"]+/acknowledge[^"]*)">(.*?)</form>', client.get("/problems").text)
+    form = re.search(r'action="([^"]+/acknowledge[^"]*)">(.*?)</form>', read_html(client.get("/problems")))
     assert form
     return unescape(form[1]), dict(re.findall(r'name="(\w+)" value="([^"]*)"', form[2]))
 

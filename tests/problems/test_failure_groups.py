@@ -37,7 +37,7 @@ from tests.problems.support import store_poll
 from tests.support.builders import make_user, snapshot_queue
 from tests.support.letters import Shop, register_test_broker, replay
 from tests.support.outcomes import Application, check_result, wait_for_headline
-from tests.support.pages import Page, signed_in
+from tests.support.pages import Page, read_html, signed_in
 from tests.support.scans import run_scan_jobs, scan_queue
 from tests.support.waiting import wait_until
 
@@ -376,7 +376,7 @@ def test_text_is_neither_stored_nor_shown_without_the_peek_permission(scene):
     problem = get_problem_url(Occurrence.objects.get().problem_identity)
     assert "Open group" in Page.open(scene.admin, problem).text
     for url in ("/problems", problem, "/api/v1/problems"):
-        text = viewer.get(url).content.decode()
+        text = read_html(viewer.get(url))
         assert "New kind of failure" in text
         assert not any(part in text for part in ("CardError", "northpay", scene.group.key))
     api = f"/api/v1/brokers/{scene.broker.pk}/queues/{scene.vhost}/dead/failure-groups/{scene.group.key}/resolution"

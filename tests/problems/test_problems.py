@@ -25,7 +25,7 @@ from dashboard.queries.problems.page import PER_PAGE
 from tests.alerts.rows import make_rule
 from tests.problems.support import fire_alert, list_problem_rows, queue_without_consumers, store_poll
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.pages import Page, signed_in
+from tests.support.pages import Page, read_html, signed_in
 
 pytestmark = pytest.mark.django_db
 
@@ -228,7 +228,7 @@ def test_queue_is_not_stalled_if_warren_is_its_only_consumer() -> None:
     assert [(row.title, row.object) for row in list_problem_rows()] == [("Stalled", "released"), ("Stalled", "shared")]
     client = signed_in(make_user(None, Role.VIEWER))
     for path in ("queues", "queue"):
-        text = client.get(f"/brokers/{broker.pk}/{path}", {"vhost": "a", "name": "peeked"}).content.decode()
+        text = read_html(client.get(f"/brokers/{broker.pk}/{path}", {"vhost": "a", "name": "peeked"}))
         assert "Waiting for data" in text
         assert "not acking" not in text
     stalled_page = Page.open(client, f"/brokers/{broker.pk}/queues", state="stalled").text

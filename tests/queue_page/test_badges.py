@@ -23,7 +23,7 @@ from dashboard.queries.queues.states import State
 from tests.alerts.rows import make_webhook
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.cases import all_cases
-from tests.support.pages import Page
+from tests.support.pages import Page, read_html
 
 
 @all_cases(
@@ -85,13 +85,13 @@ def test_queue_with_a_firing_alert_is_listed_first(client, is_suppressed: bool) 
         assert create_due_notifications() == 1
     client.force_login(make_user("v", Role.VIEWER))
 
-    page = client.get(f"/brokers/{broker.pk}/queue?vhost=shop&name=loud").content.decode()
+    page = read_html(client.get(f"/brokers/{broker.pk}/queue?vhost=shop&name=loud"))
     assert "Alert firing" in page
     assert ">Too few consumers</a>" in page
     assert ("Suppressed by “Node stopped”" in page) == is_suppressed
     assert "Keeping up" not in page
 
-    listed = client.get(f"/brokers/{broker.pk}/queues").content.decode().partition("<tbody")[2]
+    listed = read_html(client.get(f"/brokers/{broker.pk}/queues")).partition("<tbody")[2]
     assert listed.index("name=loud") < listed.index("Alert firing") < listed.index("name=calm")
     assert "Keeping up" in listed.partition("name=calm")[2]
 

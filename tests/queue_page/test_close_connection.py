@@ -20,6 +20,7 @@ from dashboard.queries.connections.handles import hash_connection_name
 from tests.collect.conftest import Poll, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
+from tests.support.pages import read_html
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -66,20 +67,18 @@ def test_closing_a_connection_requires_the_close_permission(
     amqp.process_data_events()
     # A user limited to one vhost sees no hosts, but can still close the connection.
     client = operator(shop, vhost, may_close=True)
-    asked = client.get(place.replace("close-connection", "asked")).content.decode()
+    asked = read_html(client.get(place.replace("close-connection", "asked")))
     assert f"connection={given['connection']}" in asked
-    dialog = client.get(f"{place}&{urlencode(given)}").content.decode()
+    dialog = read_html(client.get(f"{place}&{urlencode(given)}"))
     assert f'value="{given["connection"]}"' in dialog
     assert "127.0.0.1" not in asked + dialog
-    assert (
-        "This connection is already closed." in client.post(place, {"connection": name}, follow=True).content.decode()
-    )
-    answer = client.post(place, given, follow=True).content.decode()
+    assert "This connection is already closed." in read_html(client.post(place, {"connection": name}, follow=True))
+    answer = read_html(client.post(place, given, follow=True))
     assert "Closed the connection." in answer
     assert "127.0.0.1" not in answer
     with pytest.raises(ConnectionClosedByBroker, match="Closed in Warren by operator-True"):
         amqp.process_data_events(60)
-    assert "This connection is already closed." in client.post(place, given, follow=True).content.decode()
+    assert "This connection is already closed." in read_html(client.post(place, given, follow=True))
     entries = AuditEntry.objects.filter(action="connection.close").order_by("pk")
     assert [entry.outcome for entry in entries] == ["refused", "refused", "done", "refused"]
 

@@ -24,6 +24,7 @@ from brokers.series.models import Snapshot
 from dashboard.accounts.models import Role, User
 from dashboard.queries.queue_page import read_consumers_and_bindings
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db
 HOSTILE = "<script>alert('x')</script><b>\"%2F../\u202eabc\n😀</script>"
@@ -89,7 +90,7 @@ def address(broker: Broker, vhost: str = "mine", name: str = "orders", part: str
 def strip_volatile_values(answer: Any) -> str:
     """Return a page's HTML without CSRF tokens and timestamps."""
     each_time = r'CSRFToken": "[^"]+"|csrfmiddlewaretoken" value="[^"]+"|\b1\d{12}\b'
-    return re.sub(each_time, "", answer.content.decode())
+    return re.sub(each_time, "", read_html(answer))
 
 
 def extract_chart_data(page: str, key: str) -> Any:
@@ -101,8 +102,8 @@ def extract_chart_data(page: str, key: str) -> Any:
 def test_only_operators_see_the_messages_link() -> None:
     shop = polled()
     link = address(shop, part="queue/messages").replace("&", "&amp;")
-    assert link in signed_in(make_user("o", Role.OPERATOR)).get(address(shop)).content.decode()
-    assert link not in signed_in(make_user("v", Role.VIEWER)).get(address(shop)).content.decode()
+    assert link in read_html(signed_in(make_user("o", Role.OPERATOR)).get(address(shop)))
+    assert link not in read_html(signed_in(make_user("v", Role.VIEWER)).get(address(shop)))
 
 
 def test_actions_depend_on_role_and_queue_type() -> None:
@@ -139,7 +140,7 @@ def test_dead_letters_of_unrelated_queues_are_not_counted() -> None:
 
 def test_page_stacks_all_charts_and_subscribes_to_them() -> None:
     broker = polled()
-    page = signed_in(make_user("a", Role.VIEWER)).get(address(broker, range="15m")).content.decode()
+    page = read_html(signed_in(make_user("a", Role.VIEWER)).get(address(broker, range="15m")))
     told = extract_chart_data(page, "waiting")
     assert re.findall(r'data-chart="(\w+)"', page) == ["waiting", "lag", "flow", "failures"]
     assert told["window"]["range"] == "15m"
@@ -153,7 +154,7 @@ def test_chart_points_are_loaded_separately() -> None:
     # Make the history a day old, because ranges are clipped to the stored history.
     Snapshot.objects.filter(pk=Snapshot.objects.earliest("id").pk).update(at_ms=now() - 86_400_000)
     client = signed_in(make_user("a", Role.VIEWER))
-    assert extract_chart_data(client.get(address(broker, range="24h")).content.decode(), "waiting")["points"] is None
+    assert extract_chart_data(read_html(client.get(address(broker, range="24h"))), "waiting")["points"] is None
     told = client.get(address(broker, part="queue/points", range="24h", chart="depth")).json()
     assert told["charts"]["waiting"]["values"]["ready"][-1] == 7
     assert list(told["charts"]) == ["waiting"]
@@ -163,10 +164,10 @@ def test_chart_points_are_loaded_separately() -> None:
 def test_chart_shows_the_time_range_from_the_url() -> None:
     broker = polled()
     start, end = now() - 60_000, now() - 5_000
-    page = (
-        signed_in(make_user("a", Role.VIEWER))
-        .get(address(broker, chart="rates", **{"from": str(start), "to": str(end)}))
-        .content.decode()
+    page = read_html(
+        signed_in(make_user("a", Role.VIEWER)).get(
+            address(broker, chart="rates", **{"from": str(start), "to": str(end)})
+        )
     )
     told = extract_chart_data(page, "flow")
     assert told["window"] == {"start": start, "end": end, "step": 1000, "range": "", "says": ""}
@@ -193,11 +194,11 @@ def test_404_page_suggests_only_visible_queues() -> None:
     missing = address(broker, "theirs", "orders of their")
     limited = signed_in(make_user("v", (Role.VIEWER, broker, "mine"))).get(missing)
     assert limited.status_code == 404
-    assert "orders of theirs" not in limited.content.decode()
-    assert "vhost=mine&amp;name=orders" in limited.content.decode()
+    assert "orders of theirs" not in read_html(limited)
+    assert "vhost=mine&amp;name=orders" in read_html(limited)
     whole = signed_in(make_user("a", Role.VIEWER)).get(missing)
     assert whole.status_code == 404
-    assert "orders of theirs" in whole.content.decode()
+    assert "orders of theirs" in read_html(whole)
 
 
 @pytest.mark.usefixtures("without_problem_badge")
@@ -222,11 +223,11 @@ def test_vhost_viewer_sees_no_nodes_hosts_or_credentials() -> None:
     )
     client = signed_in(make_user("v", (Role.VIEWER, broker, "mine")))
     for part in PARTS:
-        page = client.get(address(broker, part=part)).content.decode()
+        page = read_html(client.get(address(broker, part=part)))
         assert HOST not in page
         assert "secret-node" not in page
         assert "stored-secret" not in page
-    whole = signed_in(make_user("a", Role.VIEWER)).get(address(broker)).content.decode()
+    whole = read_html(signed_in(make_user("a", Role.VIEWER)).get(address(broker)))
     assert f"Connection refused on {HOST}:9." in whole
     assert "Stale" in whole
 
@@ -235,14 +236,14 @@ def test_page_shows_stored_data_if_the_broker_is_unreachable() -> None:
     broker = polled()
     page = signed_in(make_user("a", Role.VIEWER)).get(address(broker, part="queue/asked"))
     assert page.status_code == 200
-    assert "Consumers unknown." in page.content.decode()
+    assert "Consumers unknown." in read_html(page)
     assert "quorum, durable" in signed_in(make_user("b", Role.VIEWER)).get(address(broker, part="queue/settings")).text
 
 
 def test_paused_broker_receives_no_requests() -> None:
     broker = polled()
     Broker.objects.filter(pk=broker.pk).update(paused=True)
-    page = signed_in(make_user("a", Role.VIEWER)).get(address(broker, part="queue/asked")).content.decode()
+    page = read_html(signed_in(make_user("a", Role.VIEWER)).get(address(broker, part="queue/asked")))
     assert "Polling is paused for shop." in page
 
 
@@ -251,7 +252,7 @@ def test_page_escapes_special_characters_in_names(part: str) -> None:
     broker = polled("hostile", (HOSTILE, HOSTILE))
     answer = signed_in(make_user("a", Role.ADMINISTRATOR)).get(address(broker, HOSTILE, HOSTILE, part))
     assert answer.status_code == 200
-    page = answer.content.decode()
+    page = read_html(answer)
     assert "<script>alert" not in page
     assert '<b>"' not in page
     if part == "queue":
@@ -266,7 +267,7 @@ def test_deleted_queue_keeps_its_history() -> None:
     BrokerObject.objects.filter(broker=broker, kind="queue", vhost="mine").update(gone_ms=gone)
     BrokerObject.objects.filter(broker=broker).update(revision=10_000)
     client = signed_in(make_user("a", Role.VIEWER))
-    page = client.get(address(broker, range="15m")).content.decode()
+    page = read_html(client.get(address(broker, range="15m")))
     assert ">Deleted<" in page
     assert "was deleted or expired at" in page
     assert 'data-chart="waiting"' in page
@@ -278,9 +279,9 @@ def test_missing_queue_is_shown_as_deleted() -> None:
     broker = polled()
     append_snapshot(broker, {Kind.QUEUE: [snapshot_queue("theirs", "orders of theirs", ready=1)]})
     client = signed_in(make_user("a", Role.VIEWER))
-    assert ">Deleted<" not in client.get(address(broker)).content.decode()
+    assert ">Deleted<" not in read_html(client.get(address(broker)))
     BrokerObject.objects.filter(broker=broker, kind="queue", vhost="mine").update(detail=b"{}")
-    assert ">Deleted<" in client.get(address(broker)).content.decode()
+    assert ">Deleted<" in read_html(client.get(address(broker)))
 
 
 def test_page_explains_how_to_grant_access_to_a_vhost() -> None:
@@ -292,12 +293,10 @@ def test_page_explains_how_to_grant_access_to_a_vhost() -> None:
             Kind.VHOST: [SnapshotObject("", "my vhost", {}, VhostDetail(readable=False))],
         },
     )
-    whole = signed_in(make_user("a", Role.VIEWER)).get(address(broker, "my vhost", "q")).content.decode()
+    whole = read_html(signed_in(make_user("a", Role.VIEWER)).get(address(broker, "my vhost", "q")))
     assert "No access" in whole
     assert "rabbitmqctl set_permissions -p &#x27;my vhost&#x27; watch" in whole
-    limited = (
-        signed_in(make_user("v", (Role.VIEWER, broker, "my*"))).get(address(broker, "my vhost", "q")).content.decode()
-    )
+    limited = read_html(signed_in(make_user("v", (Role.VIEWER, broker, "my*"))).get(address(broker, "my vhost", "q")))
     assert "rabbitmqctl" not in limited
 
 
@@ -336,7 +335,7 @@ def test_charts_include_only_visible_vhosts() -> None:
 
 def test_cluster_page_embeds_broker_chart_data() -> None:
     broker = polled()
-    page = signed_in(make_user("a", Role.VIEWER)).get(f"/brokers/{broker.pk}/cluster?range=5m").content.decode()
+    page = read_html(signed_in(make_user("a", Role.VIEWER)).get(f"/brokers/{broker.pk}/cluster?range=5m"))
     assert extract_chart_data(page, "waiting")["points"]["values"]["ready"][-1] == 7_654_321
 
 
@@ -352,11 +351,11 @@ def test_stream_page_shows_consumer_groups_and_their_lag() -> None:
     )
     told = streams.encode_stream_consumers(streams.StreamReaderSummary(now(), 3, readers))
     PollState.objects.filter(broker=broker).update(stream_readers=told)
-    page = client.get(address(broker, name="events")).content.decode()
+    page = read_html(client.get(address(broker, name="events")))
     # A connection name reveals the client's address.
     assert "Consumer, subscription 1" in page
     assert "a -&gt; b" not in page
-    whole = signed_in(make_user("zoe", (Role.VIEWER, broker))).get(address(broker, name="events")).content.decode()
+    whole = read_html(signed_in(make_user("zoe", (Role.VIEWER, broker))).get(address(broker, name="events")))
     assert "a -&gt; b, subscription 1" in whole
     assert "standby (single active consumer)" in page
     assert "1,040" in page
@@ -368,8 +367,8 @@ def test_stream_page_shows_consumer_groups_and_their_lag() -> None:
     PollState.objects.filter(broker=broker).update(
         stream_readers=streams.encode_stream_consumers(streams.StreamReaderSummary(why="It is off."))
     )
-    assert "It is off." in client.get(address(broker, name="events")).content.decode()
-    assert "Stream protocol consumers" not in client.get(address(broker, name="orders")).content.decode()
+    assert "It is off." in read_html(client.get(address(broker, name="events")))
+    assert "Stream protocol consumers" not in read_html(client.get(address(broker, name="orders")))
 
 
 def test_legend_matches_the_tile_when_points_are_averages() -> None:

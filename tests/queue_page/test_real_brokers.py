@@ -20,6 +20,7 @@ from dashboard.queries.queue_page import read_consumers_and_bindings as queue_as
 from tests.collect.conftest import register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
+from tests.support.pages import read_html
 
 # Polling writes rows in its own transactions.
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -37,7 +38,7 @@ def client() -> Client:
 def text(client: Client, broker: Broker, vhost: str, name: str, part: str = "queue") -> str:
     answer = client.get(f"/brokers/{broker.pk}/{part}?{urlencode({'vhost': vhost, 'name': name})}")
     assert answer.status_code == 200, answer.content[:500]
-    return answer.content.decode()
+    return read_html(answer)
 
 
 def poll_until(poll: Poll, read: Poll, broker: Broker, until: Callable[[], bool]) -> None:

@@ -8,6 +8,7 @@ from django.test import Client
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db
 LONG = "tenant-" + "<i>" + 200 * "x"
@@ -30,7 +31,7 @@ def test_long_vhost_name_is_truncated_with_a_tooltip(address: str) -> None:
     client = Client()
     client.force_login(make_user(None, Role.VIEWER))
 
-    page = client.get(address.format(broker.id)).content.decode()
+    page = read_html(client.get(address.format(broker.id)))
 
     assert CUT in page
     assert "<bdi>short</bdi>" in page

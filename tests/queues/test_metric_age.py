@@ -14,6 +14,7 @@ from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db
 SECOND = 1000
@@ -76,7 +77,7 @@ def test_rarely_updated_metrics_show_their_age(address: str, told: set[str]) -> 
         "broker": f"/brokers/{broker.id}/cluster",
     }
 
-    page = client.get(named.get(address, address)).content.decode()
+    page = read_html(client.get(named.get(address, address)))
 
     assert extract_read_times(page) == dict.fromkeys(told, str(moment))
 
@@ -95,6 +96,6 @@ def test_metrics_from_an_earlier_poll_are_not_listed_as_missing() -> None:
     client.force_login(make_user(None, Role.ADMINISTRATOR))
 
     for address in (f"/brokers/{broker.id}/cluster", "/settings/collector"):
-        page = client.get(address).content.decode()
+        page = read_html(client.get(address))
         assert "<b>queue: memory</b>: not told" in page
         assert "not due" not in page

@@ -25,6 +25,7 @@ from dashboard.queries.queues.urls import build_queue_list_url
 from dashboard.time_zone import parse_time_zone
 from tests.problems.support import list_problem_rows
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db
 HOSTILE = [
@@ -88,7 +89,7 @@ def extract_queue_names(page: str) -> list[str]:
 def text(client: Client, address: str, **headers: str) -> str:
     answer = client.get(address, headers=headers)
     assert answer.status_code == 200, answer.content
-    return answer.content.decode()
+    return read_html(answer)
 
 
 def plain(page: str) -> str:
@@ -185,7 +186,7 @@ def test_htmx_request_returns_only_page_fragments() -> None:
         build_queue_list_url(broker.pk, name="mail", regex="", vhost="", sort="-state", page_size="50"),
         headers={"HX-Request": "true", "HX-Target": "queues-table"},
     )
-    page = answer.content.decode()
+    page = read_html(answer)
     assert "<html" not in page
     assert page.lstrip().startswith('<div class="fill" id="queues-table"')
     beside = set(re.findall(r'id="([a-z-]+)"[^>]* hx-swap-oob="true"', page))

@@ -26,6 +26,7 @@ from dashboard.time_zone import parse_time_zone
 from tests.collect.conftest import register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
+from tests.support.pages import read_html
 
 # Polling writes rows in its own transactions.
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -137,7 +138,7 @@ def test_names_with_special_characters_are_escaped(
     tick(warren)
     client = Client()
     client.force_login(make_user("v", Role.VIEWER))
-    page = client.get(build_queue_list_url(warren.pk, vhost=vhost)).content.decode()
+    page = read_html(client.get(build_queue_list_url(warren.pk, vhost=vhost)))
     links = [unescape(found) for found in re.findall(r'<span class="cellname"><a href="([^"]+)"', page)]
     assert sorted(links) == sorted(build_queue_url(warren.pk, vhost, name) for name in HOSTILE)
     assert "<script>alert" not in page
@@ -146,7 +147,7 @@ def test_names_with_special_characters_are_escaped(
         found = client.get(
             f"{build_queue_list_url(warren.pk)}?{urlencode({'vhost': vhost, 'name': name, 'sort': 'name'})}"
         )
-        assert f"<bdi>{format_display_name(name)}</bdi>" in unescape(found.content.decode()), name
+        assert f"<bdi>{format_display_name(name)}</bdi>" in unescape(read_html(found)), name
         assert client.get(build_queue_url(warren.pk, vhost, name)).status_code == 200
         gone = client.get("/find", {"q": name})
         assert gone.status_code in {200, 302}

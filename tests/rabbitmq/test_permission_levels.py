@@ -40,6 +40,7 @@ from tests.api.conftest import make_api_client
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.letters import Shop, replay
+from tests.support.pages import read_html
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -239,6 +240,6 @@ def test_refusals_name_the_permission_and_the_vhost(broker: TestBroker, vhost: s
 def test_form_and_docs_show_the_permission_table(client: Client) -> None:
     assert permission_levels.render_levels_as_markdown() in (Path(__file__).parents[2] / "docs/brokers.md").read_text()
     client.force_login(make_user("root", Role.ADMINISTRATOR))
-    page = unescape(client.get("/settings/brokers/add").content.decode())
+    page = unescape(read_html(client.get("/settings/brokers/add")))
     assert all(level.user_creation_script in page for level in LEVELS)
     assert all(feature.name in page for feature in FEATURES)

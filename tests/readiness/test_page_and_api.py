@@ -15,7 +15,7 @@ from dashboard.queries.readiness import report
 from tests.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.letters import register_test_broker
-from tests.support.pages import signed_in
+from tests.support.pages import read_html, signed_in
 
 pytestmark = pytest.mark.django_db
 FRAGMENT = {"HX-Request": "true"}
@@ -48,11 +48,11 @@ def test_limited_member_sees_only_own_vhosts(inventory):
         browser.get(path, headers=FRAGMENT),
         browser.get(path, {"format": "csv"}),
     ]
-    for text in (response.content.decode() for response in responses):
+    for text in (read_html(response) for response in responses):
         assert "cmd" in text
         assert "secret" not in text
         assert "theirs" not in text
-    assert "=&lt;b&gt;cmd" in responses[2].content.decode()
+    assert "=&lt;b&gt;cmd" in read_html(responses[2])
     rows = list(csv.DictReader(io.StringIO(responses[1].content.decode())))
     assert [row["name"] for row in rows if row["finding"] == "transient_queue"] == ["'=<b>cmd"]
     assert api.status(f"{path}-readiness?vhost=theirs") == browser.get(path, {"vhost": "theirs"}).status_code == 404
@@ -61,20 +61,18 @@ def test_limited_member_sees_only_own_vhosts(inventory):
 def test_page_shows_when_support_has_ended(inventory, clock):
     clock.now_ms += 20 * 365 * DAY_MS
     browser, path = signed_in(make_user("root", Role.ADMINISTRATOR)), f"/brokers/{make_broker().pk}/upgrade"
-    page = browser.get(path, headers=FRAGMENT).content.decode()
+    page = read_html(browser.get(path, headers=FRAGMENT))
     assert "Ended " in page
     assert "Until " not in page
 
 
 def test_finding_with_many_objects_is_paginated(inventory):
     browser, path = signed_in(make_user("root", Role.ADMINISTRATOR)), f"/brokers/{make_broker().pk}/upgrade"
-    overview = browser.get(path, headers=FRAGMENT).content.decode()
+    overview = read_html(browser.get(path, headers=FRAGMENT))
     assert "Show all 121" in overview
     assert "feature_flag.enable?name=secret_flag" in overview
     assert "secret-119" not in overview
-    assert (
-        "secret-119" in browser.get(path, {"finding": "transient_queue", "page": 2}, headers=FRAGMENT).content.decode()
-    )
+    assert "secret-119" in read_html(browser.get(path, {"finding": "transient_queue", "page": 2}, headers=FRAGMENT))
 
 
 def test_status_depends_on_the_target_version(inventory):
@@ -114,7 +112,7 @@ def test_disabled_feature_flag_also_affects_status_for_vhost_users(inventory):
 def test_unreachable_broker_is_an_error():
     user, path = make_user("viewer", Role.VIEWER), f"/brokers/{make_broker().pk}/upgrade"
     assert make_api_client(user).status(f"{path}-readiness") == 503
-    assert 'role="alert"' in signed_in(user).get(path, headers=FRAGMENT).content.decode()
+    assert 'role="alert"' in read_html(signed_in(user).get(path, headers=FRAGMENT))
 
 
 def test_vhost_without_permissions_is_reported_as_unchecked(broker, vhost):

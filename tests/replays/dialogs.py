@@ -8,6 +8,8 @@ from html.parser import HTMLParser
 
 from django.test import Client
 
+from tests.support.pages import read_html
+
 
 class Dialog(HTMLParser):
     """The response to a GET, or to a POST of `data`. `fields` are the values in its main part."""
@@ -16,7 +18,7 @@ class Dialog(HTMLParser):
         super().__init__()
         response = client.get(url) if data is None else client.post(url, data)
         self.client, self.url, self.status = client, url, response.status_code
-        self.html = response.content.decode().partition("<main")[2].partition("</main>")[0]
+        self.html = read_html(response).partition("<main")[2].partition("</main>")[0]
         self.text = " ".join(unescape(re.sub(r"<[^>]+>", " ", self.html)).split())
         self.fields: dict[str, str] = {}
         self._text_area = ""

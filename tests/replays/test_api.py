@@ -11,6 +11,7 @@ from brokers.messages.models import LedgerPage
 from dashboard.accounts.models import AuditEntry, Grant, Role
 from tests.api.conftest import check_problem, make_api_client
 from tests.support.builders import make_user
+from tests.support.pages import read_html
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -38,7 +39,7 @@ def admin():
 
 def start_by_api(api, broker, vhost, **asked):
     answer = api.call("POST", "/replays", {"broker_id": broker.pk, "vhost": vhost, "queue": "dead", **asked})
-    assert answer.status_code == 201, answer.content.decode()
+    assert answer.status_code == 201, read_html(answer)
     started = json.loads(answer.content)
     assert answer.headers["Location"] == f"/api/v1/replays/{started['id']}"
     return started

@@ -12,6 +12,7 @@ from brokers.messages.replay.spec import REPLAY, Spec, Target, UnconfirmedMessag
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from tests.support.builders import make_broker, make_user
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -31,13 +32,13 @@ def test_deletion_job_does_not_offer_to_resend_messages() -> None:
     client.force_login(make_user("root", Role.ADMINISTRATOR))
     broker = make_broker()
     for target, offers in ((Target(), True), (Target("nowhere"), False)):
-        page = client.get(f"/replays/{create_ended_job(broker, target).pk}").content.decode()
+        page = read_html(client.get(f"/replays/{create_ended_job(broker, target).pk}"))
         assert "1 message in doubt" in page
         assert ("Mark 1 as delivered…" in page) == offers
         assert ("Send 1 again" in page) == offers
     job = Job.objects.latest("pk")
     answer = client.post(f"/replays/{job.pk}/settle", {"do": "again", "all": "1"}, follow=True)
-    assert "This job has no target" in answer.content.decode()
+    assert "This job has no target" in read_html(answer)
     assert Job.objects.latest("pk") == job
 
 
@@ -61,4 +62,4 @@ def test_replay_list_is_filtered_by_broker_and_vhost() -> None:
         (f"/brokers/{broker.pk}/replays?vhost=shop", False),
         (f"/brokers/{other.pk}/replays", False),
     ):
-        assert (link in client.get(url).content.decode()) == is_listed, url
+        assert (link in read_html(client.get(url))) == is_listed, url

@@ -17,6 +17,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Grant, Role, User
 from tests.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db(transaction=True)
 SECRETS = ("quagga", "vault", "hidden-vhost")
@@ -61,7 +62,7 @@ def test_resuming_requires_permission_on_the_target(job: Job, otto: User) -> Non
     api = make_api_client(otto)
     client = Client()
     client.force_login(otto)
-    page = client.get(f"/replays/{job.pk}").content.decode()
+    page = read_html(client.get(f"/replays/{job.pk}"))
     assert "Replay the rest" not in page
     assert 'name="rate"' not in page
     assert "Cancel…" in page
@@ -70,18 +71,18 @@ def test_resuming_requires_permission_on_the_target(job: Job, otto: User) -> Non
         client.post(f"/replays/{job.pk}/steer", {"do": "resume", "rate": "5"}),
     ):
         assert answer.status_code == 403
-        assert "on a broker or vhost that you can" in answer.content.decode()
-        assert has_no_secrets(answer.content.decode())
+        assert "on a broker or vhost that you can" in read_html(answer)
+        assert has_no_secrets(read_html(answer))
     job.refresh_from_db()
     assert (job.state, job.params.get("rate")) == (JobState.WAITING, None)
     assert api.status(f"/replays/{job.pk}/cancel", "POST") == 200
     answer = api.call("POST", f"/replays/{job.pk}/settle", {"again": True})
     assert answer.status_code == 403
-    assert has_no_secrets(answer.content.decode())
-    assert "Send 1 again" not in client.get(f"/replays/{job.pk}").content.decode()
+    assert has_no_secrets(read_html(answer))
+    assert "Send 1 again" not in read_html(client.get(f"/replays/{job.pk}"))
 
     Grant.objects.create(user=otto, role=Role.ADMINISTRATOR, broker=Broker.objects.get(name="quagga"))
-    assert "Send 1 again" in client.get(f"/replays/{job.pk}").content.decode()
+    assert "Send 1 again" in read_html(client.get(f"/replays/{job.pk}"))
 
 
 def test_hidden_target_name_never_appears_in_responses(job: Job, otto: User, shop: Broker) -> None:
@@ -124,6 +125,6 @@ def test_hidden_target_name_never_appears_in_responses(job: Job, otto: User, sho
             assert answer.status_code == 200
             assert has_no_secrets(text), address
     client.force_login(root)
-    assert "vault in hidden-vhost on quagga" in client.get("/settings/audit").content.decode()
+    assert "vault in hidden-vhost on quagga" in read_html(client.get("/settings/audit"))
     [message] = json.loads(client.get(f"/api/v1/replays/{job.pk}/letters").content)["items"]
     assert message["routing_key"] == "vault"

@@ -16,6 +16,7 @@ from dashboard.time_zone import parse_time_zone
 from tests.replays.dialogs import Dialog
 from tests.support.builders import make_user
 from tests.support.letters import enqueue_replay, replay, run_job_inline
+from tests.support.pages import read_html
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -33,12 +34,12 @@ def admin():
 
 
 def words(answer):
-    page = answer.content.decode()
+    page = read_html(answer)
     return " ".join(unescape(re.sub(r"<[^>]+>", " ", page[page.index("<main") :])).split())
 
 
 def field(answer, name):
-    return re.search(rf'name="{name}" value="([^"]*)"', answer.content.decode())[1]
+    return re.search(rf'name="{name}" value="([^"]*)"', read_html(answer))[1]
 
 
 def build_start_fields(answer):
@@ -178,7 +179,7 @@ def test_replay_offers_another_target_if_the_original_queue_is_gone(watched_brok
     assert "The source queue work no longer exists." in tried
     assert "Was work renamed?" in tried
     # The form asks for the new queue, and selects only messages from the old one.
-    form = admin.post(address, asked | {"gone": "work"}).content.decode()
+    form = read_html(admin.post(address, asked | {"gone": "work"}))
     assert re.search(r'name="source_queue"[^>]*value="work"', form)
     assert re.search(r'value="queue" checked', form)
     asked |= {"to": "queue", "to_queue": "work.v2", "source_queue": "work"}

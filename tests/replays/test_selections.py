@@ -25,6 +25,7 @@ from tests.message_pages.test_queue_page import client_of
 from tests.replays.dialogs import Dialog
 from tests.support.builders import make_user
 from tests.support.letters import Shop, run_job_inline
+from tests.support.pages import read_html
 from tests.support.scans import fill_with_failures, generate_spring_failures, scan_queue
 
 
@@ -82,7 +83,7 @@ def test_bulk_actions_ignore_messages_that_arrived_after_the_scan(
     # Spring's headers name no queue, so the bindings identify it.
     assert replay.fields["to"] == "own_queue"
     assert "45 messages will be sent to queue work" in replay.text
-    assert "Messages go to <b><bdi>work</bdi>" in admin.get(url(scan, "checks", 0)).content.decode()
+    assert "Messages go to <b><bdi>work</bdi>" in read_html(admin.get(url(scan, "checks", 0)))
     assert "may get duplicates" not in replay.text
     assert "Type dead to confirm" in delete.submit(do="start").text
     assert "Enter a queue name" in replay.submit(to="queue").text

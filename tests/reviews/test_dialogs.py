@@ -10,13 +10,13 @@ from dashboard.accounts.models import Role
 from dashboard.templatetags.names import wrap_pattern
 from tests.reviews.test_workflow import Reviewer
 from tests.support.builders import make_user
-from tests.support.pages import signed_in
+from tests.support.pages import read_html, signed_in
 
 
 def test_suggestion_shows_how_long_usage_was_observed(shop):
     client = signed_in(make_user("ana", Role.ADMINISTRATOR))
     page = client.get(f"/brokers/{shop.place.broker.pk}/access/suggestion", {"user": shop.worker, "vhost": shop.vhost})
-    assert "Broker events cover 67% of the last 90 days" in page.content.decode()
+    assert "Broker events cover 67% of the last 90 days" in read_html(page)
 
 
 def test_editing_permissions_makes_a_suggestion_outdated(shop):
@@ -41,7 +41,7 @@ def test_deciding_remaining_entries_is_refused_if_an_entry_was_added(shop):
     shop.place.permit(newcomer, shop.vhost, read=".*")
     ana.post("refresh")
     refused = client.post(url, form)
-    assert "changed while this dialog was open" in refused.content.decode()
+    assert "changed while this dialog was open" in read_html(refused)
     assert ana.entries()[newcomer]["decision"] is None
     client.post(url, form | {"seen": refused.context["seen"]})
     assert ana.entries()[newcomer]["decision"] == "keep"
@@ -51,7 +51,7 @@ def test_suggestions_with_little_evidence_are_accepted_only_on_request(shop):
     CoveredPeriod.objects.update(from_ms=now_ms() - 720_000)
     ana = Reviewer(shop)
     client, url = signed_in(ana.user), f"{ana.path}/remaining"
-    assert "Not recommended yet. Observed for only 12 min" in client.get(ana.path).content.decode()
+    assert "Not recommended yet. Observed for only 12 min" in read_html(client.get(ana.path))
     for choice, decision in (("suggested", None), ("all", "narrow")):
         client.post(url, {"decision": choice, "comment": "Checked.", "seen": client.get(url).context["seen"]})
         entry = ana.entries()[shop.worker]

@@ -24,7 +24,7 @@ from tests.access_editing.conftest import apply
 from tests.api.conftest import make_api_client
 from tests.reviews.conftest import EVERYTHING
 from tests.support.builders import make_user
-from tests.support.pages import signed_in
+from tests.support.pages import read_html, signed_in
 
 MINUTE_MS = 60_000
 
@@ -129,9 +129,9 @@ def test_review_decision_is_reset_if_permissions_change(shop):
     shop.place.permit(shop.worker, shop.vhost, read="^(orders|exports)$")
     assert ana.post("plan").status_code == 409
     assert ana.entries()[shop.worker]["decision"] is None
-    assert "grants new access" in ana.decide(shop.worker, "narrow", patterns={"write": ".*"}).content.decode()
+    assert "grants new access" in read_html(ana.decide(shop.worker, "narrow", patterns={"write": ".*"}))
     for wider in ("^(orders|not-declared-yet)$", "^exports"):
-        assert "grants new access" in ana.decide(shop.worker, "narrow", patterns={"read": wider}).content.decode()
+        assert "grants new access" in read_html(ana.decide(shop.worker, "narrow", patterns={"read": wider}))
     ana.decide(shop.worker, "narrow", patterns={"read": "^exports$"})
     plan = ana.post("plan")
     assert any("will lose read access" in str(warning) for warning in plan.json()["warnings"])

@@ -18,14 +18,14 @@ from tests.dead_letters.conftest import build_dead_letter_queue
 from tests.message_pages.test_queue_page import build_queue_url, client_of
 from tests.support.builders import append_snapshot, make_user
 from tests.support.letters import Shop, replay
-from tests.support.pages import Page
+from tests.support.pages import Page, read_html
 from tests.support.scans import fill_with_failures, run_scan_jobs, scan_queue
 
 
 def fetch_page_text(client: Client, url: str) -> str:
     response = client.get(url, follow=True)
     assert response.status_code == 200
-    main = response.content.decode().partition("<main")[2]
+    main = read_html(response).partition("<main")[2]
     return " ".join(unescape(re.sub(r"<[^>]+>", " ", main)).split())
 
 
@@ -106,10 +106,10 @@ def test_history_shows_replays_and_repeated_failures(here: Broker, vhost: str, s
 def test_notes_are_kept_after_a_scan_is_discarded(here: Broker, vhost: str, shop: Shop, admin: Client) -> None:
     scan_queue(here, vhost)
     url = find_group_url("ProviderTimeout")
-    assert "required" in admin.post(url.replace("/group?", "/group/note?"), {"note": " "}).content.decode()
+    assert "required" in read_html(admin.post(url.replace("/group?", "/group/note?"), {"note": " "}))
     admin.post(url.replace("/group?", "/group/note?"), {"note": "Ask the provider <b>"})
     admin.post(url.replace("/group?", "/group/silence?"), {"silenced": "1"})
-    listed = admin.get(build_queue_url(here, vhost)).content.decode()
+    listed = read_html(admin.get(build_queue_url(here, vhost)))
     assert listed.index("CardRefused") < listed.index("ProviderTimeout") < listed.index("Ask the provider &lt;b&gt;")
 
     admin.post(build_queue_url(here, vhost).replace("/queue?", "/scan/discard?"))

@@ -14,6 +14,7 @@ from django.urls import reverse
 from dashboard.accounts.models import Role
 from dashboard.pages import errors
 from tests.support.builders import make_broker, make_user
+from tests.support.pages import read_html
 
 
 def extract_main_text(page: bytes) -> str:
@@ -28,7 +29,7 @@ def test_unknown_url_shows_the_404_page(client: Client) -> None:
     answer = client.get("/no/such/page")
     assert answer.status_code == 404
     assert "This page doesn't exist, or you don't have access to it." in extract_main_text(answer.content)
-    assert 'href="/settings/teams"' in answer.content.decode()
+    assert 'href="/settings/teams"' in read_html(answer)
 
 
 @pytest.mark.django_db
@@ -36,7 +37,7 @@ def test_anonymous_404_page_has_no_navigation(client: Client) -> None:
     make_broker("shop")
     answer = client.get("/no/such/page")
     assert answer.status_code == 404
-    page = answer.content.decode()
+    page = read_html(answer)
     assert "Sign in" in page
     assert "shop" not in page
     assert "/settings/" not in page
@@ -85,7 +86,7 @@ def test_error_for_an_untrusted_origin_names_the_setting() -> None:
 def test_404_page_hides_the_model_name() -> None:
     request: HttpRequest = RequestFactory().get("/account/tokens/7/revoke")
     answer = errors.not_found(request, Http404("No ApiToken matches the given query."))
-    assert "ApiToken" not in answer.content.decode()
+    assert "ApiToken" not in read_html(answer)
 
 
 @pytest.mark.parametrize("name", ["400.html", "500.html"])
@@ -107,4 +108,4 @@ def test_500_page_hides_the_exception(client: Client, monkeypatch: pytest.Monkey
     answer = client.get("/")
     assert answer.status_code == 500
     assert "Something went wrong. Try again in a moment." in extract_main_text(answer.content)
-    assert "a secret of the inside" not in answer.content.decode()
+    assert "a secret of the inside" not in read_html(answer)

@@ -14,6 +14,7 @@ from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db
 VOID = frozenset({"input", "meta", "link", "br", "img", "hr", "path", "use", "circle", "rect", "ellipse", "line"})
@@ -117,9 +118,9 @@ def faults(page: str) -> list[str]:
 
 def test_every_page_passes_accessibility_checks(broker: Broker) -> None:
     client = Client()
-    assert faults(client.get("/account/sign-in").content.decode()) == []
+    assert faults(read_html(client.get("/account/sign-in"))) == []
     client.force_login(make_user(None, Role.ADMINISTRATOR))
-    found = {path: faults(client.get(path.format(id=broker.pk)).content.decode()) for path in PAGES}
+    found = {path: faults(read_html(client.get(path.format(id=broker.pk)))) for path in PAGES}
     assert {path: said for path, said in found.items() if said} == {}
 
 

@@ -16,7 +16,7 @@ from dashboard.shell import menu
 from dashboard.shell.navigation import Navigation, describe_roles, get_initials
 from dashboard.shell.scope import COOKIE, LISTED_VHOSTS, Scope
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
-from tests.support.pages import signed_in
+from tests.support.pages import read_html, signed_in
 
 pytestmark = pytest.mark.django_db
 
@@ -139,7 +139,7 @@ def test_chart_url_determines_the_selected_broker_and_vhost():
 def test_empty_list_says_if_the_vhost_is_unknown():
     shop = broker_with("shop", "a")
     client = signed_in(make_user("mara", Role.VIEWER))
-    assert "seen a vhost with this name" in client.get(f"/brokers/{shop.pk}/queues?vhost=typo").content.decode()
+    assert "seen a vhost with this name" in read_html(client.get(f"/brokers/{shop.pk}/queues?vhost=typo"))
 
 
 def test_switching_brokers_keeps_the_current_page():
@@ -159,7 +159,7 @@ def test_broker_chooser_appears_only_with_several_brokers():
     client = signed_in(make_user("mara", Role.VIEWER))
     assert client.get("/choose-broker/topology?vhost=a")["Location"] == f"/brokers/{shop.pk}/topology?vhost=a"
     other = broker_with("other", "c")
-    main = client.get("/choose-broker/topology").content.decode().split("<main")[1]
+    main = read_html(client.get("/choose-broker/topology")).split("<main")[1]
     assert re.findall(r'href="/brokers/(\d+)/topology"', main) == [str(other.pk), str(shop.pk)]
     assert client.get("/choose-broker/broker_queues").status_code == 404
 
@@ -169,7 +169,7 @@ def test_hidden_brokers_and_vhosts_are_never_named():
     client = signed_in(make_user("noor", (Role.VIEWER, shop, "tenant-*")))
     client.cookies[COOKIE] = Scope(hidden.pk, "tenant-hidden").cookie_value
     for path in ("/", "/queues", "/settings/audit", f"/brokers/{hidden.pk}", f"/scope/vhosts?broker={hidden.pk}"):
-        page = client.get(path).content.decode()
+        page = read_html(client.get(path))
         assert "tenant-a" in page, path
         assert not re.search("hidden-broker|tenant-hidden|secret-vhost", page), path
 
@@ -177,10 +177,10 @@ def test_hidden_brokers_and_vhosts_are_never_named():
 def test_long_vhost_list_is_truncated_and_searchable():
     shop = broker_with("shop", *(f"tenant-{number:03}" for number in range(LISTED_VHOSTS + 20)))
     client = signed_in(make_user("mara", Role.VIEWER))
-    top = client.get(f"/brokers/{shop.pk}/exchanges").content.decode().split("<main")[0]
+    top = read_html(client.get(f"/brokers/{shop.pk}/exchanges")).split("<main")[0]
     assert top.count("/exchanges?vhost=") == LISTED_VHOSTS
     search = html.unescape(re.search(r'hx-get="(/scope/vhosts[^"]*)"', top)[1])
-    found = client.get(f"{search}&q=T-049").content.decode()
+    found = read_html(client.get(f"{search}&q=T-049"))
     assert re.findall(r'href="([^"]*)"', found) == [f"/brokers/{shop.pk}/exchanges?vhost=tenant-049"]
 
 
@@ -188,9 +188,9 @@ def test_top_bar_labels_production_brokers():
     shop, _ = broker_with("shop", "a", production=True), broker_with("other", "a")
     client = signed_in(make_user("mara", Role.VIEWER))
     queue = f"/brokers/{shop.pk}/queue?vhost=a&name=orders"
-    assert "Production" in re.search(r'id="scope-broker".*?</button>', client.get(queue).content.decode(), re.DOTALL)[0]
+    assert "Production" in re.search(r'id="scope-broker".*?</button>', read_html(client.get(queue)), re.DOTALL)[0]
     client.cookies[COOKIE] = Scope().cookie_value
-    assert "Production" in re.search(r"Viewing .*?</header>", client.get(queue).content.decode(), re.DOTALL)[0]
+    assert "Production" in re.search(r"Viewing .*?</header>", read_html(client.get(queue)), re.DOTALL)[0]
 
 
 @pytest.mark.usefixtures("without_problem_badge")
@@ -235,6 +235,6 @@ def test_role_summary_and_initials_are_formatted():
 
 
 def test_sign_out_requires_post():
-    page = signed_in(make_user("mara", Role.VIEWER)).get("/").content.decode()
+    page = read_html(signed_in(make_user("mara", Role.VIEWER)).get("/"))
     assert '<form method="post" action="/account/sign-out">' in page
     assert 'href="/account/sign-out"' not in page

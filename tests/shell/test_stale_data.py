@@ -20,6 +20,7 @@ from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.live.topics import TOPICS
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db
 
@@ -39,7 +40,7 @@ def polled(name: str, age_s: int, **state: Any) -> Broker:
 
 def warnings(client: Client, path: str) -> list[str]:
     """Return the text of a page's stale data warning, with the age replaced by AGE."""
-    page = client.get(path).content.decode()
+    page = read_html(client.get(path))
     line = re.findall(r'<span class="stale__t">(.*?)</span>\s*<button', page, re.DOTALL)
     causes = re.findall(r'<p class="wrap-any">(.*?)</p>', page.partition('id="late-causes"')[2], re.DOTALL)[:1]
     said = [" ".join(html.unescape(re.sub(r"<[^>]+>", "", one)).split()) for one in line + causes]
@@ -106,7 +107,7 @@ def test_large_broker_shows_the_age_of_its_rates() -> None:
     PollState.objects.update(pace=last_readings.encode_last_fetches(LastFetches(read)))
     client = Client()
     client.force_login(make_user("v", Role.VIEWER))
-    page = html.unescape(re.sub(r"<[^>]+>", "", client.get(f"/brokers/{broker.pk}/queues").content.decode()))
+    page = html.unescape(re.sub(r"<[^>]+>", "", read_html(client.get(f"/brokers/{broker.pk}/queues"))))
     assert re.search(r"Rates updated 2 min( \d+ s)? ago", page)
     assert "Consumers updated" not in page
 
@@ -115,8 +116,8 @@ def test_collector_page_reports_stale_brokers() -> None:
     polled("shop", 2)
     client = Client()
     client.force_login(make_user("v", Role.VIEWER))
-    assert "polled on time" in client.get("/settings/collector").content.decode()
+    assert "polled on time" in read_html(client.get("/settings/collector"))
     polled("production", 130, last_tick_ms=now_ms())
-    page = client.get("/settings/collector").content.decode()
+    page = read_html(client.get("/settings/collector"))
     assert "polled on time" not in page
     assert "data is stale for 1 of 2 brokers" in page

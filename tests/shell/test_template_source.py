@@ -9,6 +9,7 @@ from django.template import Context, Template
 from django.template.loader import get_template
 
 from dashboard.data_folder import FILES_DIR
+from tests.support.pages import normalize_html
 
 
 def render(source: str, **context: object) -> str:
@@ -35,6 +36,20 @@ def test_blank_slot_is_empty() -> None:
 def test_line_breaks_stay_out_of_attributes() -> None:
     assert 'href="/a"' in render('{% tab "A" "a" "b" %}\n  /a\n{% endtab %}')
     assert 'aria-label="A B"' in render('{% card %}{% slot "title" %}\n  A\n  B\n{% endslot %}{% endcard %}')
+
+
+@pytest.mark.parametrize(
+    ("html", "normalized"),
+    [
+        ("<ul>\n  <li>\n    One\n    two\n  </li>\n</ul>\n", "<ul><li>One two</li></ul>"),
+        ('<p>Go\n  <a\n      href="/">\n    home\n  </a>\n</p>', '<p>Go <a href="/">home</a></p>'),
+        ("<b>\n  1\n</b>, <i>2</i>\n.", "<b>1</b> , <i>2</i> ."),
+        ("<b>1</b><i>2</i>", "<b>1</b><i>2</i>"),
+        ("<div>\n<pre>a\n  b</pre>\n</div>", "<div><pre>a\n  b</pre></div>"),
+    ],
+)
+def test_normalized_html_keeps_visible_spacing(html: str, normalized: str) -> None:
+    assert normalize_html(html) == normalized
 
 
 def test_every_template_compiles_and_its_includes_exist() -> None:

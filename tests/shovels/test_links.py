@@ -20,7 +20,7 @@ from tests.collect.conftest import Poll, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.cases import all_cases
-from tests.support.pages import Page
+from tests.support.pages import Page, read_html
 from tests.support.waiting import wait_until
 
 VALUE = {
@@ -123,7 +123,7 @@ def test_running_shovel_is_listed_and_can_be_restarted(
     any_broker.api("PUT", f"parameters/shovel/{vhost}/move", {"value": value})
     page = f"/brokers/{shop.pk}/shovels?vhost={vhost}"
     wait_until(lambda: [one["state"] for one in api.get(page)["items"]] == ["running"], 60, "the shovel runs")
-    told = client.get(page).content.decode()
+    told = read_html(client.get(page))
     assert "Restart shovels…" in told
     assert "Edit shovel" in Page(client.get(page)).follow("move").text
     question = Page(client.post(page.replace("?", "/chosen?"), {"operation": "shovel.restart", "all": "1"}))
@@ -141,5 +141,5 @@ def test_page_names_the_missing_plugin(broker: TestBroker, read: Poll, tick: Pol
     client.force_login(make_user("root", Role.ADMINISTRATOR))
     address = f"/brokers/{shop.pk}/shovels"
     remedy = "rabbitmq-plugins enable rabbitmq_shovel_management"
-    wait_until(lambda: remedy in client.get(address).content.decode(), 30, "the page names the plugin")
+    wait_until(lambda: remedy in read_html(client.get(address)), 30, "the page names the plugin")
     assert client.get(address).context["list"].cells["page.all"].text == "—"

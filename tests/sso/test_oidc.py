@@ -29,7 +29,7 @@ from tests.sso.helpers import get_token_status, is_signed_in, list_roles, map_ro
 from tests.sso.provider import Provider
 from tests.support.builders import PASSWORD, make_broker, make_user
 from tests.support.dashboard_server import free_port
-from tests.support.pages import Page, signed_in
+from tests.support.pages import Page, read_html, signed_in
 
 pytestmark = pytest.mark.django_db
 
@@ -124,7 +124,7 @@ def test_last_local_administrator_cannot_switch_to_sso(provider):
     client = signed_in(make_user("root", Role.ADMINISTRATOR))
     leaving = client.post("/account/sso/link", {"password": PASSWORD})
     page = client.get(authorize(leaving.context["url"], "u2"), follow=True)
-    assert "last local administrator" in page.content.decode()
+    assert "last local administrator" in read_html(page)
     assert User.objects.get(username="root").check_password(PASSWORD)
 
 

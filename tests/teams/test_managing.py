@@ -17,6 +17,7 @@ from tests.alert_pages.test_pages import make_client
 from tests.alerts.rows import make_webhook
 from tests.api.conftest import make_api_client
 from tests.support.builders import make_user
+from tests.support.pages import read_html
 
 FILE = """\
 - name: Payments
@@ -39,28 +40,28 @@ def admin(prod: Broker) -> Client:
 def test_team_is_created_edited_and_deleted_through_pages(admin: Client) -> None:
     assert admin.post("/settings/teams/new", {"name": "Payments", "runbook": "javascript:alert(1)"}).status_code == 422
     url = admin.post("/settings/teams/new", {"name": "Payments", "notify": "pay"}).url
-    assert "already exists" in admin.post("/settings/teams/new", {"name": "payments"}).content.decode()
+    assert "already exists" in read_html(admin.post("/settings/teams/new", {"name": "payments"}))
     assert admin.post(f"{url}/patterns/new", {}).status_code == 422
     for name in ("pay.*", "mail", "mail"):
         admin.post(f"{url}/patterns/new", {"name": name})
-    assert "Use &quot;pay*&quot;" not in admin.get(url).content.decode()
-    assert "Use &quot;pay*&quot;" in admin.post(f"{url}/patterns/new", {"name": "^pay"}, follow=True).content.decode()
+    assert "Use &quot;pay*&quot;" not in read_html(admin.get(url))
+    assert "Use &quot;pay*&quot;" in read_html(admin.post(f"{url}/patterns/new", {"name": "^pay"}, follow=True))
     admin.post(f"{url}/members/new", {"username": "ada"})
     for name in ("mail", "^pay"):
         admin.post(f"{url}/remove", {"broker": "", "vhost": "", "name": name})
     admin.post(f"{url}/edit", {"name": "Billing", "escalate_to": "pay", "escalate_after": "5"})
     team = Team.objects.get()
     assert (team.name, team.queues, team.members.get().username) == ("Billing", [{"name": "pay.*"}], "ada")
-    page = admin.get(url).content.decode()
+    page = read_html(admin.get(url))
     assert "3 queues" in page
     assert "pay after 5 min" in page
     for receives_problems in (False, True):
         Channel.objects.update(problems=receives_problems)
         assert ("This team isn’t notified" in admin.get(url).text) is not receives_problems
 
-    listed = admin.get("/queues?owner=Billing", follow=True).content.decode()
+    listed = read_html(admin.get("/queues?owner=Billing", follow=True))
     assert ("failed-payments" in listed, "ship.labels" in listed) == (True, False)
-    assert "Delete team" in admin.get(f"{url}/delete").content.decode()
+    assert "Delete team" in read_html(admin.get(f"{url}/delete"))
     admin.post(f"{url}/delete")
     assert not Team.objects.exists()
 
@@ -69,14 +70,14 @@ def test_operator_can_assign_only_queues_in_their_vhost(prod: Broker) -> None:
     team = Team.objects.create(name="Payments", queues=[{"name": "pay.*"}])
     client = make_client(make_user("olga", (Role.OPERATOR, prod, "shop")))
     queues = [f"broker={prod.pk}&vhost={place}" for place in ("shop&name=mail", "hr&name=salaries")]
-    page = client.post("/settings/teams/unowned", {"queue": queues, "team": team.pk}, follow=True).content.decode()
+    page = read_html(client.post("/settings/teams/unowned", {"queue": queues, "team": team.pk}, follow=True))
     assert "Assigned an owner to 1 queue." in page
     assert [(profile.name, profile.team) for profile in QueueProfile.objects.all()] == [("mail", team)]
 
     form = {"team": "", "description": "Sends <b>receipts</b>.", "runbook": "http://wiki/mail"}
     assert client.post(f"/brokers/{prod.pk}/queue/owner?vhost=hr&name=salaries", form).status_code == 404
     assert client.post(f"/brokers/{prod.pk}/queue/owner?vhost=shop&name=mail", form).status_code == 302
-    page = client.get(f"/brokers/{prod.pk}/queue/activity?vhost=shop&name=mail").content.decode()
+    page = read_html(client.get(f"/brokers/{prod.pk}/queue/activity?vhost=shop&name=mail"))
     assert all(text in page for text in ("No owner", "Sends &lt;b&gt;receipts", 'href="http://wiki/mail"'))
     assert AuditEntry.objects.filter(action="queue.edit_owner", vhost="shop", subject="mail").exists()
     assert client.post(f"/settings/teams/{team.pk}/delete").status_code == 403
@@ -114,7 +115,7 @@ def test_teams_can_be_exported_and_imported(admin: Client, tmp_path: Path) -> No
         return output.getvalue()
 
     assert apply_teams_file(FILE, "--dry-run") == apply_teams_file(FILE) == "+ Payments\n"
-    assert apply_teams_file(admin.get("/settings/teams/export").content.decode()) == "No changes.\n"
+    assert apply_teams_file(read_html(admin.get("/settings/teams/export"))) == "No changes.\n"
     assert apply_teams_file(FILE.replace("  members: [ada]\n", "")) == "No changes.\n"
     for text, error in (
         (FILE.replace("vhost:", "vhosts:"), "Line 6: queues: Entry 2, vhosts: Unknown field."),

@@ -18,6 +18,7 @@ from tests.alert_pages.test_pages import make_client
 from tests.alerts.rows import make_rule, make_webhook
 from tests.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
+from tests.support.pages import read_html
 
 RULE = {"name": "Backlog", "measure": "ready", "above": 100, "broker": "prod", "vhost": "shop"}
 FORM = {"measure": "queue.ready", "compare": "above", "threshold": "100", "for": "0", "severity": "critical"}
@@ -87,9 +88,9 @@ def test_pages_reveal_nothing_about_other_vhosts(prod: Broker, operator: User) -
     answers += [client.get(f"/brokers/{prod.pk}/queue/owner?vhost=shop&name=mail")]
     answers += [make_api_client(operator).call("GET", path) for path in ("/teams", f"/brokers/{prod.pk}/ownership")]
     for answer in answers:
-        text = answer.content.decode().lower()
+        text = read_html(answer).lower()
         assert (answer.status_code, "salaries" in text, "payroll" in text) == (200, False, False), answer.request
-    assert "pay.capture" in client.get(paths[0], FORM).content.decode()
+    assert "pay.capture" in read_html(client.get(paths[0], FORM))
 
 
 def test_rule_can_notify_only_the_users_own_teams(prod: Broker, operator: User) -> None:
@@ -98,14 +99,14 @@ def test_rule_can_notify_only_the_users_own_teams(prod: Broker, operator: User) 
     Team.objects.create(name="Payments", notify=["pay"], escalate_to=["pay-pager"]).members.add(operator)
     client, form = make_client(operator), FORM | {"broker": "prod", "vhost": "shop", "notify_owners": "on"}
     refused = client.post("/alerts/rules/new", form | {"notify": "hr"})
-    assert "There is no channel 'hr' among your teams' channels." in unescape(refused.content.decode())
+    assert "There is no channel 'hr' among your teams' channels." in unescape(read_html(refused))
     assert (
         client.post("/alerts/rules/new", form | {"escalate_to": "pay-pager", "escalate_after": "90s"}).status_code
         == 302
     )
     rule = Rule.objects.get()
     assert (rule.notify_owners, rule.escalate_to, rule.escalate_after_ms) == (True, ["pay-pager"], 90_000)
-    assert 'value="1m30s"' in client.get(f"/alerts/rules/{rule.pk}").content.decode()
+    assert 'value="1m30s"' in read_html(client.get(f"/alerts/rules/{rule.pk}"))
 
     # Only critical alerts escalate, and a cleared checkbox disables muting.
     client.post(

@@ -14,6 +14,7 @@ from dashboard.audit_log.models import AuditChange
 from tests.alert_pages.test_pages import make_client
 from tests.api.conftest import make_api_client
 from tests.support.builders import make_user
+from tests.support.pages import read_html
 
 
 def test_profile_dialog_validates_audits_and_shows_the_work_pattern(prod: Broker) -> None:
@@ -22,8 +23,8 @@ def test_profile_dialog_validates_audits_and_shows_the_work_pattern(prod: Broker
     for pattern, interval in (("batch", "soon"), ("batch", "0"), ("batch", "nan"), ("", "1h"), ("nightly", "")):
         assert client.post(url, {"work_pattern": pattern, "work_interval": interval}).status_code == 422
     assert client.post(url, {"work_pattern": "batch", "work_interval": "60m"}).status_code == 302
-    assert 'value="1h"' in client.get(url).content.decode()
-    assert "Periodic batches, every 1 h" in client.get(url.replace("owner", "activity")).content.decode()
+    assert 'value="1h"' in read_html(client.get(url))
+    assert "Periodic batches, every 1 h" in read_html(client.get(url.replace("owner", "activity")))
     assert AuditChange.objects.get().after == {"work_pattern": "batch", "work_interval": "1h"}
 
 

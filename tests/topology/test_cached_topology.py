@@ -9,6 +9,7 @@ from brokers.topology import reading
 from dashboard.accounts.models import Role
 from tests.collect.conftest import register
 from tests.support.builders import make_user
+from tests.support.pages import read_html
 
 
 @pytest.mark.django_db(transaction=True)
@@ -28,11 +29,11 @@ def test_only_large_diagrams_are_cached(any_broker, vhost, monkeypatch, large, q
     client = Client()
     client.force_login(make_user("root", Role.ADMINISTRATOR))
     address = f"/brokers/{register(any_broker).pk}/topology?vhost={vhost}"
-    assert "graph-age" not in client.get(address).content.decode()
+    assert "graph-age" not in read_html(client.get(address))
     any_broker.api("PUT", f"queues/{vhost}/new", {"durable": True})
     clock.advance(600)
 
     page = client.get(address + query, headers=headers)
 
     assert set(page.context["topology"].queues) == ({"old"} if from_copy else {"old", "new"})
-    assert ("Queues and bindings were fetched 10 min" in page.content.decode()) == from_copy
+    assert ("Queues and bindings were fetched 10 min" in read_html(page)) == from_copy

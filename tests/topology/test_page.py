@@ -19,7 +19,7 @@ from tests.support.brokers import TestBroker
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.cases import all_cases
 from tests.support.misbehaving import misbehaving_server, respond_with
-from tests.support.pages import Page, signed_in
+from tests.support.pages import Page, read_html, signed_in
 
 pytestmark = pytest.mark.django_db(transaction=True)
 # A poll with this interval stays fresh however long a test takes.
@@ -182,7 +182,7 @@ def test_api_explains_invalid_queries(
     address = f"/brokers/{shop.pk}/{path}?{urlencode({'vhost': vhost, **query})}"
     answer = make_api_client(make_user(None, Role.VIEWER)).call("GET", address)
     assert answer.status_code == status
-    assert sentence in answer.content.decode()
+    assert sentence in read_html(answer)
 
 
 def test_api_returns_503_if_the_broker_fails() -> None:

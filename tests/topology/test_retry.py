@@ -25,6 +25,7 @@ from dashboard.confirmations.contract import UNCHECKED
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases
+from tests.support.pages import read_html
 from tests.support.waiting import wait_until
 
 
@@ -112,7 +113,7 @@ def test_testing_a_retry_setup_leaves_no_temporary_objects(broker: TestBroker, v
     client.force_login(make_user("root", Role.ADMINISTRATOR))
     for way in ("queues", "delayed") if broker.release >= (4, 3) else ("queues",):
         page = client.post(address, {**fields, "way": way})
-        assert "Test passed" in page.content.decode(), (page.context["problem"], page.context["trial"])
+        assert "Test passed" in read_html(page), (page.context["problem"], page.context["trial"])
     for kind in ("queues", "exchanges", "policies"):
         assert not [left for left in broker.api("GET", f"{kind}/{vhost}") if ".test-" in left["name"]]
     assert AuditEntry.objects.filter(action="retry.test", outcome="done").exists()
@@ -139,7 +140,7 @@ def test_page_previews_retry_queues_before_creating_them(any_broker: TestBroker,
     client, viewer = Client(), Client()
     client.force_login(make_user("root", Role.ADMINISTRATOR))
     viewer.force_login(make_user("viewer", Role.VIEWER))
-    page = client.get(address, fields).content.decode()
+    page = read_html(client.get(address, fields))
     assert "work.retry.1" in page
     assert "is delivered 2 times" in page
     assert viewer.post(address, fields).status_code == 403

@@ -15,6 +15,7 @@ from dashboard.accounts.models import Role
 from tests.api.conftest import make_api_client
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker, make_user
+from tests.support.pages import read_html
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -35,7 +36,7 @@ def test_route_is_the_same_in_every_interface(shop: Broker, vhost: str) -> None:
     person = make_user("viewer", Role.VIEWER)
     client = Client()
     client.force_login(person)
-    page = client.get(f"/brokers/{shop.pk}/topology?{asked}&queue=work").content.decode()
+    page = read_html(client.get(f"/brokers/{shop.pk}/topology?{asked}&queue=work"))
     assert "Routed to 1 queue." in page
     assert "the dead-letter exchange gone does not exist" in page
     told = make_api_client(person).get(f"/brokers/{shop.pk}/route?{asked}")
@@ -52,8 +53,8 @@ def test_unroutable_message_shows_the_closest_binding(shop: Broker, vhost: str) 
     client = Client()
     client.force_login(make_user("viewer", Role.VIEWER))
     page = client.get(f"/brokers/{shop.pk}/topology?{urlencode({'vhost': vhost, 'exchange': 'orders', 'key': 'oder'})}")
-    assert "Not routed to any queue." in page.content.decode()
-    assert "The first word is oder, not order." in page.content.decode()
+    assert "Not routed to any queue." in read_html(page)
+    assert "The first word is oder, not order." in read_html(page)
     with pytest.raises(SystemExit):
         call_command("route", "shop", vhost, "orders", "oder", stdout=StringIO())
     assert make_api_client(make_user("nobody")).status(f"/brokers/{shop.pk}/route?vhost={vhost}") == 404

@@ -19,6 +19,7 @@ from dashboard.cli.arguments import PARSERS
 from dashboard.forms.publish import PublishForm
 from tests.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
+from tests.support.pages import read_html
 
 
 @pytest.mark.slow
@@ -31,7 +32,7 @@ def test_api_accepts_unix_seconds_as_numbers_and_quantities_as_text() -> None:
     note = api.call("POST", "/annotations", {"at": now - 0.5, "text": "Deploy"}).json()
     assert format_timestamp(now * 1000 - 500) in note.values(), note
     assert api.call("PUT", f"/brokers/{broker.pk}/retention", {"raw_h": "3d"}).json()["raw_h"] == 72
-    assert "ambiguous" in api.call("PUT", f"/brokers/{broker.pk}/retention", {"raw_h": "1,5"}).content.decode()
+    assert "ambiguous" in read_html(api.call("PUT", f"/brokers/{broker.pk}/retention", {"raw_h": "1,5"}))
 
 
 def test_command_options(capsys: pytest.CaptureFixture[str]) -> None:
