@@ -11,7 +11,7 @@ from pydantic import Field
 from dashboard.accounts import audit_queries
 from dashboard.api import streaming, timestamps
 from dashboard.api.auth import get_api_rights
-from dashboard.api.openapi import build_openapi_error_response, build_openapi_media_types
+from dashboard.api.openapi_parts import build_openapi_error_response, build_openapi_media_types
 from dashboard.api.problems import ProblemError
 from dashboard.api.schemas import Id, Page, PageQuery, Text, build_page
 from dashboard.api.timestamps import FORMATS

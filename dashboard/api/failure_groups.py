@@ -36,7 +36,7 @@ from dashboard.api import failure_group_schemas as shapes
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.message_export import MEDIA_TYPES, stream_messages
 from dashboard.api.message_schemas import serialize_content
-from dashboard.api.openapi import build_openapi_media_types
+from dashboard.api.openapi_parts import build_openapi_media_types
 from dashboard.api.problems import ProblemError
 from dashboard.api.raw_path import decode_path_segment
 from dashboard.api.schemas import Page, build_json_response, build_page, format_timestamp

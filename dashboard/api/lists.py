@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
 from functools import cache
 from typing import Annotated, Any
@@ -30,11 +30,9 @@ from dashboard.api.schemas import (
 )
 from dashboard.lists.listing import Listing, RowData
 from dashboard.lists.query import get_filters
-from dashboard.lists.registry import LISTS
 from dashboard.queries.metrics.facts import list_broker_states
 
 AnyListing = Listing[Any, Any, Any]
-router = Router()
 
 
 _AT = "When the metrics were collected. If the broker is unreachable, they are the last known values."
@@ -82,7 +80,14 @@ def get_sort_fields(listing: AnyListing) -> dict[str, str]:
     return {column.api or column.key: column.key for column in columns if column.order}
 
 
-def _register_list_endpoint(listing: AnyListing) -> None:
+def build_list_router(listings: Iterable[AnyListing]) -> Router:
+    router = Router()
+    for listing in listings:
+        _register_list_endpoint(router, listing)
+    return router
+
+
+def _register_list_endpoint(router: Router, listing: AnyListing) -> None:
     sorts = get_sort_fields(listing)
     schema = _build_query_schema(listing, sorts)
     names = {spec.api or name: name for name, spec in get_filters(listing.query).items()}
@@ -150,7 +155,3 @@ def _build_query_schema(listing: AnyListing, sorts: Mapping[str, str]) -> type[P
 
 def get_exported_metric_names(listing: AnyListing) -> tuple[str, ...]:
     return tuple(column.measure for column in listing.columns if column.measure)
-
-
-for _listing in LISTS.values():
-    _register_list_endpoint(_listing)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from copy import deepcopy
 from functools import cache
 from typing import Any
@@ -11,7 +10,8 @@ from django.http import HttpRequest, JsonResponse
 from ninja import NinjaAPI, Router
 
 from dashboard.api.broker_names import ID_OR_NAME
-from dashboard.api.problems import CONTENT_TYPE, SENTENCES, Problem
+from dashboard.api.openapi_parts import build_openapi_error_response, remove_field_default
+from dashboard.api.problems import Problem
 from dashboard.base_path import BASE_PATH
 
 DESCRIPTION = (
@@ -63,14 +63,6 @@ def build_openapi_document(api: NinjaAPI) -> dict[str, Any]:
     return schema
 
 
-def remove_field_default(field: dict[str, Any]) -> None:
-    """Remove the default value from a field's schema.
-
-    Otherwise a generated client would send the default for an omitted field, which would overwrite the stored value.
-    """
-    field.pop("default", None)
-
-
 def _remove_request_body_defaults(schema: dict[str, Any], body: dict[str, Any]) -> None:
     name = body["content"]["application/json"]["schema"]["$ref"].rpartition("/")[2]
     for field in schema["components"]["schemas"][name]["properties"].values():
@@ -86,16 +78,3 @@ def _replace_const_with_enum(part: Any) -> None:
     if isinstance(part, list):
         for item in part:
             _replace_const_with_enum(item)
-
-
-def build_openapi_media_types(kinds: Mapping[str, str]) -> dict[str, Any]:
-    """Build the OpenAPI `content` object for a non-JSON response. `kinds` maps media types to descriptions."""
-    return {"content": {kind: {"schema": {"type": "string", "description": says}} for kind, says in kinds.items()}}
-
-
-def build_openapi_error_response(status: int) -> dict[str, Any]:
-    """Build the OpenAPI response object for an error status."""
-    return {
-        "description": SENTENCES[status],
-        "content": {CONTENT_TYPE: {"schema": {"$ref": "#/components/schemas/Problem"}}},
-    }

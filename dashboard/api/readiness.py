@@ -15,7 +15,7 @@ from brokers.readiness.checks import AffectedKind
 from brokers.readiness.releases import format_release
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.api.auth import get_api_rights
-from dashboard.api.openapi import build_openapi_media_types
+from dashboard.api.openapi_parts import build_openapi_media_types
 from dashboard.api.problems import ProblemError
 from dashboard.api.schemas import Moment, Text, build_json_response, format_timestamp
 from dashboard.api.series_rows import encode_csv, escape_spreadsheet_formula

@@ -29,7 +29,7 @@ from dashboard.api import timestamps
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.confirmation import PreviewOut
 from dashboard.api.message_schemas import Previewed
-from dashboard.api.openapi import build_openapi_error_response, build_openapi_media_types
+from dashboard.api.openapi_parts import build_openapi_error_response, build_openapi_media_types
 from dashboard.api.problems import ProblemError
 from dashboard.api.replay_schemas import (
     Decision,
@@ -46,8 +46,8 @@ from dashboard.api.replay_schemas import (
     serialize_replay,
 )
 from dashboard.api.schemas import Page, build_page
-from dashboard.api.series_rows import BrokenOffError, encode_csv, escape_spreadsheet_formula
-from dashboard.api.streaming import build_abort_checker, build_download_response
+from dashboard.api.series_rows import encode_csv, escape_spreadsheet_formula
+from dashboard.api.streaming import BrokenOffError, build_abort_checker, build_download_response
 from dashboard.base_path import API_ROOT
 from dashboard.confirmations.contract import issue_confirmation_token
 from dashboard.queries.replays import ledger, visible_replays

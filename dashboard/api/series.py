@@ -21,7 +21,7 @@ from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import Rights
 from dashboard.api.auth import get_api_rights
 from dashboard.api.metric_names import get_metric_unit
-from dashboard.api.openapi import build_openapi_error_response, build_openapi_media_types
+from dashboard.api.openapi_parts import build_openapi_error_response, build_openapi_media_types
 from dashboard.api.schemas import (
     Moment,
     Number,

@@ -24,6 +24,7 @@ from dashboard.api.metric_names import get_metric_unit
 from dashboard.api.schemas import format_timestamp, serialize_number, serialize_number_or_infinity
 from dashboard.api.series_objects import ObjectName, SeriesObjects
 from dashboard.api.series_request import SeriesFormat, SeriesRequest
+from dashboard.api.streaming import BrokenOffError
 
 logger = logging.getLogger(__name__)
 
@@ -120,10 +121,6 @@ def generate_export(export: SeriesExport, may_go_on: Callable[[], str]) -> Itera
         yield writer.encode_error("Reading failed. The rows so far are valid. See Warren's log for details.")
         raise BrokenOffError("Reading failed.") from error
     yield writer.encode_footer(count, resolution_ms)
-
-
-class BrokenOffError(Exception):
-    """Raised to abort a streamed export after an error message has been sent to the client."""
 
 
 def get_content_type(form: SeriesFormat) -> str:

@@ -21,7 +21,6 @@ from dashboard.accounts.models import User
 from dashboard.accounts.rights import Rights, get_rights_epoch, load_rights
 from dashboard.api.auth import Person
 from dashboard.api.problems import ProblemError
-from dashboard.api.series_rows import BrokenOffError
 
 # Concurrent streams per web process. Each one uses a thread and much of a CPU core.
 MOST_AT_ONCE = 4
@@ -123,3 +122,7 @@ async def _iterate_in_thread(pieces: Iterator[bytes]) -> AsyncIterator[bytes]:
         close = getattr(pieces, "close", None)
         if close is not None:
             await sync_to_async(close)()
+
+
+class BrokenOffError(Exception):
+    """Raised to abort a streamed export after an error message has been sent to the client."""

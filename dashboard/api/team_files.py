@@ -14,7 +14,7 @@ from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role
 from dashboard.actions.teams import apply_teams
 from dashboard.api.auth import get_api_actor, get_api_rights
-from dashboard.api.openapi import build_openapi_media_types
+from dashboard.api.openapi_parts import build_openapi_media_types
 from dashboard.api.problems import ProblemError
 from dashboard.api.yaml_files import FILE_BODY, parse_file_body
 

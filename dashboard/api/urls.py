@@ -54,10 +54,12 @@ from dashboard.api import (
 from dashboard.api.annotations import router as annotations_router
 from dashboard.api.auth import Person
 from dashboard.api.broker_names import allow_broker_name_in_url
-from dashboard.api.problems import ProblemError, build_error_response, install_error_handlers
+from dashboard.api.error_handlers import install_error_handlers
+from dashboard.api.problems import ProblemError, build_error_response
 from dashboard.api.unknown_params import reject_unknown_params
 from dashboard.base_path import API_ROOT
 from dashboard.dashboards.api import router as dashboards_router
+from dashboard.lists.registry import LISTS
 
 app_name = "api"
 
@@ -78,7 +80,7 @@ def build_api() -> NinjaAPI:
         brokers.router,
         retention.router,
         readiness.router,
-        lists.router,
+        lists.build_list_router(LISTS.values()),
         queues.router,
         series.router,
         series_metrics.router,

@@ -10,7 +10,7 @@ from pydantic import Field
 
 from brokers.alerts.rule_import import summarize_difference
 from dashboard.api.auth import get_api_actor, get_api_rights
-from dashboard.api.openapi import build_openapi_media_types
+from dashboard.api.openapi_parts import build_openapi_media_types
 from dashboard.api.problems import ProblemError
 from dashboard.api.yaml_files import FILE_BODY, parse_file_body
 from dashboard.dashboards.actions import apply_dashboards

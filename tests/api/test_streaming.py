@@ -14,7 +14,7 @@ from asgiref.testing import ApplicationCommunicator
 
 from brokers.registry.models import Broker
 from dashboard.api import series, streaming
-from dashboard.api.series_rows import BrokenOffError
+from dashboard.api.streaming import BrokenOffError
 from dashboard.asgi import application
 from tests.api.conftest import Api
 
