@@ -13,7 +13,7 @@ from brokers.units.patterns import escape_glob
 from dashboard.accounts.rights import Role
 from dashboard.formats import format_display_name
 from dashboard.queries.alerts.rule_access import RuleAccess, is_rule_applicable
-from dashboard.shell import menu
+from dashboard.shell.menu_pages import ALERT_RULES
 from dashboard.shell.scope import Scope, get_remembered_scope, restrict_scope_to_user_access
 
 
@@ -46,7 +46,7 @@ class EditorScope:
 
     @property
     def list_url(self) -> str:
-        return menu.ALERT_RULES.build_url(Scope(self.broker.pk if self.broker else None, self.vhost))
+        return ALERT_RULES.build_url(Scope(self.broker.pk if self.broker else None, self.vhost))
 
     @property
     def label(self) -> str:

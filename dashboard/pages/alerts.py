@@ -25,7 +25,7 @@ from dashboard.queries.alerts.history import load_alert_history
 from dashboard.queries.alerts.silence_list import can_view_silence, list_silence_rows
 from dashboard.queries.alerts.visible_alerts import get_visible_brokers
 from dashboard.queries.problems.open_problems import clear_problem_count_cache
-from dashboard.shell.menu import OPEN_PROBLEMS
+from dashboard.shell.menu_pages import OPEN_PROBLEMS
 from dashboard.shell.scope import parse_scope_from_url
 
 

@@ -45,6 +45,7 @@ from dashboard.queries.charts.page import (
     build_points_response,
     read_columns_for_export,
 )
+from dashboard.queries.charts.scope import parse_page_scope
 from dashboard.queries.charts.series_list import (
     build_default_list,
     build_editor_rows,
@@ -52,7 +53,6 @@ from dashboard.queries.charts.series_list import (
 )
 from dashboard.queries.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.queries.teams.directory import VisibleTeams
-from dashboard.shell.scope import parse_scope_from_url
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
@@ -179,7 +179,7 @@ def _build_list_form(request: HttpRequest, address: ChartUrl, brokers: list[Visi
     if data is None and "list" not in request.GET:
         return None
     edited = {str(position): top for position, top in enumerate(address.tops)}.get(request.GET.get("list", ""))
-    scope = parse_scope_from_url(request)
+    scope = parse_page_scope(request)
     start = edited or TopRanking(MOST_SERIES, "ready", "max", Kind.QUEUE, scope.broker_id, scope.vhost or None)
     teams = VisibleTeams(get_request_rights(request)).teams
     return ListForm(data, address, start, brokers, teams, is_edit=edited is not None)

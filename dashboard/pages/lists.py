@@ -24,6 +24,7 @@ from dashboard.lists.listing import Listing
 from dashboard.lists.page import build_list_page
 from dashboard.lists.queues.columns import serialize_column_selection
 from dashboard.lists.registry import LISTS
+from dashboard.pages import selected_rows
 from dashboard.pages.group_overview import build_group_overview
 from dashboard.pages.responses import CSV, build_download_response
 
@@ -95,3 +96,4 @@ urlpatterns: list[URLPattern] = [
     )
 ]
 urlpatterns.append(path("queues/columns", save_queue_columns, name="queues_columns"))
+urlpatterns += [pattern for listing in LISTS.values() for pattern in selected_rows.build_url_patterns(listing)]

@@ -25,7 +25,7 @@ from dashboard.queries.overview.page import build_overview, list_brokers_for_tot
 from dashboard.queries.overview.top_queues import rank_top_queues
 from dashboard.queries.problems.open_problems import list_open_problems
 from dashboard.queries.timeline import TimelineTarget, list_chart_markers
-from dashboard.shell.menu import TIMELINE
+from dashboard.shell.menu_pages import TIMELINE
 from dashboard.shell.scope import Scope
 
 

@@ -20,7 +20,7 @@ from dashboard.queries.problems.filters import Filters
 from dashboard.queries.problems.open_problems import find_problem
 from dashboard.queries.problems.page import build_problem_list_page, build_problem_page
 from dashboard.queries.problems.problem import Problem, ProblemStatus
-from dashboard.shell import menu
+from dashboard.shell.menu_pages import OPEN_PROBLEMS, RECOMMENDATIONS
 from dashboard.shell.scope import Scope
 
 _SEVERITIES = [(severity.value, severity.value.capitalize()) for severity in Severity]
@@ -33,7 +33,7 @@ def problem_list_page(
     """List the problems of one broker or all brokers. The `open` query parameter names a problem to show expanded."""
     rights, now_ms = get_request_rights(request), clock.now_ms()
     vhost, filters = request.GET.get("vhost", ""), Filters.from_query_params(request.GET)
-    other_tab_url = (menu.OPEN_PROBLEMS if recommendations else menu.RECOMMENDATIONS).build_url(Scope(broker_id))
+    other_tab_url = (OPEN_PROBLEMS if recommendations else RECOMMENDATIONS).build_url(Scope(broker_id))
     other_tab_source = Source.ALERT if recommendations else Source.ADVICE
     number, expanded = request.GET.get("page", ""), request.GET.get("open", "")
     page = build_problem_list_page(

@@ -25,7 +25,6 @@ from dashboard.actions.batch_operations import Batch, Selection, run_bulk_operat
 from dashboard.confirmations.contract import ConfirmationRequiredError
 from dashboard.forms.operation import OperationForm
 from dashboard.lists.listing import Listing
-from dashboard.lists.registry import LISTS
 from dashboard.pages.confirmation import create_confirmation_prompt, parse_posted_confirmation
 from dashboard.pages.operations import build_job_url, build_undo_url
 from dashboard.queries.metrics.facts import list_broker_states
@@ -146,16 +145,12 @@ def _collect_selected_rows(
     return chosen
 
 
-urlpatterns: list[URLPattern] = [
-    pattern
-    for listing in LISTS.values()
-    if listing.operations
-    for pattern in (
-        path(f"{listing.path}/chosen", _build_bulk_action_view(listing), name=f"{listing.name}_selected"),
-        path(
-            f"brokers/<id:broker_id>/{listing.path}/chosen",
-            _build_bulk_action_view(listing),
-            name=f"broker_{listing.name}_selected",
-        ),
-    )
-]
+def build_url_patterns(listing: Listing[Any, Any, Any]) -> list[URLPattern]:
+    """Return the URLs of a list's bulk operations, for all brokers and for one."""
+    if not listing.operations:
+        return []
+    view = _build_bulk_action_view(listing)
+    return [
+        path(f"{listing.path}/chosen", view, name=f"{listing.name}_selected"),
+        path(f"brokers/<id:broker_id>/{listing.path}/chosen", view, name=f"broker_{listing.name}_selected"),
+    ]

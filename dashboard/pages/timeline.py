@@ -29,7 +29,7 @@ from dashboard.queries.timeline.event import Position
 from dashboard.queries.timeline.read import ALL, OF_OBJECTS
 from dashboard.queries.timeline.version import hash_latest_timeline_events
 from dashboard.queries.wording import format_day_name
-from dashboard.shell.menu import TIMELINE
+from dashboard.shell.menu_pages import TIMELINE
 from dashboard.shell.scope import Scope
 
 

@@ -22,6 +22,7 @@ from dashboard.accounts.models import User
 from dashboard.accounts.rights import Rights, get_request_rights
 from dashboard.lists.dead_letters.message_count import get_cached_dead_letter_count
 from dashboard.queries.alerts.silence_list import count_silences
+from dashboard.queries.charts.scope import parse_page_scope
 from dashboard.queries.collector.page import STATES
 from dashboard.queries.metrics.data_age import (
     StaleDataWarning,
@@ -31,12 +32,12 @@ from dashboard.queries.metrics.data_age import (
 from dashboard.queries.problems.open_problems import ProblemCount, get_problem_count
 from dashboard.queries.replays.visible_replays import describe_active_replays
 from dashboard.shell import menu
-from dashboard.shell.menu import Page, Section
+from dashboard.shell.menu import Section
+from dashboard.shell.menu_pages import Page
 from dashboard.shell.scope import (
     Scope,
     find_brokers_with_vhost,
     get_remembered_scope,
-    parse_scope_from_url,
     restrict_scope_to_user_access,
     search_visible_vhosts,
 )
@@ -316,7 +317,7 @@ def build_navigation(request: HttpRequest) -> Navigation | None:
     match = request.resolver_match
     name = (match.url_name or "") if match and match.namespace == "pages" else ""
     return Navigation(
-        get_request_rights(request), name, parse_scope_from_url(request), get_remembered_scope(request), clock.now_ms()
+        get_request_rights(request), name, parse_page_scope(request), get_remembered_scope(request), clock.now_ms()
     )
 
 

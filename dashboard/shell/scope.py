@@ -15,13 +15,12 @@ from django.http import HttpRequest
 from brokers.registry.models import BrokerObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
-from dashboard.charts.chart_url import parse_chart_url
 from dashboard.ids import parse_id
 
 COOKIE = "warren_scope"
 LISTED_VHOSTS = 30
 # RabbitMQ's limit.
-_LONGEST_VHOST = 255
+LONGEST_VHOST = 255
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,29 +48,13 @@ def parse_scope_from_url(request: HttpRequest) -> Scope:
     """Return the broker and vhost that the URL names."""
     match = request.resolver_match
     broker_id = match.kwargs.get("broker_id") if match and match.route.startswith("brokers/") else None
-    if match and match.url_name == "charts":
-        return _get_chart_scope(request)
-    return Scope(broker_id, request.GET.get("vhost", "")[:_LONGEST_VHOST])
-
-
-def _get_chart_scope(request: HttpRequest) -> Scope:
-    """Return the broker and vhost that all series of the requested chart belong to.
-
-    If the series come from several brokers or vhosts, that part of the scope is left unset.
-    """
-    address = parse_chart_url(dict(request.GET.lists()))
-    places: list[tuple[int | None, str]] = [(source.broker_id, source.vhost) for source in address.sources]
-    places += [(top.broker_id, top.vhost or "") for top in address.tops]
-    if not places:
-        return Scope(parse_id(request.GET.get("broker", "")) or None, request.GET.get("vhost", "")[:_LONGEST_VHOST])
-    broker_ids, vhosts = {broker_id for broker_id, _ in places}, {vhost for _, vhost in places}
-    return Scope(broker_ids.pop() if len(broker_ids) == 1 else None, vhosts.pop() if len(vhosts) == 1 else "")
+    return Scope(broker_id, request.GET.get("vhost", "")[:LONGEST_VHOST])
 
 
 def get_remembered_scope(request: HttpRequest) -> Scope | None:
     """Return the broker and vhost that were selected on the previous page, if any."""
     broker, found, vhost = request.COOKIES.get(COOKIE, "").partition(":")
-    return Scope(parse_id(broker) or None, unquote(vhost)[:_LONGEST_VHOST]) if found else None
+    return Scope(parse_id(broker) or None, unquote(vhost)[:LONGEST_VHOST]) if found else None
 
 
 def restrict_scope_to_user_access(scope: Scope, rights: Rights, broker_ids: Collection[int]) -> Scope:
