@@ -13,7 +13,6 @@ from dataclasses import replace
 
 from django.db.models import QuerySet
 
-from brokers.jobs.models import LIVE, Job
 from brokers.messages import archiving
 from brokers.messages import publish as publishing
 from brokers.messages import scan as scanning
@@ -27,7 +26,6 @@ from brokers.messages.peeking import peek_queue as looking
 from brokers.messages.publish import PublishOutcome, PublishStatus
 from brokers.messages.queue_limits import QueueFullError
 from brokers.messages.queue_lock import QueueBusyError
-from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.spool import Spool
 from brokers.messages.streams import Start
 from brokers.rabbitmq.amqp.raw_message import RawMessage
@@ -37,6 +35,7 @@ from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, a
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Power
 from dashboard.actions import failures
+from dashboard.actions.active_replay import check_no_active_replay
 from dashboard.actions.replay_request import LONGEST_NAME, TOO_LONG
 from dashboard.confirmations.preview import format_message_count
 
@@ -186,19 +185,6 @@ def publish_messages(
         # The error shown to these users omits the broker's text, so add the counts again.
         raise ActionRefusedError(f"{error}{_describe_partial_publish_results(counts)}") from error.__cause__
     return counts
-
-
-def check_no_active_replay(broker: Broker, vhost: str, queue: str) -> None:
-    """Raise ActionRefusedError if a replay from this queue hasn't finished yet.
-
-    Call this before removing messages from the queue. If messages disappeared during a replay, the replay would send
-    newer messages that the user never selected.
-    """
-    job = Job.objects.filter(source=build_queue_lock_key(broker.pk, vhost, queue), state__in=LIVE).first()
-    if job is not None:
-        raise ActionRefusedError(
-            f"Replay {job.pk} is still using this queue. Cancel the replay, or wait for it to end."
-        )
 
 
 @contextmanager

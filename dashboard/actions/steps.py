@@ -23,7 +23,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, AuditedAction, redact_secrets
 from dashboard.accounts.models import AuditStep
 from dashboard.accounts.undo_log import UndoStep, decrypt_undo_steps, encrypt_undo_steps
-from dashboard.actions.messages import check_no_active_replay
+from dashboard.actions.active_replay import check_no_active_replay
 from dashboard.confirmations.allowance import Allowance
 from dashboard.confirmations.preview import Loss
 from dashboard.queries.operations.losses import count_messages_lost_by_steps

@@ -22,7 +22,7 @@ from dashboard.actions.failures import explain_broker_error
 from dashboard.api.auth import get_api_rights
 from dashboard.api.problems import ProblemError
 from dashboard.api.schemas import Moment, Text, build_json_response, format_timestamp
-from dashboard.queries.topology.page import parse_headers_json
+from dashboard.forms.json_check import parse_headers_json
 
 router = Router(tags=["topology"])
 # Inline, because the schema name `Kind` belongs to the kinds of objects that have metrics.

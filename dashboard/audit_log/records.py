@@ -16,7 +16,7 @@ from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights
 from dashboard.audit_log.changes import diff_fields
 from dashboard.audit_log.models import AuditChange
-from dashboard.charts.series_csv import escape_spreadsheet_formula, format_csv_line
+from dashboard.csv_format import escape_spreadsheet_formula, format_csv_line
 from dashboard.queries.activity.labels import get_action_label
 
 # A bulk action can change thousands of objects. Lists and forwarded lines include this many of them.

@@ -1,9 +1,11 @@
-"""Warns if an edit turns a valid JSON message body into invalid JSON."""
+"""Checks the JSON that users enter for a message: its headers, and an edited body."""
 
 from __future__ import annotations
 
 import json
 
+from brokers.rabbitmq.amqp.fields import CodecError, Table
+from brokers.rabbitmq.amqp.json_fields import InvalidMessageError, table_from_json
 from dashboard.forms.base import Form
 from dashboard.forms.fields import Checkbox
 
@@ -29,3 +31,13 @@ def _find_json_error(body: bytes) -> str:
     except (ValueError, RecursionError):
         return "Invalid JSON."
     return ""
+
+
+def parse_headers_json(text: str) -> Table:
+    """Parse message headers entered as a JSON object. Raises `InvalidMessageError` if they are invalid."""
+    try:
+        return table_from_json(json.loads(text), "headers") if text.strip() else ()
+    except (ValueError, RecursionError, CodecError) as error:
+        if isinstance(error, InvalidMessageError):
+            raise
+        raise InvalidMessageError('Enter a JSON object, such as {"x-attempt": 3}.') from error

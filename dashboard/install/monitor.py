@@ -21,7 +21,7 @@ from django.db import close_old_connections
 
 from brokers import clock
 from brokers.jobs import QUEUE
-from dashboard.install import probe
+from dashboard.install import probe_results
 
 logger = logging.getLogger(__name__)
 
@@ -89,7 +89,7 @@ def update_probes() -> str:
     running = [process for process, at in _last_loop.copy().items() if clock.monotonic() - at < _STALLED_S]
     # Before the checks, which can block on a frozen server.
     for process in running:
-        probe.write_result(settings.WARREN_DATA_DIR, process, "live")
+        probe_results.write_result(settings.WARREN_DATA_DIR, process, "live")
     announce_processes(running)
     failures = {check: finding for check, finding in run_checks(Stage.WORKER_PROBE) if finding.remedy}
     problem = " ".join(map(str, failures.values()))
@@ -98,7 +98,7 @@ def update_probes() -> str:
         os.kill(os.getpid(), signal.SIGTERM)
     for process in _last_loop.copy():
         stalled = "" if process in running else f"The {process} process is connecting or is stuck. Check its log."
-        probe.write_result(settings.WARREN_DATA_DIR, process, "ready", problem or stalled)
+        probe_results.write_result(settings.WARREN_DATA_DIR, process, "ready", problem or stalled)
         if any(check.name in {"database", "redis"} for check in failures):
-            probe.write_result(settings.WARREN_DATA_DIR, process, "live")
+            probe_results.write_result(settings.WARREN_DATA_DIR, process, "live")
     return problem

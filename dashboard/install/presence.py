@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from django.conf import settings
 
 from dashboard.data_folder import COMMAND
-from dashboard.install import probe
+from dashboard.install import probe_results
 from dashboard.install.finding import Finding
 from dashboard.install.redis_check import RedisUnavailableError, connect_to_redis
 
@@ -43,7 +43,9 @@ def check_presence(*processes: str) -> Finding:
         folder = settings.WARREN_DATA_DIR
         place = f"the data folder {folder}, and WARREN_REDIS_URL is not set"
         # Containers can share the folder without sharing process IDs.
-        missing = [process for process in processes if probe.read_problem(folder, process, "live", check_pid=False)]
+        missing = [
+            process for process in processes if probe_results.read_problem(folder, process, "live", check_pid=False)
+        ]
     else:
         place = f"Redis at {settings.WARREN_REDIS.label}"
         try:

@@ -31,7 +31,7 @@ class Stage(Flag):
 @dataclass(frozen=True, slots=True)
 class Check:
     name: str
-    # A function in this package that returns one or more findings. Each process imports only the checks that it runs.
+    # The path of a function that returns one or more findings. Each process imports only the checks that it runs.
     function: str
     # The stages that fail if the check fails, and the stages that only report the failure.
     fails: Stage = Stage.NONE
@@ -52,12 +52,12 @@ _TABLES = ("migrations",)
 _SETUP = Stage.PREPARE | Stage.START
 
 CHECKS = (
-    Check("settings", "local_checks.check_settings", Stage.DOCTOR, warns=_SETUP),
-    Check("data folder", "local_checks.check_data_folder", Stage.DOCTOR),
-    Check("redis package", "redis_check.check_redis_package", Stage.DOCTOR | _SETUP),
+    Check("settings", "dashboard.install.local_checks.check_settings", Stage.DOCTOR, warns=_SETUP),
+    Check("data folder", "dashboard.install.local_checks.check_data_folder", Stage.DOCTOR),
+    Check("redis package", "dashboard.install.redis_check.check_redis_package", Stage.DOCTOR | _SETUP),
     Check(
         "database",
-        "service_checks.check_database",
+        "dashboard.install.service_checks.check_database",
         Stage.ALL,
         is_transient=True,
         public=("The database is responding.", "The database is not responding. See Warren's log."),
@@ -65,7 +65,7 @@ CHECKS = (
     # Redis never stops a process: pages work without it, and Celery reconnects.
     Check(
         "redis",
-        "redis_check.check_redis",
+        "dashboard.install.redis_check.check_redis",
         Stage.DOCTOR | Stage.PREPARE | Stage.WORKER_PROBE,
         warns=Stage.START,
         needs=("redis package",),
@@ -73,38 +73,47 @@ CHECKS = (
     ),
     Check(
         "redis",
-        "redis_status.check_redis_without_blocking",
+        "dashboard.install.redis_status.check_redis_without_blocking",
         warns=Stage.WEB_PROBE,
         public=("Redis is responding.", "Redis is unavailable. See the Collector page."),
     ),
-    Check("redis certificate", "redis_check.check_certificate_verification", Stage.DOCTOR, warns=_SETUP),
+    Check(
+        "redis certificate", "dashboard.install.redis_check.check_certificate_verification", Stage.DOCTOR, warns=_SETUP
+    ),
     Check(
         "migrations",
-        "service_checks.check_migrations",
+        "dashboard.install.service_checks.check_migrations",
         Stage.ALL,
         needs=("database",),
         is_transient=True,
         public=("All migrations are applied.", f"Migrations are missing. Run `{COMMAND} migrate`."),
     ),
     # Old processes keep running on the new schema during a rolling upgrade.
-    Check("version", "service_checks.check_for_newer_schema", Stage.DOCTOR, warns=_SETUP, needs=_TABLES),
-    Check("keys", "key_check.check_key_matches_database", _SETUP, needs=_TABLES),
+    Check(
+        "version", "dashboard.install.service_checks.check_for_newer_schema", Stage.DOCTOR, warns=_SETUP, needs=_TABLES
+    ),
+    Check("keys", "dashboard.install.key_check.check_key_matches_database", _SETUP, needs=_TABLES),
     Check(
         "keys",
-        "service_checks.check_keys_still_match",
+        "dashboard.install.service_checks.check_keys_still_match",
         Stage.PROBES,
         needs=_TABLES,
         public=("The encryption key matches the database.", "The encryption key is wrong. See Warren's log."),
     ),
-    Check("keys", "key_check.check_encryption_keys", Stage.DOCTOR, needs=_TABLES),
-    Check("clock", "service_checks.check_clock", Stage.DOCTOR, warns=_SETUP, needs=_TABLES),
-    Check("storage", "collector_checks.check_storage", warns=Stage.WEB_PROBE, needs=_TABLES),
-    Check("collector", "collector_checks.check_collector", warns=Stage.WEB_PROBE, needs=_TABLES),
-    Check("beat", "presence.check_beat", Stage.WORKER_PROBE, needs=("redis",), is_transient=True),
-    Check("audit forwarding", "service_checks.check_audit_forwarding", Stage.DOCTOR, needs=_TABLES),
-    Check("web", "web_checks.check_web_server", Stage.DOCTOR, needs=_TABLES),
-    Check("processes", "process_health.check_background_processes", Stage.DOCTOR, needs=(*_TABLES, "redis")),
-    Check("brokers", "broker_check.check_brokers", Stage.DOCTOR, needs=_TABLES),
+    Check("keys", "dashboard.install.key_check.check_encryption_keys", Stage.DOCTOR, needs=_TABLES),
+    Check("clock", "dashboard.install.service_checks.check_clock", Stage.DOCTOR, warns=_SETUP, needs=_TABLES),
+    Check("storage", "dashboard.install.collector_checks.check_storage", warns=Stage.WEB_PROBE, needs=_TABLES),
+    Check("collector", "dashboard.install.collector_checks.check_collector", warns=Stage.WEB_PROBE, needs=_TABLES),
+    Check("beat", "dashboard.install.presence.check_beat", Stage.WORKER_PROBE, needs=("redis",), is_transient=True),
+    Check("audit forwarding", "dashboard.install.service_checks.check_audit_forwarding", Stage.DOCTOR, needs=_TABLES),
+    Check("web", "dashboard.install.web_checks.check_web_server", Stage.DOCTOR, needs=_TABLES),
+    Check(
+        "processes",
+        "dashboard.install.process_health.check_background_processes",
+        Stage.DOCTOR,
+        needs=(*_TABLES, "redis"),
+    ),
+    Check("brokers", "dashboard.install.broker_check.check_brokers", Stage.DOCTOR, needs=_TABLES),
 )
 _DATABASE = next(check for check in CHECKS if check.name == "database")
 
@@ -119,7 +128,7 @@ def run_checks(stage: Stage, checks: Iterable[Check] = CHECKS) -> Iterator[tuple
             not_passed.add(check.name)
             continue
         try:
-            result = import_string(f"dashboard.install.{check.function}")()
+            result = import_string(check.function)()
             for finding in [result] if isinstance(result, Finding) else result:
                 if finding.remedy:
                     not_passed.add(check.name)

@@ -11,7 +11,7 @@ from django.views.decorators.http import require_POST, require_safe
 from brokers import clock
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import get_request_rights
-from dashboard.charts.series_csv import format_csv_line
+from dashboard.csv_format import format_csv_line
 from dashboard.forms.access import AllBrokersCheckForm
 from dashboard.ids import parse_id
 from dashboard.pages.responses import CSV, build_download_response, sanitize_local_path

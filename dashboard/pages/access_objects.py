@@ -1,4 +1,4 @@
-"""The Access pages for a single user, vhost, queue or exchange."""
+"""The Access pages for a single user or vhost."""
 
 from __future__ import annotations
 
@@ -8,25 +8,19 @@ from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
-from brokers import clock
 from brokers.rabbitmq.permissions.model import User
 from dashboard.accounts.rights import get_request_rights
 from dashboard.pages.access import build_csv_download, get_access_or_error_page
 from dashboard.pages.access_findings import build_findings_context
-from dashboard.pages.queue_header import build_header_context
 from dashboard.queries.access.csv_export import (
-    build_object_access_table,
     build_permissions_table,
     build_permitted_objects_table,
 )
-from dashboard.queries.access.existence import check_whether_object_exists
-from dashboard.queries.access.queue_or_exchange import compute_user_access_to_object, compute_warren_access_to_object
 from dashboard.queries.access.usage import get_user_activity
 from dashboard.queries.access.user_in_vhost import find_permitted_objects
 from dashboard.queries.access.user_or_vhost import build_user_permission_table, build_vhost_permission_table
 from dashboard.queries.access.visible_permissions import VisibleAccess
 from dashboard.queries.operations.vhost import fetch_vhost_settings
-from dashboard.queries.queue_page.visible_queue import find_queue
 
 
 @require_safe
@@ -57,7 +51,7 @@ def user_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 
 def _render_user_permissions_in_vhost(request: HttpRequest, access: VisibleAccess, user: User) -> HttpResponse:
     """Show the queues and exchanges on which the user has permissions, within one vhost."""
-    vhost = _get_vhost_or_404(request, access, "vhost")
+    vhost = get_vhost_or_404(request, access, "vhost")
     row = access.index.access.rows.get((user.name, vhost))
     if row is None:
         raise Http404(f"{user.name} has no permissions in vhost {vhost}.")
@@ -80,7 +74,7 @@ def vhost_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     access = get_access_or_error_page(request, broker_id)
     if isinstance(access, HttpResponse):
         return access
-    vhost = _get_vhost_or_404(request, access, "name")
+    vhost = get_vhost_or_404(request, access, "name")
     if request.GET.get("format") == "csv":
         rows = access.index.by_vhost.get(vhost, {})
         topics = [row for user in rows for row in access.index.access.topics.get((user, vhost), ())]
@@ -97,28 +91,7 @@ def vhost_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     return render(request, "access/vhost.html", context)
 
 
-@require_safe
-def queue_or_exchange_access_page(request: HttpRequest, broker_id: int) -> HttpResponse:
-    """Show each user's permissions on a queue or an exchange."""
-    access = get_access_or_error_page(request, broker_id)
-    if isinstance(access, HttpResponse):
-        return access
-    vhost = _get_vhost_or_404(request, access, "vhost")
-    kind = "exchange" if "exchange" in request.GET else "queue"
-    name = request.GET.get(kind, "")
-    users = compute_user_access_to_object(access.index, vhost, kind, name)
-    warren = compute_warren_access_to_object(access, vhost, kind, name)
-    if request.GET.get("format") == "csv":
-        return build_csv_download(access, build_object_access_table(vhost, kind, name, users, warren), kind)
-    context = {"broker": access.broker, "seen": access, "vhost": vhost, "kind": kind, "name": name, "who": users}
-    context["warren"] = warren
-    context["there"] = check_whether_object_exists(access, vhost, kind, name)
-    if kind == "queue" and (queue := find_queue(get_request_rights(request), broker_id, vhost, name, clock.now_ms())):
-        context |= build_header_context(request, queue, "access")
-    return render(request, "access/object.html", context)
-
-
-def _get_vhost_or_404(request: HttpRequest, access: VisibleAccess, field: str) -> str:
+def get_vhost_or_404(request: HttpRequest, access: VisibleAccess, field: str) -> str:
     vhost = request.GET.get(field, "")
     if vhost not in access.index.access.vhosts:
         raise Http404(f"Vhost {vhost} does not exist on {access.broker.name}, or you don't have permission to view it.")
@@ -128,5 +101,4 @@ def _get_vhost_or_404(request: HttpRequest, access: VisibleAccess, field: str) -
 urlpatterns: list[URLPattern] = [
     path("brokers/<id:broker_id>/access/user", user_page, name="access_user"),
     path("brokers/<id:broker_id>/access/vhost", vhost_page, name="access_vhost"),
-    path("brokers/<id:broker_id>/access/object", queue_or_exchange_access_page, name="access_object"),
 ]

@@ -45,3 +45,10 @@ def format_day_name(day: dt.date, today: dt.date) -> str:
     if day == today - dt.timedelta(days=1):
         return "Yesterday"
     return f"{day:%A} {day.day} {day:%B}" + (f" {day.year}" if day.year != today.year else "")
+
+
+def format_milliseconds(value: float) -> str:
+    """Format a duration as `0.4 ms`, `31 ms` or `2.3 s`."""
+    if value >= 1000:
+        return f"{value / 1000:.1f} s"
+    return f"{value:.0f} ms" if value >= 9.95 else f"{value:.1f} ms"

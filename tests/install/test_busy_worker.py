@@ -7,7 +7,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from dashboard.install import probe
+from dashboard.install import probe_results
 from tests.install.separate_processes import start
 from tests.replays.conftest import shop
 from tests.support.dashboard_server import start_dashboard
@@ -21,7 +21,11 @@ __all__ = ["shop"]
 def test_probes_pass_during_a_long_replay(any_broker, vhost, shop, tmp_path):
     def list_problems():
         names = ("worker", "jobs", "beat")
-        return {probe.read_problem(server.data_dir, name, kind) for name in names for kind in probe.MAX_AGE_S} - {""}
+        return {
+            probe_results.read_problem(server.data_dir, name, kind)
+            for name in names
+            for kind in probe_results.MAX_AGE_S
+        } - {""}
 
     # At one message per second, the replay takes longer than a main loop may stall.
     bodies = [b"%d" % number for number in range(50)]

@@ -12,7 +12,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import OperationalError
 
 from dashboard import environment as env
-from dashboard.install import key_check, monitor, probe, redis_status, service_checks
+from dashboard.install import key_check, monitor, probe_results, redis_status, service_checks
 from dashboard.install.finding import Finding
 from dashboard.install.local_checks import check_settings
 from dashboard.install.registry import CHECKS, Stage, run_checks
@@ -93,7 +93,7 @@ def test_stalled_process_is_live_only_during_an_outage(
 ) -> None:
     def list_passing() -> list[str]:
         monitor.update_probes()
-        return [name for name in probe.MAX_AGE_S if not probe.read_problem(tmp_path, "beat", name)]
+        return [name for name in probe_results.MAX_AGE_S if not probe_results.read_problem(tmp_path, "beat", name)]
 
     settings.WARREN_DATA_DIR = tmp_path
     monkeypatch.setattr(monitor, "_last_loop", {"beat": -math.inf})
@@ -108,9 +108,9 @@ def test_stalled_process_is_live_only_during_an_outage(
 def test_unwritable_data_folder_fails_only_the_probe(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     (tmp_path / "probes").touch()
     for _ in range(2):
-        probe.write_result(tmp_path, "worker", "live")
+        probe_results.write_result(tmp_path, "worker", "live")
     assert caplog.text.count("Probes will fail") == 1
-    assert probe.read_problem(tmp_path, "worker", "live")
+    assert probe_results.read_problem(tmp_path, "worker", "live")
 
 
 def test_old_redis_success_is_not_reported_while_a_check_hangs(monkeypatch):

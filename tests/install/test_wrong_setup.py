@@ -17,7 +17,7 @@ from django.urls import reverse
 
 from brokers.collect.models import PollState
 from dashboard.accounts.rights import Role
-from dashboard.install import probe, redis_status
+from dashboard.install import probe_results, redis_status
 from dashboard.redis_config import load_redis_config
 from tests.install.separate_processes import manage, run_python, start
 from tests.support.builders import make_broker, make_user
@@ -86,7 +86,7 @@ def test_probes_follow_redis(given: dict[str, str], tmp_path: Path) -> None:
 
     def wait_for(expected: str, *names: str) -> None:
         def matches() -> bool:
-            problems = [probe.read_problem(tmp_path, name, "ready") for name in names]
+            problems = [probe_results.read_problem(tmp_path, name, "ready") for name in names]
             return all(expected in problem if expected else not problem for problem in problems)
 
         wait_until(matches, 180, expected or "ready", log.read_text)
@@ -110,7 +110,7 @@ def test_probes_follow_redis(given: dict[str, str], tmp_path: Path) -> None:
 
         processes["worker"].kill()
         processes["worker"].wait()
-        assert "No worker process is running" in probe.read_problem(tmp_path, "worker", "live")
+        assert "No worker process is running" in probe_results.read_problem(tmp_path, "worker", "live")
         elsewhere = given | {"WARREN_REDIS_URL": f"redis://127.0.0.1:{port}/1"}
         with plain_redis(port), start(elsewhere, log, "run", "worker"):
             wait_for(f"No beat process is using Redis at 127.0.0.1:{port}/1", "worker")

@@ -44,9 +44,9 @@ SHARED_TIMES = {"time_with_seconds": 1000, "time_of_day": 60_000, "full_time": 1
 FRACTIONAL = {
     **{f"dashboard.formats:format_{name}": unit for unit, names in SHARED.items() for name in names.split()},
     "brokers.units.numbers:format_number": "messages",
-    "dashboard.charts.series_csv:format_csv_number": "/s",
+    "dashboard.csv_format:format_csv_number": "/s",
     "dashboard.queries.alerts.words:format_ratio_to_baseline": "ratio",
-    "dashboard.queries.probe.page:format_milliseconds": "ms",
+    "dashboard.queries.wording:format_milliseconds": "ms",
     "dashboard.queries.queues.failures:format_period": "s",
     "dashboard.queries.queues.overflow:format_loss_rate": "/s",
 }
@@ -72,7 +72,7 @@ UTC_TIMES = {
     "brokers.alerts.channels.webhook.template:_format_timestamp": 1000,
     "brokers.collect.clock_reset:format_utc_datetime": 60_000,
     "dashboard.api.schemas:format_timestamp": 1,
-    "dashboard.charts.series_csv:format_iso_timestamp": 1000,
+    "dashboard.csv_format:format_iso_timestamp": 1000,
 }
 WORDS = {"", "empty", "no consumers", "less than a minute"}
 

@@ -14,7 +14,7 @@ from django.db import connections
 
 from dashboard import environment as env
 from dashboard.data_folder import BASE_DIR
-from dashboard.install import probe
+from dashboard.install import probe_results
 from dashboard.install.install_lock import hold_installation_lock
 from dashboard.install.preparation import collect_static_files_if_changed
 from dashboard.install.registry import Stage
@@ -65,5 +65,5 @@ class Command(ServiceCommand):
 
 def _report_starting(process: str, reason: str) -> None:
     if process != "web":
-        probe.write_result(settings.WARREN_DATA_DIR, process, "ready", reason)
-        probe.write_result(settings.WARREN_DATA_DIR, process, "live")
+        probe_results.write_result(settings.WARREN_DATA_DIR, process, "ready", reason)
+        probe_results.write_result(settings.WARREN_DATA_DIR, process, "live")

@@ -6,8 +6,6 @@ import contextlib
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from brokers.collect.fetching.capability_cache import CachedCapabilities, decode_capabilities
-from brokers.collect.models import PollState
 from brokers.nul_characters import replace_nul_characters
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
@@ -16,6 +14,7 @@ from brokers.registry.models import Broker
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
 from dashboard.problems.checks import CheckResult
+from dashboard.queries.metrics.capabilities import load_capabilities
 from dashboard.queries.wording import format_truncated_list
 from dashboard.timeline.models import Baseline
 from dashboard.timeline.state import State, deserialize_state
@@ -42,11 +41,6 @@ def report_failed_request(result: CheckResult) -> Iterator[None]:
         yield
     except BrokerError as error:
         result.error = result.error or error.sentence
-
-
-def load_capabilities(broker: Broker) -> CachedCapabilities | None:
-    stored = PollState.objects.filter(broker=broker).values_list("capabilities", flat=True).first()
-    return decode_capabilities(stored or b"")
 
 
 def load_release(broker: Broker) -> tuple[int, ...]:

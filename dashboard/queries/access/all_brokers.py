@@ -20,7 +20,7 @@ from brokers.rabbitmq.permissions.question import OPERATIONS, Question
 from brokers.registry.models import Broker
 from dashboard.accounts.principals import Principal, load_principals
 from dashboard.accounts.rights import Rights
-from dashboard.charts.series_csv import escape_spreadsheet_formula, format_iso_timestamp
+from dashboard.csv_format import escape_spreadsheet_formula, format_iso_timestamp
 from dashboard.queries.access.allowed_users import (
     find_vhosts_containing_named_objects,
     list_admins_who_can_self_grant,

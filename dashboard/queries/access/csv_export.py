@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.rabbitmq.permissions.model import PermissionRow, TopicRow
-from dashboard.charts.series_csv import escape_spreadsheet_formula, format_csv_line, format_iso_timestamp
+from dashboard.csv_format import escape_spreadsheet_formula, format_csv_line, format_iso_timestamp
 from dashboard.queries.access.findings import WHY
 from dashboard.queries.access.queue_or_exchange import WARREN_ACTIONS, ObjectAccess
 from dashboard.queries.access.through_warren import AllowedPrincipal, WarrenAccess

@@ -21,6 +21,7 @@ from dashboard.cells import ChartPoints
 from dashboard.charts.explore_url import build_explore_url
 from dashboard.charts.figures import Axis, ChartDefinition, Trace, get_series_color
 from dashboard.charts.standalone import StandaloneChart
+from dashboard.queries.wording import format_milliseconds
 
 # The SVG arrows of each step in the sequence diagram, with their style: `go` for a request or message, `back` for a
 # response.
@@ -154,13 +155,6 @@ def list_visible_vhosts(rights: Rights, broker: Broker) -> list[str]:
     sees = rights.build_vhost_predicate_for_role(broker.pk)
     rows = BrokerObject.objects.filter(kind=Kind.VHOST, gone_ms=None, broker=broker).order_by("name")
     return [name for name in rows.values_list("name", flat=True) if sees(name)]
-
-
-def format_milliseconds(value: float) -> str:
-    """Format a duration as `0.4 ms`, `31 ms` or `2.3 s`."""
-    if value >= 1000:
-        return f"{value / 1000:.1f} s"
-    return f"{value:.0f} ms" if value >= 9.95 else f"{value:.1f} ms"
 
 
 def _load_recent_probe_runs(rights: Rights, broker: Broker, now_ms: int) -> list[ProbeRound]:

@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-import json
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from brokers.rabbitmq.amqp.fields import CodecError, Table
-from brokers.rabbitmq.amqp.json_fields import InvalidMessageError, table_from_json
+from brokers.rabbitmq.amqp.json_fields import InvalidMessageError
 from brokers.rabbitmq.routing import to_amqp_exchange_name
 from brokers.topology.graph import Kind, format_binding_label
 from brokers.topology.inflow import find_inbound_routes
 from brokers.topology.journey import trace_message
 from brokers.topology.reading import Topology
+from dashboard.forms.json_check import parse_headers_json
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.topology.diagram import PathStep
 from dashboard.queries.topology.route import Route, Source, build_route, list_routes_into_queue
@@ -84,16 +83,6 @@ def run_route_query(topology: Topology, question: RouteQuery) -> Answers:
     return Answers(
         question, errors, message_route, list_routes_into_queue(topology, into), into.letters_of, into.complete
     )
-
-
-def parse_headers_json(text: str) -> Table:
-    """Parse message headers entered as a JSON object. Raises `InvalidMessageError` if they are invalid."""
-    try:
-        return table_from_json(json.loads(text), "headers") if text.strip() else ()
-    except (ValueError, RecursionError, CodecError) as error:
-        if isinstance(error, InvalidMessageError):
-            raise
-        raise InvalidMessageError('Enter a JSON object, such as {"x-attempt": 3}.') from error
 
 
 def list_bindings_on_route(topology: Topology, message_route: Route | None) -> list[PathStep]:
