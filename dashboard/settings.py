@@ -197,8 +197,26 @@ TEMPLATES = [
                 "dashboard.shell.navigation.navigation_context",
             ],
             "builtins": [
-                f"dashboard.templatetags.{name}" for name in ("addresses", "components", "shortcuts", "time_picker")
+                "dashboard.templatetags.addresses",
+                "dashboard.templatetags.components",
+                "dashboard.templatetags.shortcuts",
+                "dashboard.templatetags.time_picker",
             ],
+            "libraries": {
+                "auto_scans": "dashboard.templatetags.auto_scans",
+                "charts": "dashboard.templatetags.charts",
+                "dashboards": "dashboard.dashboards.templatetags.dashboards",
+                "figures": "dashboard.templatetags.figures",
+                "live": "dashboard.templatetags.live",
+                "message_pane": "dashboard.templatetags.message_pane",
+                "names": "dashboard.templatetags.names",
+                "notifications": "dashboard.templatetags.notifications",
+                "permission_levels": "dashboard.templatetags.permission_levels",
+                "problems": "dashboard.templatetags.problems",
+                "rows": "dashboard.templatetags.rows",
+                "sso": "dashboard.templatetags.sso",
+                "times": "dashboard.templatetags.times",
+            },
             "loaders": _loaders if DEBUG else [("django.template.loaders.cached.Loader", _loaders)],
         },
     }

@@ -16,6 +16,9 @@ from django.utils.crypto import salted_hmac
 _NAME: Final = re.compile(r"<(?P<node>[^<>\s]+?)(?P<rest>\.\d+\.\d+\.\d+>(?: \(\d+\))?)")
 _ALIAS: Final = re.compile(r"node-[0-9a-f]{12}")
 
+# Clients see the names that are derived from this salt, so it must not change.
+_SALT = "dashboard.gateway.direct_connections"
+
 
 def replace_node_name_with_alias(name: str) -> str:
     """Replace the node name inside a connection or channel name with an alias.
@@ -40,4 +43,4 @@ def replace_alias_with_node_name(name: str, read_nodes: Callable[[], Iterable[st
 
 
 def _compute_node_alias(node: str) -> str:
-    return f"node-{salted_hmac(__name__, node, algorithm='sha256').hexdigest()[:12]}"
+    return f"node-{salted_hmac(_SALT, node, algorithm='sha256').hexdigest()[:12]}"
