@@ -38,7 +38,7 @@ class DashboardConfig(AppConfig):
         package without setting up Django.
         """
         if settings.WARREN_LOG_FORMAT == "json":
-            importlib.import_module("dashboard.json_logs").log_warnings_and_uncaught_exceptions()
+            importlib.import_module("dashboard.config.json_logs").log_warnings_and_uncaught_exceptions()
         register_converter(IdConverter, "id")
         importlib.import_module("dashboard.celery")
         importlib.import_module("dashboard.notifying.removal")

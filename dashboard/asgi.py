@@ -20,11 +20,11 @@ os.environ.setdefault("DJANGO_SETTINGS_MODULE", "dashboard.settings")
 django.setup(set_prefix=False)
 
 from brokers.decoders import warm_up_msgspec_decoders  # noqa: E402 # models can be imported only now
-from dashboard.base_path import BASE_PATH, add_missing_base_path  # noqa: E402
-from dashboard.heap import release_unused_memory  # noqa: E402
-from dashboard.keys.processes import KeyReporter  # noqa: E402
+from dashboard.config.base_path import BASE_PATH, add_missing_base_path  # noqa: E402
+from dashboard.config.heap import release_unused_memory  # noqa: E402
+from dashboard.config.keys.processes import KeyReporter  # noqa: E402
+from dashboard.config.open_files import raise_open_file_limit  # noqa: E402
 from dashboard.live.socket import serve_websocket  # noqa: E402
-from dashboard.open_files import raise_open_file_limit  # noqa: E402
 from dashboard.request_handler import RequestHandler  # noqa: E402
 
 _pages = RequestHandler()

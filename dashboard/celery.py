@@ -18,8 +18,8 @@ from kombu.transport import TRANSPORT_ALIASES
 
 from brokers.decoders import warm_up_msgspec_decoders
 from brokers.jobs import QUEUE
-from dashboard.data_folder import describe_unusable_folder
-from dashboard.heap import release_unused_memory
+from dashboard.config.data_folder import describe_unusable_folder
+from dashboard.config.heap import release_unused_memory
 from dashboard.install.monitor import MonitorStep, start_monitoring
 
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "dashboard.settings")
@@ -27,7 +27,7 @@ os.environ.setdefault("DJANGO_SETTINGS_MODULE", "dashboard.settings")
 # Celery warns about running as root because of pickled messages, which Warren doesn't accept.
 warnings.filterwarnings("ignore", category=SecurityWarning)
 
-TRANSPORT_ALIASES["filesystem"] = "dashboard.file_transport:Transport"
+TRANSPORT_ALIASES["filesystem"] = "dashboard.config.file_transport:Transport"
 
 app = Celery("warren")
 
@@ -156,7 +156,7 @@ def _prepare_worker(**_: object) -> None:
 
 @worker_ready.connect
 def _report_keys(**_: object) -> None:
-    from dashboard.keys.processes import KeyReporter  # noqa: PLC0415 - models can be imported only now
+    from dashboard.config.keys.processes import KeyReporter  # noqa: PLC0415 - models can be imported only now
 
     reporter = KeyReporter()
     reporter.start()

@@ -11,7 +11,7 @@ from importlib.metadata import PackageNotFoundError, version
 from typing import Final
 
 from dashboard.cli.arguments import CONNECTION_HELP, PARSERS
-from dashboard.data_folder import BASE_DIR, COMMAND
+from dashboard.config.data_folder import BASE_DIR, COMMAND
 
 # All of Warren's commands, grouped by purpose.
 COMMANDS: Final = {

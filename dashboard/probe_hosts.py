@@ -8,7 +8,7 @@ from django.http import HttpRequest, HttpResponsePermanentRedirect
 from django.http.request import split_domain_port
 from django.middleware.common import CommonMiddleware
 
-from dashboard.base_path import BASE_PATH
+from dashboard.config.base_path import BASE_PATH
 
 _PATHS = frozenset(f"{BASE_PATH}/{name}" for name in ("healthz", "readyz", "metrics"))
 

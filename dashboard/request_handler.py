@@ -10,7 +10,7 @@ from django.dispatch import receiver
 from django.http import HttpRequest
 from django.http.response import HttpResponseBase
 
-from dashboard.sqlite3.base import DatabaseWrapper
+from dashboard.config.sqlite3.base import DatabaseWrapper
 
 
 class RequestHandler(ASGIHandler):

@@ -14,12 +14,12 @@ from django.core.exceptions import ImproperlyConfigured
 
 from brokers.alerts.address_guard import Network, parse_networks
 from brokers.outbound_proxy.config import OutboundProxy, configure_proxy
-from dashboard import environment as env
-from dashboard.audit_log.destination import Destination, parse_destination
-from dashboard.data_folder import DATABASE, FILES_DIR, get_data_dir
-from dashboard.redis_config import load_redis_config
-from dashboard.secret_keys import derive_signing_key, load_keys
-from dashboard.sso.config import load_sso_settings
+from dashboard.config import environment as env
+from dashboard.config.audit_destination import Destination, parse_destination
+from dashboard.config.data_folder import DATABASE, FILES_DIR, get_data_dir
+from dashboard.config.redis_config import load_redis_config
+from dashboard.config.secret_keys import derive_signing_key, load_keys
+from dashboard.config.sso import load_sso_settings
 
 
 def _read_base_path() -> str:
@@ -152,7 +152,7 @@ INSTALLED_APPS = [
     "dashboard.backup",
     "dashboard.confirmations",
     "dashboard.dashboards",
-    "dashboard.keys",
+    "dashboard.config.keys",
     "dashboard.second_factor",
     "dashboard.timeline",
     "dashboard.sso",
@@ -242,7 +242,7 @@ else:
         }
     }
 if DATABASES["default"]["ENGINE"].endswith("sqlite3"):
-    DATABASES["default"]["ENGINE"] = "dashboard.sqlite3"
+    DATABASES["default"]["ENGINE"] = "dashboard.config.sqlite3"
     DATABASES["default"]["OPTIONS"] = {
         "timeout": 20,
         "transaction_mode": "IMMEDIATE",
@@ -252,7 +252,7 @@ if DATABASES["default"]["ENGINE"].endswith("sqlite3"):
     }
 else:
     if DATABASES["default"]["ENGINE"] == "django.db.backends.postgresql":
-        DATABASES["default"]["ENGINE"] = "dashboard.postgresql"
+        DATABASES["default"]["ENGINE"] = "dashboard.config.postgresql"
     # Detect within seconds that a server has disappeared without closing the connection.
     DATABASES["default"]["OPTIONS"] = {
         "connect_timeout": 5,
@@ -378,15 +378,15 @@ if WARREN_LOG_FORMAT not in {"text", "json"}:
     raise ImproperlyConfigured(f"WARREN_LOG_FORMAT is {WARREN_LOG_FORMAT!r}; it must be text or json.")
 _formatters = {
     "text": {"format": "%(levelname)s %(name)s: %(message)s"},
-    "json": {"()": "dashboard.json_logs.Formatter"},
+    "json": {"()": "dashboard.config.json_logs.Formatter"},
 }
 LOGGING = {
     "version": 1,
     "disable_existing_loggers": False,
     "formatters": {"line": _formatters[WARREN_LOG_FORMAT]},
     "filters": {
-        "once_a_minute": {"()": "dashboard.log_filter.RepeatedErrorFilter"},
-        "invitations": {"()": "dashboard.log_filter.InvitationSecretFilter"},
+        "once_a_minute": {"()": "dashboard.config.log_filter.RepeatedErrorFilter"},
+        "invitations": {"()": "dashboard.config.log_filter.InvitationSecretFilter"},
     },
     "handlers": {
         "console": {"class": "logging.StreamHandler", "formatter": "line", "filters": ["once_a_minute", "invitations"]}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from django.urls import URLPattern, URLResolver, include, path
 
 from dashboard.accounts.views import sign_in
-from dashboard.base_path import BASE_PATH
+from dashboard.config.base_path import BASE_PATH
 
 _routes: list[URLPattern | URLResolver] = [
     path("", include("dashboard.pages.urls")),

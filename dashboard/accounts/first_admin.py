@@ -8,10 +8,10 @@ from django.contrib.auth.password_validation import validate_password
 from django.core.exceptions import ValidationError
 from django.db import IntegrityError, transaction
 
-from dashboard import environment as env
 from dashboard.accounts.audit import ActionRefusedError, act, get_startup_actor
 from dashboard.accounts.models import Grant, Role, User
 from dashboard.accounts.passwords import generate_password
+from dashboard.config import environment as env
 
 USERNAME = "admin"
 

@@ -18,7 +18,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.rights import Power, Role
 from dashboard.actions import messages
-from dashboard.base_path import API_ROOT
+from dashboard.config.base_path import API_ROOT
 
 _POWERS: Final = {"replay": Power.REPLAY, "purge": Power.PURGE, "close": Power.CLOSE}
 # A margin over the cost of an unacked message, because the management API also encodes each message as JSON.

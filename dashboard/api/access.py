@@ -19,7 +19,7 @@ from dashboard.api.confirmation import PreviewOut
 from dashboard.api.message_schemas import Previewed
 from dashboard.api.problems import ProblemError
 from dashboard.api.schemas import build_json_response
-from dashboard.base_path import API_ROOT
+from dashboard.config.base_path import API_ROOT
 
 router = Router(tags=["access"])
 

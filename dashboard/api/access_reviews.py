@@ -30,7 +30,7 @@ from dashboard.api.access_schemas import PlanItem, serialize_plan
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.problems import ProblemError
 from dashboard.api.schemas import Page, PageQuery, build_page
-from dashboard.base_path import API_ROOT
+from dashboard.config.base_path import API_ROOT
 from dashboard.queries.access.levels import PERMISSIONS
 from dashboard.queries.reviews.current_report import export_review_members, read_report
 from dashboard.queries.reviews.report import encode_report

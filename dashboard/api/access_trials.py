@@ -16,7 +16,7 @@ from dashboard.actions import access_trials as acting
 from dashboard.api.access_trial_schemas import AccessTrial, AllowedOperation, serialize_trial
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.schemas import Page, PageQuery, build_page
-from dashboard.base_path import API_ROOT
+from dashboard.config.base_path import API_ROOT
 from dashboard.queries.access_edits.trial import get_running_trial_or_404
 
 router = Router(tags=["access"])

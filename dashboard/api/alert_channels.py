@@ -23,7 +23,7 @@ from dashboard.api.alert_schemas import ChannelChange, ChannelItem, ChannelTest,
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.problems import ProblemError
 from dashboard.api.schemas import Page, PageQuery, build_page
-from dashboard.base_path import API_ROOT
+from dashboard.config.base_path import API_ROOT
 
 router = Router(tags=["alerts"])
 

@@ -32,7 +32,7 @@ from dashboard.api.schemas import (
     format_timestamp,
     serialize_number_or_infinity,
 )
-from dashboard.base_path import API_ROOT
+from dashboard.config.base_path import API_ROOT
 from dashboard.queries.alerts.rule_access import RuleAccess, get_visible_rule_or_404
 
 router = Router(tags=["alerts"])

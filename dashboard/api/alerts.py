@@ -26,7 +26,7 @@ from dashboard.api.alert_schemas import (
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.problems import ProblemError
 from dashboard.api.schemas import Page, PageQuery, build_page
-from dashboard.base_path import API_ROOT
+from dashboard.config.base_path import API_ROOT
 from dashboard.queries.alerts.current_values import refresh_alert_values
 from dashboard.queries.alerts.silence_list import can_view_silence
 from dashboard.queries.alerts.visible_alerts import can_view_alert, list_visible_alert_ids

@@ -29,7 +29,7 @@ from dashboard.api.schemas import (
     format_timestamp,
 )
 from dashboard.api.timestamps import FORMATS, SentTime
-from dashboard.base_path import API_ROOT
+from dashboard.config.base_path import API_ROOT
 
 router = Router(tags=["annotations"])
 Kind = Literal["deploy", "rollback", "incident", "note"]

@@ -32,7 +32,7 @@ from dashboard.api.confirmation import Confirmable, PreviewOut
 from dashboard.api.message_schemas import Previewed
 from dashboard.api.problems import ProblemError
 from dashboard.api.schemas import Page, PageQuery, build_page
-from dashboard.base_path import API_ROOT
+from dashboard.config.base_path import API_ROOT
 from dashboard.confirmations.contract import ConfirmationRequiredError
 from dashboard.queries.metrics.facts import list_broker_states
 

@@ -22,7 +22,7 @@ from dashboard.api.member_schemas import MembersQuery, serialize_grant, serializ
 from dashboard.api.problems import ProblemError
 from dashboard.api.schemas import Page, PageQuery, build_page
 from dashboard.api.tokens import Token, serialize_token
-from dashboard.base_path import API_ROOT
+from dashboard.config.base_path import API_ROOT
 
 router = Router(tags=["members"])
 _MEMBER = "/members/{id:member_id}"

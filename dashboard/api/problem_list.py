@@ -31,7 +31,7 @@ from dashboard.api.schemas import (
     format_timestamp,
 )
 from dashboard.api.timestamps import FORMATS, SentTime
-from dashboard.base_path import API_ROOT
+from dashboard.config.base_path import API_ROOT
 from dashboard.queries.problems.details import build_problem_details
 from dashboard.queries.problems.filters import Filters, filter_by_owner
 from dashboard.queries.problems.open_problems import find_problem, list_open_problems

@@ -13,7 +13,7 @@ from django.http import Http404, HttpRequest
 
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
-from dashboard.base_path import API_ROOT
+from dashboard.config.base_path import API_ROOT
 from dashboard.ids import LARGEST_ID, parse_id
 
 # Characters that are valid in a path. Any others that a client sends raw are percent-encoded.

@@ -48,7 +48,7 @@ from dashboard.api.replay_schemas import (
 from dashboard.api.schemas import Page, build_page
 from dashboard.api.series_rows import encode_csv, escape_spreadsheet_formula
 from dashboard.api.streaming import BrokenOffError, build_abort_checker, build_download_response
-from dashboard.base_path import API_ROOT
+from dashboard.config.base_path import API_ROOT
 from dashboard.confirmations.contract import issue_confirmation_token
 from dashboard.queries.replays import ledger, visible_replays
 from dashboard.queries.replays.doubts import group_unconfirmed_messages

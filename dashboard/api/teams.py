@@ -37,7 +37,7 @@ from dashboard.api.schemas import (
     build_page,
     format_timestamp,
 )
-from dashboard.base_path import API_ROOT
+from dashboard.config.base_path import API_ROOT
 from dashboard.queries.metrics.facts import list_broker_states
 from dashboard.queries.queue_page.visible_queue import find_queue
 from dashboard.queries.queues.owners import get_owner_column

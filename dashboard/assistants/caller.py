@@ -22,7 +22,7 @@ from dashboard import formats
 from dashboard.accounts import tokens
 from dashboard.accounts.audit import ActionSource, Actor
 from dashboard.accounts.rights import Rights, load_rights
-from dashboard.base_path import API_ROOT
+from dashboard.config.base_path import API_ROOT
 
 
 class ToolCallError(Exception):

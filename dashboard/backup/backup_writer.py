@@ -25,7 +25,7 @@ from dashboard.backup.databases import (
     find_unknown_migrations,
     open_temporary_connection,
 )
-from dashboard.keys.registry import KeyUsage, read_key_usage
+from dashboard.config.keys.registry import KeyUsage, read_key_usage
 
 _ALIAS = "backup"
 

@@ -15,8 +15,8 @@ from dashboard.backup.archived_messages import KeptMessages
 from dashboard.backup.contents import BackupError
 from dashboard.backup.replacement import Replacement
 from dashboard.cli.output import escape_multiline_text
-from dashboard.keys.fingerprints import describe_keys, list_own_fingerprints
-from dashboard.keys.required import WrongKeysError
+from dashboard.config.keys.fingerprints import describe_keys, list_own_fingerprints
+from dashboard.config.keys.required import WrongKeysError
 from dashboard.supervisor.start_checks import CannotStartError
 
 

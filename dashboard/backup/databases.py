@@ -16,7 +16,7 @@ from django.db.utils import ConnectionHandler
 from brokers import clock
 from brokers.units.plurals import pluralize
 from dashboard.backup.contents import BackupError, build_read_only_uri
-from dashboard.postgresql import is_behind_connection_pooler
+from dashboard.config.postgresql import is_behind_connection_pooler
 
 # Their tables describe one database, so they are neither backed up nor replaced.
 _LOCAL_APPS = frozenset({"backup", "keys"})

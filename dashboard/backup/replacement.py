@@ -17,8 +17,8 @@ from dashboard.backup.audit_merge import AuditMerge
 from dashboard.backup.contents import BackupError
 from dashboard.backup.databases import begin_consistent_read, require_exclusive_access
 from dashboard.backup.history import History
-from dashboard.keys.registry import read_key_usage
-from dashboard.keys.required import ADD_KEY, load_required_keys, record_required_keys
+from dashboard.config.keys.registry import read_key_usage
+from dashboard.config.keys.required import ADD_KEY, load_required_keys, record_required_keys
 from dashboard.keys.rotation import discard_unreadable_values
 
 

@@ -42,10 +42,10 @@ from dashboard.backup.databases import (
 from dashboard.backup.models import RolledBackAccess
 from dashboard.backup.rebuild import Rebuild, find_reason_to_rebuild, rebuild_database
 from dashboard.backup.replacement import Replacement, replace_all_rows
+from dashboard.config.keys.fingerprints import describe_keys
+from dashboard.config.keys.registry import read_key_usage
+from dashboard.config.keys.required import ADD_KEY, verify_data_is_readable
 from dashboard.install.preparation import list_unapplied_migrations
-from dashboard.keys.fingerprints import describe_keys
-from dashboard.keys.registry import read_key_usage
-from dashboard.keys.required import ADD_KEY, verify_data_is_readable
 from dashboard.supervisor.start_checks import lock_data_folder
 
 _ALIAS, _SOURCE = "other", "source"

@@ -11,8 +11,8 @@ from allauth.mfa.models import Authenticator
 from dashboard.accounts.models import User
 from dashboard.backup import rows
 from dashboard.backup.history import History
-from dashboard.keys.fingerprints import identify_key
-from dashboard.keys.registry import SECOND_FACTORS
+from dashboard.config.keys.fingerprints import identify_key
+from dashboard.config.keys.registry import SECOND_FACTORS
 from dashboard.second_factor.models import CodeAttempts
 from dashboard.sso.models import Identity
 

@@ -13,10 +13,10 @@ from typing import Final
 
 from django.core.exceptions import ImproperlyConfigured
 
-from dashboard import environment as env
 from dashboard.cli.arguments import PARSERS
 from dashboard.cli.output import CliError, discard_stdout, print_to_stderr
-from dashboard.data_folder import COMMAND, is_offline_check
+from dashboard.config import environment as env
+from dashboard.config.data_folder import COMMAND, is_offline_check
 
 _ALWAYS_REMOTE: Final = frozenset({"brokers", "queues", "problems", "readiness", "search"})
 # With WARREN_URL set, a user expects these commands to change the remote Warren, not a local database.

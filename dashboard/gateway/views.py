@@ -24,7 +24,7 @@ from dashboard.accounts.models import User
 from dashboard.accounts.rights import Power, get_request_rights
 from dashboard.actions.failures import explain_broker_error
 from dashboard.api.raw_path import decode_path_segment, get_raw_path
-from dashboard.base_path import BASE_PATH
+from dashboard.config.base_path import BASE_PATH
 from dashboard.gateway.broker_reads import BrokerResponseError, ManagementApiReader
 from dashboard.gateway.concurrent_calls import BusyError, limit_concurrency
 from dashboard.gateway.direct_connections import replace_alias_with_node_name

@@ -7,10 +7,10 @@ from pathlib import Path
 
 from django.conf import settings
 
-from dashboard import environment as env
+from dashboard.config import environment as env
+from dashboard.config.keys.fingerprints import list_own_fingerprints
+from dashboard.config.keys.required import WrongKeysError, verify_and_record_keys, verify_data_is_readable
 from dashboard.install.finding import Finding
-from dashboard.keys.fingerprints import list_own_fingerprints
-from dashboard.keys.required import WrongKeysError, verify_and_record_keys, verify_data_is_readable
 
 
 def check_key_matches_database() -> Finding:

@@ -8,11 +8,11 @@ from pathlib import Path
 
 from django.conf import settings
 
-from dashboard import environment as env
-from dashboard.data_folder import DATABASE
+from dashboard.config import environment as env
+from dashboard.config.data_folder import DATABASE
+from dashboard.config.settings_catalog import VARIABLES
 from dashboard.install.finding import Finding
 from dashboard.install.setting_names import find_misspelled_settings
-from dashboard.settings_catalog import VARIABLES
 
 
 def check_settings(environment: Mapping[str, str] = os.environ) -> Iterator[Finding]:

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 from django.conf import settings
 
-from dashboard.data_folder import COMMAND
+from dashboard.config.data_folder import COMMAND
 from dashboard.install import probe_results
 from dashboard.install.finding import Finding
 from dashboard.install.redis_check import RedisUnavailableError, connect_to_redis

@@ -9,7 +9,7 @@ from __future__ import annotations
 import argparse
 import sys
 
-from dashboard.data_folder import get_data_dir
+from dashboard.config.data_folder import get_data_dir
 from dashboard.install.probe_results import MAX_AGE_S, read_problem
 
 

@@ -11,8 +11,8 @@ from typing import Any
 from django.conf import settings
 
 from dashboard.celery import app
+from dashboard.config.redis_config import RedisConfig
 from dashboard.install.finding import Finding
-from dashboard.redis_config import RedisConfig
 
 # Text in an error message, and the fix. The first match applies.
 _FIXES = {

@@ -9,7 +9,7 @@ from enum import Flag, auto
 from django.db import DatabaseError, InterfaceError
 from django.utils.module_loading import import_string
 
-from dashboard.data_folder import COMMAND
+from dashboard.config.data_folder import COMMAND
 from dashboard.install.finding import Finding
 from dashboard.install.service_checks import describe_database_error
 

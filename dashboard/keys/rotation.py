@@ -8,10 +8,15 @@ from django.db import transaction
 
 from brokers.registry.credentials import get_fernet
 from dashboard.accounts.audit import act, get_command_line_actor
-from dashboard.keys.fingerprints import describe_keys, identify_key, list_own_fingerprints
-from dashboard.keys.processes import find_running_process
-from dashboard.keys.registry import BROKER_CREDENTIALS, ENCRYPTED_FIELDS, EncryptedField
-from dashboard.keys.required import WrongKeysError, load_required_keys, record_required_keys, verify_data_is_readable
+from dashboard.config.keys.fingerprints import describe_keys, identify_key, list_own_fingerprints
+from dashboard.config.keys.processes import find_running_process
+from dashboard.config.keys.registry import BROKER_CREDENTIALS, ENCRYPTED_FIELDS, EncryptedField
+from dashboard.config.keys.required import (
+    WrongKeysError,
+    load_required_keys,
+    record_required_keys,
+    verify_data_is_readable,
+)
 
 _RESTART = "Restart every process with the new key first in the key list, then run this command again."
 

@@ -18,8 +18,8 @@ from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.models import User
 from dashboard.cli.main import get_error_status
 from dashboard.cli.output import CliError, discard_stdout
-from dashboard.data_folder import COMMAND
-from dashboard.keys.required import WrongKeysError, verify_and_record_keys
+from dashboard.config.data_folder import COMMAND
+from dashboard.config.keys.required import WrongKeysError, verify_and_record_keys
 from dashboard.management.base import SharedCommand
 from dashboard.supervisor.start_checks import describe_database_settings, get_url_of_running_instance
 

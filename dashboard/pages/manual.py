@@ -10,7 +10,7 @@ from django.utils.cache import patch_cache_control
 from django.views import static
 from django.views.decorators.http import require_safe
 
-from dashboard.data_folder import FILES_DIR
+from dashboard.config.data_folder import FILES_DIR
 from dashboard.static_files import make_streaming_response_async
 
 SITE_DIR = FILES_DIR / "site"

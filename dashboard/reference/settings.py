@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from dashboard.config.settings_catalog import SETTINGS
 from dashboard.reference.markdown import render_page, render_table
-from dashboard.settings_catalog import SETTINGS
 
 _INTRODUCTION = """\
 Warren reads its settings from environment variables.

@@ -8,8 +8,8 @@ from datetime import datetime
 from allauth.mfa.models import Authenticator
 
 from dashboard.accounts.models import User
-from dashboard.keys.fingerprints import identify_key
-from dashboard.keys.registry import SECOND_FACTORS
+from dashboard.config.keys.fingerprints import identify_key
+from dashboard.config.keys.registry import SECOND_FACTORS
 from dashboard.second_factor.policy import get_factors, is_second_factor_required
 
 

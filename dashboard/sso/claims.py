@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from dashboard.sso.config import OidcConfig
+from dashboard.config.sso import OidcConfig
 from dashboard.sso.models import MAX_LENGTH
 
 

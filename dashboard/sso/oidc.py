@@ -21,9 +21,9 @@ from django.http import HttpRequest, HttpResponse
 from django.urls import reverse
 
 from dashboard.accounts.request_info import build_public_url
+from dashboard.config.sso import OidcConfig, is_secure_url
 from dashboard.sso import claims
 from dashboard.sso.claims import Profile, SsoError
-from dashboard.sso.config import OidcConfig, is_secure_url
 from dashboard.sso.http import RejectedError, get_json
 from dashboard.sso.id_tokens import verify_id_token
 from dashboard.sso.token_errors import RevokedError, classify_token_error

@@ -16,9 +16,9 @@ from django.utils.deprecation import MiddlewareMixin
 
 from brokers import clock
 from dashboard.accounts.models import User
+from dashboard.config.sso import ProxyConfig
 from dashboard.sso.backend import audit_refused_sign_in, start_session
 from dashboard.sso.claims import Profile, SsoError, clean_group_names, is_storable_claim
-from dashboard.sso.config import ProxyConfig
 from dashboard.sso.identities import get_or_create_authorized_member
 from dashboard.sso.models import PROXY_ISSUER, Identity
 

@@ -13,8 +13,8 @@ from cryptography.fernet import InvalidToken
 
 from brokers import clock
 from brokers.registry.credentials import get_fernet
+from dashboard.config.sso import OidcConfig
 from dashboard.sso.claims import Profile, SsoError
-from dashboard.sso.config import OidcConfig
 from dashboard.sso.http import ProviderDownError, RateLimitError
 from dashboard.sso.identities import build_identity_updates, encrypt_refresh_token
 from dashboard.sso.models import Identity

@@ -21,10 +21,10 @@ from django.views.decorators.http import require_GET, require_http_methods
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.models import User
 from dashboard.accounts.views import redirect_to_external_site
+from dashboard.config.sso import OidcConfig
 from dashboard.sso import identities
 from dashboard.sso.backend import audit_refused_sign_in, start_session
 from dashboard.sso.claims import Profile, SsoError
-from dashboard.sso.config import OidcConfig
 from dashboard.sso.consent import record_failed_consent, should_ask_for_consent
 from dashboard.sso.oidc import OidcClient, pop_sign_in_state
 from dashboard.sso.proxy import read_profile_from_headers

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import IO
 
 from brokers import clock
-from dashboard.json_logs import PROCESS_VARIABLE
+from dashboard.config.json_logs import PROCESS_VARIABLE
 from dashboard.supervisor.forking import ForkedProcess
 from dashboard.supervisor.plan import Child
 from dashboard.supervisor.portability import request_signal_on_parent_exit

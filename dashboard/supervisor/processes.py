@@ -9,7 +9,7 @@ from dataclasses import replace
 from django.conf import settings
 
 from brokers.jobs import QUEUE
-from dashboard.audit_log.destination import STDOUT, Destination
+from dashboard.config.audit_destination import STDOUT, Destination
 from dashboard.supervisor.plan import Child
 from dashboard.supervisor.portability import can_fork_without_exec
 

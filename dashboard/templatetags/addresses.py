@@ -7,7 +7,7 @@ from urllib.parse import quote
 from django import template
 from django.urls import reverse
 
-from dashboard.base_path import API_ROOT
+from dashboard.config.base_path import API_ROOT
 
 register = template.Library()
 # Operations whose form has its own page.

@@ -8,7 +8,7 @@ from django import template
 from django.utils.html import format_html, format_html_join
 from django.utils.safestring import SafeString
 
-from dashboard.data_folder import COMMAND
+from dashboard.config.data_folder import COMMAND
 from dashboard.formats import escape_bidi_controls
 
 register = template.Library()

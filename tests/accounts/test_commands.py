@@ -17,10 +17,10 @@ from django.db import connection
 
 from brokers.registry.credentials import Secrets, decrypt_secrets
 from brokers.registry.models import Broker
-from dashboard import data_folder
 from dashboard.accounts import first_admin, tokens
 from dashboard.accounts.models import ApiToken, AuditEntry, Role, User
 from dashboard.accounts.rights import load_rights
+from dashboard.config import data_folder
 from tests.support.builders import make_broker, make_user
 
 

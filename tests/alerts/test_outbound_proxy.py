@@ -22,8 +22,8 @@ from brokers.rabbitmq import deadline_sockets
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.http import Client, get_token_cache
 from brokers.rabbitmq.oauth import OAuthClient, TokenError
-from dashboard.audit_log.destination import parse_destination
 from dashboard.audit_log.transports import SerializedEntry, send_lines
+from dashboard.config.audit_destination import parse_destination
 from dashboard.notifying.heartbeat import beat
 from dashboard.sso.claims import SsoError
 from dashboard.sso.http import ProviderSession

@@ -15,10 +15,10 @@ from django.utils import timezone
 
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.audit_log import syslog
-from dashboard.audit_log.destination import parse_destination
 from dashboard.audit_log.due_check import get_unforwarded_entries
 from dashboard.audit_log.forwarding import forward_entries
 from dashboard.audit_log.models import ForwardingState
+from dashboard.config.audit_destination import parse_destination
 from dashboard.install.service_checks import check_audit_forwarding
 from tests.support.builders import make_user
 from tests.support.network_servers import Server, rsyslog, syslog_ng

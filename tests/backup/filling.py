@@ -10,7 +10,7 @@ from django.db import models
 from brokers.registry.credentials import get_fernet
 from dashboard.backup import rows
 from dashboard.backup.databases import begin_consistent_read
-from dashboard.keys.registry import ENCRYPTED_FIELDS
+from dashboard.config.keys.registry import ENCRYPTED_FIELDS
 
 HARD = "näme 'with\" % \\ %s {0} $1 \t\r\n \u202e 🐇 \ud7ff \x7f; DROP TABLE registry_broker; --"
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from django.apps import apps
 
-from dashboard.keys.registry import ENCRYPTED_FIELDS
+from dashboard.config.keys.registry import ENCRYPTED_FIELDS
 from tests.backup.commands import dump_database, store_secrets
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -23,7 +23,7 @@ DESTINATIONS = {
     "dashboard/accounts/undo_log.py": ["accounts.AuditStep.sealed_undo"],
     "dashboard/gateway/direct_connections.py": [None],
     "dashboard/install/shared_settings.py": [None],
-    "dashboard/keys/registry.py": ["mfa.Authenticator.data"],
+    "dashboard/config/keys/registry.py": ["mfa.Authenticator.data"],
     "dashboard/pages/replays.py": [None],
     "dashboard/queries/connections/handles.py": [None],
     "dashboard/queries/metrics/cell_keys.py": [None],

@@ -17,12 +17,13 @@ from django.test import override_settings
 from brokers import clock
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry
+from dashboard.config.keys import processes
+from dashboard.config.keys.fingerprints import compute_fingerprint
+from dashboard.config.keys.models import ProcessKeys, RequiredKey
+from dashboard.config.keys.registry import ENCRYPTED_FIELDS, read_key_usage
 from dashboard.install.key_check import check_encryption_keys, check_key_matches_database
 from dashboard.install.preparation import list_unapplied_migrations
-from dashboard.keys import processes, rotation
-from dashboard.keys.fingerprints import compute_fingerprint
-from dashboard.keys.models import ProcessKeys, RequiredKey
-from dashboard.keys.registry import ENCRYPTED_FIELDS, read_key_usage
+from dashboard.keys import rotation
 from tests.backup.commands import dump_database, make_key, run, store_secrets
 from tests.backup.conftest import on_both_engines
 from tests.releases.sample.encrypted import read_encrypted_values

@@ -18,7 +18,7 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.cli import client
 from dashboard.cli.main import run_command_if_remote
-from dashboard.data_folder import BASE_DIR
+from dashboard.config.data_folder import BASE_DIR
 from tests.api.conftest import make_api_client
 from tests.problems.support import queue_without_consumers, store_advice, store_poll
 from tests.replays.conftest import shop, watched_broker, worker

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from dashboard.command_help import COMMANDS
-from dashboard.data_folder import BASE_DIR
+from dashboard.config.data_folder import BASE_DIR
 
 
 @pytest.mark.slow

@@ -12,11 +12,11 @@ from django.db import connections, transaction
 from pytest_django import DjangoDbBlocker
 
 from dashboard.backup.databases import open_temporary_connection
+from dashboard.config.postgresql import is_behind_connection_pooler
+from dashboard.config.redis_config import load_redis_config
 from dashboard.install import install_lock, shared_settings, web_checks
 from dashboard.install.finding import Finding
 from dashboard.install.redis_check import check_certificate_verification, check_redis
-from dashboard.postgresql import is_behind_connection_pooler
-from dashboard.redis_config import load_redis_config
 from tests.support import services
 from tests.support.misbehaving import misbehaving_server, respond_with
 from tests.support.postgres import Postgres
@@ -59,7 +59,7 @@ def test_database_access_works_through_pgbouncer(
         urls = {"direct": postgres.create_database(), "pooled": stack.enter_context(services.pgbouncer(postgres))}
         for alias, url in {**urls, "other": urls["pooled"]}.items():
             stack.enter_context(
-                open_temporary_connection(alias, dj_database_url.parse(url, engine="dashboard.postgresql"))
+                open_temporary_connection(alias, dj_database_url.parse(url, engine="dashboard.config.postgresql"))
             )
 
         def streams(alias: str) -> bool:

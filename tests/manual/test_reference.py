@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from dashboard.data_folder import BASE_DIR
+from dashboard.config.data_folder import BASE_DIR
 from dashboard.reference.pages import PAGES
 
 

@@ -12,7 +12,7 @@ import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
 
-from dashboard.data_folder import BASE_DIR
+from dashboard.config.data_folder import BASE_DIR
 from dashboard.pages import manual
 from dashboard.shell.menu import PAGES
 from tests.support.browser import sign_in_page

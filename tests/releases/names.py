@@ -22,6 +22,7 @@ from dashboard.assistants.server import get_mcp_server
 from dashboard.audit_log.records import CSV_COLUMNS, AuditRecord
 from dashboard.cells import Cell, ChartPoints, View
 from dashboard.cli.arguments import PARSERS
+from dashboard.config.settings_catalog import VARIABLES
 from dashboard.gateway import routes
 from dashboard.lists.registry import LISTS
 from dashboard.live import frames, messages
@@ -29,7 +30,6 @@ from dashboard.live.topics import TOPICS
 from dashboard.pages import broker_metrics
 from dashboard.pages.queue_selection import QueueSelection
 from dashboard.pages.warren_metrics import build_prometheus_registry
-from dashboard.settings_catalog import VARIABLES
 from tests.releases.catalog import ROOT
 from tests.releases.schemas import flatten_input, flatten_openapi, flatten_output
 from tests.series.histories import BEGIN

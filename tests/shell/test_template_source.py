@@ -8,7 +8,7 @@ import pytest
 from django.template import Context, Template
 from django.template.loader import get_template
 
-from dashboard.data_folder import FILES_DIR
+from dashboard.config.data_folder import FILES_DIR
 from tests.support.pages import normalize_html
 
 

@@ -9,9 +9,9 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 from django.core.exceptions import ImproperlyConfigured
 
+from dashboard.config.sso import load_sso_settings
 from dashboard.sso import oidc
 from dashboard.sso.claims import SsoError, read_groups
-from dashboard.sso.config import load_sso_settings
 from dashboard.sso.id_tokens import verify_id_token
 from dashboard.sso.identities import build_identity_updates
 from dashboard.sso.models import Identity

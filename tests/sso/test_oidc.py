@@ -20,8 +20,8 @@ from dashboard.accounts.rights import get_rights_epoch
 from dashboard.accounts.sessions import get_session_user
 from dashboard.actions import people
 from dashboard.actions.sso import delete_mapping, save_mapping
+from dashboard.config.sso import load_sso_settings
 from dashboard.sso import mappings, recheck
-from dashboard.sso.config import load_sso_settings
 from dashboard.sso.models import Identity
 from dashboard.sso.oidc import OidcClient
 from dashboard.sso.tasks import recheck_members

@@ -12,7 +12,7 @@ from django.utils import timezone
 from dashboard.accounts import tokens
 from dashboard.accounts.models import Role, User
 from dashboard.asgi import application
-from dashboard.sso.config import load_sso_settings
+from dashboard.config.sso import load_sso_settings
 from dashboard.sso.models import Identity
 from dashboard.supervisor.processes import list_processes
 from tests.accounts.test_every_url import ADDRESSES

@@ -6,9 +6,9 @@ import json
 
 import pytest
 
+from dashboard.config.sso import load_sso_settings
 from dashboard.sso import oidc
 from dashboard.sso.claims import SsoError
-from dashboard.sso.config import load_sso_settings
 from dashboard.sso.http import ProviderDownError, RateLimitError
 from dashboard.sso.token_errors import RevokedError, SetupError
 from tests.alerts.receivers import http_receiver, status

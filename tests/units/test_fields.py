@@ -11,11 +11,11 @@ from django.core.exceptions import ImproperlyConfigured
 from brokers import clock
 from brokers.messages.streams import parse_stream_offset
 from brokers.rabbitmq.amqp.properties import decode_properties
-from dashboard import environment
 from dashboard.accounts.models import Role
 from dashboard.api.schemas import format_timestamp
 from dashboard.charts.window import parse_window
 from dashboard.cli.arguments import PARSERS
+from dashboard.config import environment
 from dashboard.forms.publish import PublishForm
 from tests.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user

@@ -14,14 +14,14 @@ from urllib.parse import quote
 from django.conf import settings
 
 from brokers.registry.models import Broker
-from dashboard import environment as env
 from dashboard.accounts.audit import get_startup_actor
 from dashboard.accounts.first_admin import USERNAME
 from dashboard.accounts.models import User
 from dashboard.accounts.passwords import generate_password
 from dashboard.actions import brokers as acting
 from dashboard.actions.broker_form import merge_settings
-from dashboard.data_folder import DATABASE, INSTALLED, get_data_dir
+from dashboard.config import environment as env
+from dashboard.config.data_folder import DATABASE, INSTALLED, get_data_dir
 from dashboard.demo import captures
 from dashboard.demo.broker_setup import prepare_broker
 from dashboard.demo.local_rabbitmq import LocalRabbitMQError

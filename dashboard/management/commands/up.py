@@ -9,8 +9,8 @@ from typing import Any
 from django.conf import settings
 from django.db import connections
 
-from dashboard import environment as env
-from dashboard.data_folder import BASE_DIR
+from dashboard.config import environment as env
+from dashboard.config.data_folder import BASE_DIR
 from dashboard.install import preparation
 from dashboard.install.registry import Stage
 from dashboard.install.startup import BEFORE_MIGRATING, enforce_checks

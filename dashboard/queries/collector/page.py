@@ -13,7 +13,7 @@ from brokers.series.latest_snapshot import get_latest_snapshot
 from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.cells import Cell, Cells, View, hash_static_content
-from dashboard.data_folder import COMMAND
+from dashboard.config.data_folder import COMMAND
 from dashboard.install.redis_status import UNAVAILABLE, add_redis_cause, find_redis_cause, get_redis_outage
 from dashboard.queries.collector.broker_polling import PollingSummary, build_polling_summary
 

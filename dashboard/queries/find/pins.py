@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dashboard.accounts.models import Pin
-from dashboard.base_path import BASE_PATH
+from dashboard.config.base_path import BASE_PATH
 from dashboard.formats import format_display_name
 from dashboard.queries.queues.urls import build_exchange_url, build_queue_url
 

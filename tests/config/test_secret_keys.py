@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from django.core.exceptions import ImproperlyConfigured
 
-from dashboard.secret_keys import load_keys
+from dashboard.config.secret_keys import load_keys
 
 
 def test_key_creation_is_retried_after_a_full_disk(tmp_path: Path) -> None:

@@ -9,7 +9,7 @@ from urllib.parse import SplitResult, parse_qsl, urlencode, urlsplit
 
 from django.core.exceptions import ImproperlyConfigured
 
-from dashboard import environment as env
+from dashboard.config import environment as env
 
 _SENTINEL_PORT = 26379
 # Without timeouts, a process would wait for minutes on a server whose machine has disappeared.

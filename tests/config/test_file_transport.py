@@ -12,7 +12,7 @@ from kombu import Connection
 from kombu.exceptions import ChannelError
 from kombu.simple import SimpleQueue
 
-from dashboard.file_transport import Transport
+from dashboard.config.file_transport import Transport
 
 
 @pytest.fixture

@@ -17,7 +17,7 @@ from django.db import DEFAULT_DB_ALIAS, connections
 from django.db.models import QuerySet
 
 from brokers.registry.credentials import get_fernet
-from dashboard.keys.fingerprints import identify_key
+from dashboard.config.keys.fingerprints import identify_key
 
 # The encrypted key in `Authenticator.data`, by authenticator type. Passkeys have no secret.
 FACTOR_SECRETS = {"totp": "secret", "recovery_codes": "seed"}

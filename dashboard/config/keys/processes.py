@@ -11,8 +11,8 @@ from collections.abc import Callable
 from django.db import DatabaseError, connection
 
 from brokers import clock
-from dashboard.keys.fingerprints import list_own_fingerprints
-from dashboard.keys.models import ProcessKeys
+from dashboard.config.keys.fingerprints import list_own_fingerprints
+from dashboard.config.keys.models import ProcessKeys
 
 logger = logging.getLogger(__name__)
 

@@ -6,9 +6,9 @@ import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-BASE_DIR = Path(__file__).resolve().parent.parent
+BASE_DIR = Path(__file__).resolve().parents[2]
 # Templates and static files are here in a package, and in the top folder in a checkout. See pyproject.toml.
-_PACKAGED_FILES = Path(__file__).resolve().parent / "files"
+_PACKAGED_FILES = BASE_DIR / "dashboard" / "files"
 INSTALLED = _PACKAGED_FILES.is_dir()
 FILES_DIR = _PACKAGED_FILES if INSTALLED else BASE_DIR
 # The program name to show in help and error messages.

@@ -10,9 +10,9 @@ import pytest
 from django.core.exceptions import ImproperlyConfigured
 from kombu import Connection
 
-from dashboard import environment as env
+from dashboard.config import environment as env
+from dashboard.config.redis_config import load_redis_config
 from dashboard.install.local_checks import check_settings
-from dashboard.redis_config import load_redis_config
 
 
 def test_setting_is_read_from_a_file(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

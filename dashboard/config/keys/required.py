@@ -7,11 +7,11 @@ from collections.abc import Collection
 
 from django.db import DEFAULT_DB_ALIAS, transaction
 
-from dashboard.data_folder import COMMAND
-from dashboard.keys.fingerprints import describe_keys, identify_key, list_own_fingerprints
-from dashboard.keys.models import RequiredKey
-from dashboard.keys.processes import find_running_process
-from dashboard.keys.registry import BROKER_CREDENTIALS, read_key_usage
+from dashboard.config.data_folder import COMMAND
+from dashboard.config.keys.fingerprints import describe_keys, identify_key, list_own_fingerprints
+from dashboard.config.keys.models import RequiredKey
+from dashboard.config.keys.processes import find_running_process
+from dashboard.config.keys.registry import BROKER_CREDENTIALS, read_key_usage
 
 logger = logging.getLogger(__name__)
 

@@ -7,7 +7,7 @@ from typing import ClassVar
 from django.db.backends.postgresql import base
 from django.db.backends.utils import CursorWrapper
 
-from dashboard.postgresql import is_behind_connection_pooler
+from dashboard.config.postgresql import is_behind_connection_pooler
 
 
 class DatabaseWrapper(base.DatabaseWrapper):

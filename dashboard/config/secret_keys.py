@@ -15,7 +15,7 @@ from cryptography.fernet import Fernet
 from django.core.exceptions import ImproperlyConfigured
 
 from brokers import clock
-from dashboard.data_folder import COMMAND, describe_unusable_folder
+from dashboard.config.data_folder import COMMAND, describe_unusable_folder
 
 
 def load_keys(environment: str | None, path: Path) -> list[str]:

@@ -14,7 +14,7 @@ from urllib.parse import parse_qsl, urlsplit
 
 from django.core.exceptions import ImproperlyConfigured
 
-from dashboard.environment import parse_int_setting
+from dashboard.config.environment import parse_int_setting
 
 _DISCOVERY_PATH = "/.well-known/openid-configuration"
 _AUTH_METHODS = ("client_secret_basic", "client_secret_post")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 
-from dashboard.log_filter import RepeatedErrorFilter
+from dashboard.config.log_filter import RepeatedErrorFilter
 
 
 def record(sentence: str, *arguments: object, error: Exception | None = None, name: str = "a") -> logging.LogRecord:
