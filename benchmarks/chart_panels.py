@@ -104,8 +104,8 @@ def time_panels(span: str, now_ms: int, *, with_points: bool) -> tuple[float, fl
     """Return the CPU milliseconds that building all panels takes in this thread, and in the background."""
     from dashboard.accounts.rights import Rights, Role, Scope
     from dashboard.charts.chart_url import parse_chart_url
-    from dashboard.queries.batch import Batch
     from dashboard.queries.charts.page import build_chart_page, read_live_points
+    from dashboard.web.batch import Batch
 
     rights = Rights(scopes=frozenset({Scope(Role.VIEWER)}))
     began, all_began = time.thread_time(), time.process_time()

@@ -10,7 +10,7 @@ from django.apps import AppConfig
 from django.conf import settings
 from django.urls import register_converter
 
-from dashboard.ids import IdConverter
+from dashboard.web.ids import IdConverter
 
 if TYPE_CHECKING:
     from brokers.jobs.running_job import RunningJob

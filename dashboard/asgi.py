@@ -25,7 +25,7 @@ from dashboard.config.heap import release_unused_memory  # noqa: E402
 from dashboard.config.keys.processes import KeyReporter  # noqa: E402
 from dashboard.config.open_files import raise_open_file_limit  # noqa: E402
 from dashboard.live.socket import serve_websocket  # noqa: E402
-from dashboard.request_handler import RequestHandler  # noqa: E402
+from dashboard.web.request_handler import RequestHandler  # noqa: E402
 
 _pages = RequestHandler()
 # Import all pages and the API now, so that the first request isn't slow.

@@ -160,13 +160,13 @@ INSTALLED_APPS = [
 
 MIDDLEWARE = [
     "django.middleware.security.SecurityMiddleware",
-    "dashboard.security.ContentSecurityPolicyMiddleware",
-    "dashboard.security.NeverCacheMiddleware",
-    "dashboard.api.middleware.ApiMiddleware",
-    "dashboard.static_files.StaticFilesMiddleware",
-    "dashboard.in_place.DialogRedirectMiddleware",
+    "dashboard.web.security.ContentSecurityPolicyMiddleware",
+    "dashboard.web.security.NeverCacheMiddleware",
+    "dashboard.web.api.middleware.ApiMiddleware",
+    "dashboard.web.static_files.StaticFilesMiddleware",
+    "dashboard.web.in_place.DialogRedirectMiddleware",
     "django.contrib.sessions.middleware.SessionMiddleware",
-    "dashboard.probe_hosts.ProbeHostMiddleware",
+    "dashboard.web.probe_hosts.ProbeHostMiddleware",
     "django.middleware.csrf.CsrfViewMiddleware",
     "dashboard.accounts.middleware.SessionPolicyMiddleware",
     "allauth.account.middleware.AccountMiddleware",
@@ -175,8 +175,8 @@ MIDDLEWARE = [
     "django.contrib.messages.middleware.MessageMiddleware",
     "django.middleware.clickjacking.XFrameOptionsMiddleware",
     "django_htmx.middleware.HtmxMiddleware",
-    "dashboard.time_zone.TimeZoneMiddleware",
-    "dashboard.carried_range.CarriedRangeMiddleware",
+    "dashboard.web.time_zone.TimeZoneMiddleware",
+    "dashboard.web.time_range.carried.CarriedRangeMiddleware",
     "axes.middleware.AxesMiddleware",
 ]
 
@@ -192,13 +192,13 @@ TEMPLATES = [
             "context_processors": [
                 "django.template.context_processors.request",
                 "django.contrib.auth.context_processors.auth",
-                "dashboard.in_place.messages",
+                "dashboard.web.in_place.messages",
                 "dashboard.demo.label.get_demo_template_context",
                 "dashboard.shell.navigation.navigation_context",
             ],
             "builtins": [
-                "dashboard.templatetags.addresses",
-                "dashboard.templatetags.components",
+                "dashboard.web.tags.urls",
+                "dashboard.web.tags.components",
                 "dashboard.templatetags.shortcuts",
                 "dashboard.templatetags.time_picker",
             ],
@@ -206,22 +206,22 @@ TEMPLATES = [
                 "auto_scans": "dashboard.templatetags.auto_scans",
                 "charts": "dashboard.templatetags.charts",
                 "dashboards": "dashboard.dashboards.templatetags.dashboards",
-                "figures": "dashboard.templatetags.figures",
+                "figures": "dashboard.web.tags.numbers",
                 "live": "dashboard.templatetags.live",
                 "message_pane": "dashboard.templatetags.message_pane",
-                "names": "dashboard.templatetags.names",
+                "names": "dashboard.web.tags.names",
                 "notifications": "dashboard.templatetags.notifications",
                 "permission_levels": "dashboard.templatetags.permission_levels",
                 "problems": "dashboard.templatetags.problems",
                 "rows": "dashboard.templatetags.rows",
                 "sso": "dashboard.templatetags.sso",
-                "times": "dashboard.templatetags.times",
+                "times": "dashboard.web.tags.times",
             },
             "loaders": _loaders if DEBUG else [("django.template.loaders.cached.Loader", _loaders)],
         },
     }
 ]
-FORM_RENDERER = "dashboard.forms.rendering.Renderer"
+FORM_RENDERER = "dashboard.web.forms.rendering.Renderer"
 
 # The database. SQLite takes its write lock at BEGIN, so that two writers queue instead of failing half-way.
 _database_url = env.get_text("WARREN_DATABASE_URL")
@@ -345,12 +345,12 @@ STATICFILES_DIRS = [
     ("plotly", Path(plotly.__file__).parent / "package_data"),
 ]
 STATICFILES_FINDERS = [
-    "dashboard.static_files.NarrowFileSystemFinder",
-    "dashboard.static_files.NarrowAppDirectoriesFinder",
+    "dashboard.web.static_files.NarrowFileSystemFinder",
+    "dashboard.web.static_files.NarrowAppDirectoriesFinder",
 ]
 STORAGES = {
     "default": {"BACKEND": "django.core.files.storage.FileSystemStorage"},
-    "staticfiles": {"BACKEND": "dashboard.static_files.HashedStorage"},
+    "staticfiles": {"BACKEND": "dashboard.web.static_files.HashedStorage"},
 }
 if DEBUG:
     STORAGES["staticfiles"]["BACKEND"] = "django.contrib.staticfiles.storage.StaticFilesStorage"

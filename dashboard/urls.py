@@ -21,4 +21,4 @@ urlpatterns = [path(f"{BASE_PATH[1:]}/", include(_routes))] if BASE_PATH else _r
 
 handler403 = "dashboard.pages.errors.permission_denied"
 handler404 = "dashboard.pages.errors.not_found"
-handler500 = "dashboard.server_errors.respond_to_server_error"
+handler500 = "dashboard.web.server_errors.respond_to_server_error"

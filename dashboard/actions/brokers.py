@@ -17,7 +17,6 @@ from brokers.series.read import find_history_start_ms
 from brokers.teams import storage as team_storage
 from brokers.topology.models import DefinitionsCopy
 from brokers.units.plurals import format_count_with_noun
-from dashboard import formats
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.guards import PermissionTarget, require_role
 from dashboard.accounts.rights import Role
@@ -27,7 +26,8 @@ from dashboard.actions.archive import count_archived_messages_per_queue
 from dashboard.actions.connection import SignInResult, StepReport, run_connection_test_with_deadline
 from dashboard.confirmations.contract import ConfirmationRequiredError, Consent, require_confirmation
 from dashboard.confirmations.preview import DestructiveAction, Preview, format_message_count
-from dashboard.queries.wording import format_quantity
+from dashboard.web import formats
+from dashboard.web.wording import format_quantity
 
 
 def load_settings(broker: Broker) -> tuple[BrokerInput, str]:

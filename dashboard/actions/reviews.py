@@ -31,7 +31,7 @@ from dashboard.queries.access.index import PermissionIndex
 from dashboard.queries.access.visible_permissions import list_external_auth_backends
 from dashboard.queries.reviews.report import build_report, compute_report_checksum, encode_report
 from dashboard.queries.reviews.report_members import encode_current_members
-from dashboard.queries.wording import format_quantity
+from dashboard.web.wording import format_quantity
 
 
 class ReviewRefusedError(ActionRefusedError):

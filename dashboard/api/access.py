@@ -17,9 +17,9 @@ from dashboard.api.access_schemas import Confirmation, PlanGiven, PlanItem, seri
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.confirmation import PreviewOut
 from dashboard.api.message_schemas import Previewed
-from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import build_json_response
 from dashboard.config.base_path import API_ROOT
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.schemas import build_json_response
 
 router = Router(tags=["access"])
 

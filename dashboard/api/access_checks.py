@@ -15,16 +15,6 @@ from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.rabbitmq.permissions.question import OPERATIONS, QuestionError, parse_access_question
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.api.auth import get_api_rights
-from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import (
-    Moment,
-    Page,
-    PageQuery,
-    StrictSchema,
-    Text,
-    build_page,
-    format_timestamp,
-)
 from dashboard.queries.access.findings import filter_findings, split_open_and_accepted_findings
 from dashboard.queries.access.findings_cache import wait_for_findings
 from dashboard.queries.access.permission_check import decide_access_with_external_auth, run_permission_check
@@ -33,6 +23,8 @@ from dashboard.queries.access.visible_permissions import (
     VisibleAccess,
     load_visible_permissions,
 )
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.schemas import Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
 
 router = Router(tags=["access"])
 MOST_QUESTIONS = 1_000

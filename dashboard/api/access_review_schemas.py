@@ -13,9 +13,9 @@ from brokers.reviews.models import Entry, Review
 from brokers.reviews.snapshot import AccessSnapshot
 from brokers.suggestions.limits import LIMITS
 from brokers.suggestions.reasons import Basis
-from dashboard.api.quantities import Days
-from dashboard.api.schemas import Moment, PageQuery, StrictSchema, Text, format_timestamp
 from dashboard.queries.reviews.visible import ReviewProgress
+from dashboard.web.api.quantities import Days
+from dashboard.web.api.schemas import Moment, PageQuery, StrictSchema, Text, format_timestamp
 
 DecisionName = Literal["keep", "narrow", "remove"]
 PermissionName = Literal["configure", "write", "read"]

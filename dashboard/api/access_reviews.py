@@ -28,8 +28,6 @@ from dashboard.api.access_review_schemas import (
 )
 from dashboard.api.access_schemas import PlanItem, serialize_plan
 from dashboard.api.auth import get_api_actor, get_api_rights
-from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import Page, PageQuery, build_page
 from dashboard.config.base_path import API_ROOT
 from dashboard.queries.access.levels import PERMISSIONS
 from dashboard.queries.reviews.current_report import export_review_members, read_report
@@ -42,6 +40,8 @@ from dashboard.queries.reviews.visible import (
     list_review_entries,
     list_visible_reviews,
 )
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.schemas import Page, PageQuery, build_page
 
 router = Router(tags=["access"])
 _REVIEWS = "/brokers/{id:broker_id}/access/reviews"

@@ -13,9 +13,9 @@ from brokers.access.plans.plan_runner import get_plan_state
 from brokers.access.plans.plan_storage import MOST_EFFECTS, load_plan_preview
 from dashboard.actions.access_confirmation import get_name_required_to_confirm
 from dashboard.api.confirmation import Confirmable
-from dashboard.api.quantities import Count
-from dashboard.api.schemas import Moment, StrictSchema, Text, format_timestamp
 from dashboard.queries.access_edits.refusal_watch import check_refusal_watch
+from dashboard.web.api.quantities import Count
+from dashboard.web.api.schemas import Moment, StrictSchema, Text, format_timestamp
 
 RecordKind = Literal["vhost", "user", "vhost_limits", "user_limits", "permissions", "topic_permissions"]
 StepOutcome = Literal["done", "failed"] | None

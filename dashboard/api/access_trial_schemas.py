@@ -6,8 +6,8 @@ from ninja import Schema
 from pydantic import Field
 
 from brokers.access.models import Trial
-from dashboard.api.schemas import Moment, StrictSchema, Text, format_timestamp
 from dashboard.queries.access_edits.trial import MOST_REFUSALS, TrialOutcome, summarize_trial
+from dashboard.web.api.schemas import Moment, StrictSchema, Text, format_timestamp
 
 
 class AllowedOperation(StrictSchema):

@@ -15,9 +15,9 @@ from dashboard.accounts.rights import Role
 from dashboard.actions import access_trials as acting
 from dashboard.api.access_trial_schemas import AccessTrial, AllowedOperation, serialize_trial
 from dashboard.api.auth import get_api_actor, get_api_rights
-from dashboard.api.schemas import Page, PageQuery, build_page
 from dashboard.config.base_path import API_ROOT
 from dashboard.queries.access_edits.trial import get_running_trial_or_404
+from dashboard.web.api.schemas import Page, PageQuery, build_page
 
 router = Router(tags=["access"])
 _TRIALS = "/brokers/{id:broker_id}/access/trials"

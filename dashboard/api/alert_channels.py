@@ -21,9 +21,9 @@ from dashboard.accounts.rights import Role
 from dashboard.actions import alert_channels as acting
 from dashboard.api.alert_schemas import ChannelChange, ChannelItem, ChannelTest, NewChannel, serialize_channel
 from dashboard.api.auth import get_api_actor, get_api_rights
-from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import Page, PageQuery, build_page
 from dashboard.config.base_path import API_ROOT
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.schemas import Page, PageQuery, build_page
 
 router = Router(tags=["alerts"])
 

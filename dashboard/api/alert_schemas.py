@@ -13,7 +13,8 @@ from brokers.alerts.models import Alert, AlertPhase, AlertSeverity, Channel, Rul
 from brokers.series.metrics import Kind
 from brokers.units.patterns import unescape_glob
 from dashboard.api.broker_names import BrokerId
-from dashboard.api.schemas import (
+from dashboard.queries.alerts import words
+from dashboard.web.api.schemas import (
     Id,
     Moment,
     Number,
@@ -23,8 +24,7 @@ from dashboard.api.schemas import (
     format_timestamp,
     serialize_number_or_infinity,
 )
-from dashboard.api.timestamps import FORMATS, SentTime
-from dashboard.queries.alerts import words
+from dashboard.web.api.timestamps import FORMATS, SentTime
 
 # Named so that it doesn't clash with the queue State in the OpenAPI document.
 AlertState = Literal["pending", "firing", "recovering", "ended"]

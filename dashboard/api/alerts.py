@@ -13,7 +13,6 @@ from brokers.alerts.models import OPEN, Alert, Silence
 from brokers.alerts.silences import SilenceError
 from brokers.registry.models import Broker
 from dashboard.actions import alerts as acting
-from dashboard.api import timestamps
 from dashboard.api.alert_schemas import (
     Acknowledgement,
     AlertItem,
@@ -24,12 +23,13 @@ from dashboard.api.alert_schemas import (
     serialize_silence,
 )
 from dashboard.api.auth import get_api_actor, get_api_rights
-from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import Page, PageQuery, build_page
 from dashboard.config.base_path import API_ROOT
 from dashboard.queries.alerts.current_values import refresh_alert_values
 from dashboard.queries.alerts.silence_list import can_view_silence
 from dashboard.queries.alerts.visible_alerts import can_view_alert, list_visible_alert_ids
+from dashboard.web.api import timestamps
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.schemas import Page, PageQuery, build_page
 
 router = Router(tags=["alerts"])
 

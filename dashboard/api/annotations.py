@@ -15,21 +15,13 @@ from dashboard.actions import annotations as acting
 from dashboard.annotations.document import NoteDocument, validate_note
 from dashboard.annotations.models import LONGEST, Annotation
 from dashboard.annotations.visible_notes import get_note_or_404, list_visible_note_ids
-from dashboard.api import timestamps
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.broker_names import BrokerId, SentBrokerId
-from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import (
-    Moment,
-    Page,
-    PageQuery,
-    StrictSchema,
-    Text,
-    build_page,
-    format_timestamp,
-)
-from dashboard.api.timestamps import FORMATS, SentTime
 from dashboard.config.base_path import API_ROOT
+from dashboard.web.api import timestamps
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.schemas import Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
+from dashboard.web.api.timestamps import FORMATS, SentTime
 
 router = Router(tags=["annotations"])
 Kind = Literal["deploy", "rollback", "incident", "note"]

@@ -9,13 +9,14 @@ from ninja import Query, Router, Schema
 from pydantic import Field
 
 from dashboard.accounts import audit_queries
-from dashboard.api import streaming, timestamps
+from dashboard.api import streaming
 from dashboard.api.auth import get_api_rights
-from dashboard.api.openapi_parts import build_openapi_error_response, build_openapi_media_types
-from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import Id, Page, PageQuery, Text, build_page
-from dashboard.api.timestamps import FORMATS
 from dashboard.audit_log.records import AuditRecord, build_audit_record, iter_csv_chunks, prefetch_entry_details
+from dashboard.web.api import timestamps
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.openapi import build_openapi_error_response, build_openapi_media_types
+from dashboard.web.api.schemas import Id, Page, PageQuery, Text, build_page
+from dashboard.web.api.timestamps import FORMATS
 
 router = Router(tags=["audit"])
 Outcome = Literal["running", "done", "refused", "failed", "cancelled", "unknown", "doubt"]

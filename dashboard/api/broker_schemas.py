@@ -25,8 +25,11 @@ from brokers.series.metrics import METRICS, Kind, MetricType
 from dashboard.actions.brokers import load_settings
 from dashboard.actions.connection import StepReport
 from dashboard.api.metric_names import list_default_metrics
-from dashboard.api.quantities import accept_text
-from dashboard.api.schemas import (
+from dashboard.queries.metrics.cell_builders import explain_missing_data
+from dashboard.queries.metrics.facts import VisibleBrokerState
+from dashboard.queries.overview.totals import compute_backlog_growth
+from dashboard.web.api.quantities import accept_text
+from dashboard.web.api.schemas import (
     Figures,
     FigureValues,
     Moment,
@@ -37,9 +40,6 @@ from dashboard.api.schemas import (
     format_timestamp,
     serialize_metrics,
 )
-from dashboard.queries.metrics.cell_builders import explain_missing_data
-from dashboard.queries.metrics.facts import VisibleBrokerState
-from dashboard.queries.overview.totals import compute_backlog_growth
 
 S = TypeVar("S", bound=Schema)
 

@@ -30,11 +30,11 @@ from dashboard.api.broker_schemas import (
 )
 from dashboard.api.confirmation import Confirmable, PreviewOut
 from dashboard.api.message_schemas import Previewed
-from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import Page, PageQuery, build_page
 from dashboard.config.base_path import API_ROOT
 from dashboard.confirmations.contract import ConfirmationRequiredError
 from dashboard.queries.metrics.facts import list_broker_states
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.schemas import Page, PageQuery, build_page
 
 router = Router(tags=["brokers"])
 

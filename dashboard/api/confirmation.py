@@ -8,10 +8,10 @@ from ninja import Schema
 from pydantic import Field
 
 from dashboard.accounts.audit import Actor
-from dashboard.api.quantities import accept_text
-from dashboard.api.schemas import StrictSchema
 from dashboard.confirmations.contract import Consent, issue_confirmation_token
 from dashboard.confirmations.preview import Preview
+from dashboard.web.api.quantities import accept_text
+from dashboard.web.api.schemas import StrictSchema
 
 
 class Confirmable(StrictSchema):

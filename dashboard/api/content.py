@@ -19,16 +19,8 @@ from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role
 from dashboard.actions import content as acting
 from dashboard.api.auth import get_api_actor, get_api_rights
-from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import (
-    Moment,
-    Page,
-    PageQuery,
-    StrictSchema,
-    Text,
-    build_page,
-    format_timestamp,
-)
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.schemas import Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
 
 router = Router(tags=["decoding and masking"])
 Format = Literal["protobuf", "avro", "messagepack", "cbor"]

@@ -31,8 +31,8 @@ from dashboard.api.definitions_schemas import (
     DefinitionsScope,
     ImportStatus,
 )
-from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import build_json_response
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.schemas import build_json_response
 
 router = Router(tags=["definitions"])
 _FILE_BODY: Final = {

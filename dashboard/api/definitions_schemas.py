@@ -11,8 +11,8 @@ from brokers.jobs.models import Job
 from brokers.rabbitmq.definitions.comparison import Comparison, Status
 from dashboard.actions.definitions_run import ImportResult
 from dashboard.api.confirmation import Confirmable, PreviewOut
-from dashboard.api.schemas import Text
 from dashboard.queries.definitions.report import has_drift, summarize_comparison
+from dashboard.web.api.schemas import Text
 
 
 class DefinitionsScope(Schema):

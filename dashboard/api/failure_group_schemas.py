@@ -12,11 +12,11 @@ from brokers.messages.scans.selection import Selection
 from brokers.messages.scans.store import MAX_MESSAGES, get_scan_id
 from dashboard.api.broker_names import BrokerId
 from dashboard.api.message_schemas import ContentDetails, Message
-from dashboard.api.quantities import Count
-from dashboard.api.schemas import Moment, PageQuery, StrictSchema, Text, format_timestamp
 from dashboard.queries.messages.group_history import HistoryEntry
 from dashboard.queries.messages.group_list import DeadLetterGroupRow, Sort
 from dashboard.queries.messages.selected import MAX_SEARCH
+from dashboard.web.api.quantities import Count
+from dashboard.web.api.schemas import Moment, PageQuery, StrictSchema, Text, format_timestamp
 
 
 class StartScan(StrictSchema):

@@ -36,10 +36,6 @@ from dashboard.api import failure_group_schemas as shapes
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.message_export import MEDIA_TYPES, stream_messages
 from dashboard.api.message_schemas import serialize_content
-from dashboard.api.openapi_parts import build_openapi_media_types
-from dashboard.api.problems import ProblemError
-from dashboard.api.raw_path import decode_path_segment
-from dashboard.api.schemas import Page, build_json_response, build_page, format_timestamp
 from dashboard.queries.messages.group_history import HistoryEntry, build_group_history
 from dashboard.queries.messages.group_list import (
     DeadLetterGroupRow,
@@ -51,6 +47,10 @@ from dashboard.queries.messages.group_page import DeadLetterGroupDetails, get_fa
 from dashboard.queries.messages.scan_status import get_scan_status
 from dashboard.queries.messages.visible_scans import ScanScope, load_visible_scans
 from dashboard.queries.queue_page.visible_queue import find_queue
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.openapi import build_openapi_media_types
+from dashboard.web.api.raw_path import decode_path_segment
+from dashboard.web.api.schemas import Page, build_json_response, build_page, format_timestamp
 
 router = Router(tags=["dead letters"])
 _QUEUE: Final = "/brokers/{id:broker_id}/queues/{vhost}/{name}"

@@ -8,9 +8,9 @@ from ninja import Router
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.actions.group_resolution import set_group_resolved
 from dashboard.api.auth import get_api_actor, get_api_rights
-from dashboard.api.raw_path import decode_path_segment
-from dashboard.api.schemas import StrictSchema
 from dashboard.queries.messages.group_page import get_failure_group_or_404
+from dashboard.web.api.raw_path import decode_path_segment
+from dashboard.web.api.schemas import StrictSchema
 
 router = Router(tags=["dead letters"])
 

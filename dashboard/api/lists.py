@@ -15,8 +15,11 @@ from pydantic import Field, create_model
 from brokers import clock
 from dashboard.accounts.guards import build_broker_not_found_error
 from dashboard.api.auth import get_api_rights
-from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import (
+from dashboard.lists.listing import Listing, RowData
+from dashboard.lists.query import get_filters
+from dashboard.queries.metrics.facts import list_broker_states
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.schemas import (
     Figures,
     Moment,
     Page,
@@ -28,9 +31,6 @@ from dashboard.api.schemas import (
     format_timestamp,
     serialize_metrics,
 )
-from dashboard.lists.listing import Listing, RowData
-from dashboard.lists.query import get_filters
-from dashboard.queries.metrics.facts import list_broker_states
 
 AnyListing = Listing[Any, Any, Any]
 

@@ -16,10 +16,10 @@ from dashboard.accounts.guards import get_broker_and_require_role, get_broker_or
 from dashboard.accounts.rights import Role
 from dashboard.actions import load_tests as acting
 from dashboard.api.auth import get_api_actor, get_api_rights
-from dashboard.api.quantities import Count, accept_text
-from dashboard.api.schemas import Id, Moment, Page, PageQuery, Text, build_page, format_timestamp
 from dashboard.queries.probe.load_formatting import list_load_test_warnings
 from dashboard.queries.probe.load_runs import get_load_test_or_404
+from dashboard.web.api.quantities import Count, accept_text
+from dashboard.web.api.schemas import Id, Moment, Page, PageQuery, Text, build_page, format_timestamp
 
 router = Router(tags=["probe"])
 _PATH = "/brokers/{broker_id}/load-tests"

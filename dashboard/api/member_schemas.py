@@ -11,10 +11,10 @@ from pydantic import AfterValidator, Field, WithJsonSchema
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Grant, Power, Role, User
 from dashboard.api.broker_names import SentBrokerId
-from dashboard.api.problems import ProblemError
-from dashboard.api.quantities import Days
-from dashboard.api.schemas import Moment, PageQuery, StrictSchema, Text, format_timestamp
 from dashboard.api.tokens import Token
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.quantities import Days
+from dashboard.web.api.schemas import Moment, PageQuery, StrictSchema, Text, format_timestamp
 
 
 def _validate_permission_name(name: str) -> str:

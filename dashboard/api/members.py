@@ -19,10 +19,10 @@ from dashboard.actions import people as acting
 from dashboard.api import member_schemas as shapes
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.member_schemas import MembersQuery, serialize_grant, serialize_member
-from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import Page, PageQuery, build_page
 from dashboard.api.tokens import Token, serialize_token
 from dashboard.config.base_path import API_ROOT
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.schemas import Page, PageQuery, build_page
 
 router = Router(tags=["members"])
 _MEMBER = "/members/{id:member_id}"

@@ -19,8 +19,8 @@ from brokers.messages.queue_lock import LeftoverGuard
 from brokers.rabbitmq.amqp.raw_message import message_to_json
 from dashboard.actions.reveal import MAX_REASON
 from dashboard.api.confirmation import Confirmable, PreviewOut
-from dashboard.api.quantities import Count
-from dashboard.api.schemas import Moment, PageQuery, SentId, StrictSchema, Text, format_timestamp
+from dashboard.web.api.quantities import Count
+from dashboard.web.api.schemas import Moment, PageQuery, SentId, StrictSchema, Text, format_timestamp
 
 MOST_LOOKED_AT = 1000
 MOST_TAKEN = 10_000

@@ -12,19 +12,11 @@ from brokers.messages.scans.store import get_scan_id, retry_if_rescanned
 from dashboard.actions.message_search import search_messages
 from dashboard.api.auth import get_api_actor
 from dashboard.api.broker_names import BrokerId
-from dashboard.api.schemas import (
-    Moment,
-    Page,
-    PageQuery,
-    Text,
-    build_json_response,
-    build_page,
-    format_timestamp,
-)
 from dashboard.lists.dead_letters.unscanned_queues import Gap, QueueCoverage, measure_coverage
 from dashboard.queries.messages.search import SearchResult
 from dashboard.queries.messages.selected import MAX_SEARCH
 from dashboard.queries.messages.visible_scans import ScanScope
+from dashboard.web.api.schemas import Moment, Page, PageQuery, Text, build_json_response, build_page, format_timestamp
 
 router = Router(tags=["dead letters"])
 

@@ -31,9 +31,9 @@ from dashboard.actions.reveal import get_masked_or_unmasked_content_reader
 from dashboard.api import message_schemas as shapes
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.confirmation import PreviewOut
-from dashboard.api.problems import ProblemError
-from dashboard.api.raw_path import decode_path_segment
-from dashboard.api.schemas import Page, build_json_response, build_page
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.raw_path import decode_path_segment
+from dashboard.web.api.schemas import Page, build_json_response, build_page
 
 router = Router(tags=["messages"])
 _QUEUE = "/brokers/{id:broker_id}/queues/{vhost}/{name}"

@@ -20,10 +20,10 @@ from dashboard.actions.outcome_checks import OutcomePendingError
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.confirmation import CONFIRMATION_FIELDS, PreviewOut
 from dashboard.api.extra_fields import OperationBody, check_extra_fields
-from dashboard.api.openapi_parts import build_openapi_error_response, remove_field_default
-from dashboard.api.problems import ProblemError
-from dashboard.api.quantities import accept_text_in_operation
 from dashboard.confirmations.preview import Preview
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.openapi import build_openapi_error_response, remove_field_default
+from dashboard.web.api.quantities import accept_text_in_operation
 
 router = Router()
 _TYPES: dict[FieldKind, Any] = {

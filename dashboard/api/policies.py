@@ -14,8 +14,8 @@ from brokers.registry.connections import get_http_clients_or_raise
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.actions.failures import explain_broker_error
 from dashboard.api.auth import get_api_rights
-from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import Page, PageQuery, Text, build_page
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.schemas import Page, PageQuery, Text, build_page
 
 router = Router(tags=["policies"])
 

@@ -16,21 +16,9 @@ from brokers.problems.models import Source
 from brokers.teams.ownership import get_user_team_ids
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.actions import problems as acting
-from dashboard.api import timestamps
 from dashboard.api.alert_schemas import Acknowledgement, SilenceItem, serialize_silence
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.broker_names import BrokerId
-from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import (
-    Moment,
-    Page,
-    PageQuery,
-    StrictSchema,
-    Text,
-    build_page,
-    format_timestamp,
-)
-from dashboard.api.timestamps import FORMATS, SentTime
 from dashboard.config.base_path import API_ROOT
 from dashboard.queries.problems.details import build_problem_details
 from dashboard.queries.problems.filters import Filters, filter_by_owner
@@ -38,6 +26,10 @@ from dashboard.queries.problems.open_problems import find_problem, list_open_pro
 from dashboard.queries.problems.page import build_problem_page, filter_problems
 from dashboard.queries.problems.problem import Incident, Problem, ProblemStatus
 from dashboard.queries.problems.rows import ProblemRow, build_problem_rows
+from dashboard.web.api import timestamps
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.schemas import Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
+from dashboard.web.api.timestamps import FORMATS, SentTime
 
 router = Router(tags=["problems"])
 _ONE = "/brokers/{id:broker_id}/problems/{key}"

@@ -15,9 +15,6 @@ from brokers.readiness.checks import AffectedKind
 from brokers.readiness.releases import format_release
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.api.auth import get_api_rights
-from dashboard.api.openapi_parts import build_openapi_media_types
-from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import Moment, Text, build_json_response, format_timestamp
 from dashboard.api.series_rows import encode_csv, escape_spreadsheet_formula
 from dashboard.queries.readiness.report import (
     BrokerUnreadableError,
@@ -27,6 +24,9 @@ from dashboard.queries.readiness.report import (
     Report,
     check_upgrade_readiness,
 )
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.openapi import build_openapi_media_types
+from dashboard.web.api.schemas import Moment, Text, build_json_response, format_timestamp
 
 router = Router(tags=["brokers"])
 _CSV_HEADER = ("effect", "since", "finding", "title", "kind", "vhost", "name", "detail", "team", "consequence", "fix")

@@ -13,12 +13,12 @@ from brokers.messages.replay.spec import FAILURE_PERCENT
 from dashboard.actions.replay_request import LONGEST_TEXT
 from dashboard.api.broker_names import BrokerId, SentBrokerId
 from dashboard.api.confirmation import Confirmable
-from dashboard.api.quantities import Count, accept_text
-from dashboard.api.schemas import Moment, Number, PageQuery, SentId, StrictSchema, Text, format_timestamp
-from dashboard.api.timestamps import FORMATS, SentTime
 from dashboard.queries.messages.replay_outcome import Outcome
 from dashboard.queries.replays.ledger import BY_NAME, NAMES, LedgerMessage
 from dashboard.queries.replays.visible_replays import Replay
+from dashboard.web.api.quantities import Count, accept_text
+from dashboard.web.api.schemas import Moment, Number, PageQuery, SentId, StrictSchema, Text, format_timestamp
+from dashboard.web.api.timestamps import FORMATS, SentTime
 
 Positive = Annotated[int, Field(strict=True, ge=1, le=2**53), accept_text()]
 Digest = Annotated[str, Field(pattern="^[0-9a-f]{32}$")]

@@ -25,12 +25,9 @@ from dashboard.actions import replays as acting
 from dashboard.actions.replay_confirmation import preview_replay
 from dashboard.actions.replay_request import ReplayRequest, UnavailableSourceOrTargetError
 from dashboard.actions.scan_selections import limit_to_selection
-from dashboard.api import timestamps
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.confirmation import PreviewOut
 from dashboard.api.message_schemas import Previewed
-from dashboard.api.openapi_parts import build_openapi_error_response, build_openapi_media_types
-from dashboard.api.problems import ProblemError
 from dashboard.api.replay_schemas import (
     Decision,
     DoubtAdvice,
@@ -45,13 +42,16 @@ from dashboard.api.replay_schemas import (
     serialize_ledger_entry,
     serialize_replay,
 )
-from dashboard.api.schemas import Page, build_page
 from dashboard.api.series_rows import encode_csv, escape_spreadsheet_formula
 from dashboard.api.streaming import BrokenOffError, build_abort_checker, build_download_response
 from dashboard.config.base_path import API_ROOT
 from dashboard.confirmations.contract import issue_confirmation_token
 from dashboard.queries.replays import ledger, visible_replays
 from dashboard.queries.replays.doubts import group_unconfirmed_messages
+from dashboard.web.api import timestamps
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.openapi import build_openapi_error_response, build_openapi_media_types
+from dashboard.web.api.schemas import Page, build_page
 
 router = Router(tags=["replays"])
 _ROWS_A_PIECE = 2000

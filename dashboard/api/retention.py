@@ -13,15 +13,15 @@ from dashboard.accounts.guards import get_broker_and_require_role
 from dashboard.accounts.rights import Role
 from dashboard.actions import retention as acting
 from dashboard.api.auth import get_api_actor, get_api_rights
-from dashboard.api.problems import ProblemError
-from dashboard.api.quantities import Days, Hours
-from dashboard.api.schemas import Moment, Text, format_timestamp
 from dashboard.queries.retention.page import (
     ResolutionDiskUsage,
     RetentionPlan,
     build_retention_plan,
     parse_retention_form,
 )
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.quantities import Days, Hours
+from dashboard.web.api.schemas import Moment, Text, format_timestamp
 
 router = Router(tags=["brokers"])
 

@@ -21,15 +21,6 @@ from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import Rights
 from dashboard.api.auth import get_api_rights
 from dashboard.api.metric_names import get_metric_unit
-from dashboard.api.openapi_parts import build_openapi_error_response, build_openapi_media_types
-from dashboard.api.schemas import (
-    Moment,
-    Number,
-    build_json_response,
-    explain_missing_metric_value,
-    format_timestamp,
-    serialize_number_or_infinity,
-)
 from dashboard.api.series_objects import SeriesObjects, resolve_series_objects
 from dashboard.api.series_request import (
     SeriesFormat,
@@ -41,6 +32,15 @@ from dashboard.api.series_request import (
 )
 from dashboard.api.series_rows import SeriesExport, generate_export, get_content_type
 from dashboard.api.streaming import build_abort_checker, build_download_response
+from dashboard.web.api.openapi import build_openapi_error_response, build_openapi_media_types
+from dashboard.web.api.schemas import (
+    Moment,
+    Number,
+    build_json_response,
+    explain_missing_metric_value,
+    format_timestamp,
+    serialize_number_or_infinity,
+)
 
 router = Router(tags=["series"])
 Values = dict[str, list[Number | str | None]]

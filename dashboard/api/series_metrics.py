@@ -18,16 +18,10 @@ from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import Rights
 from dashboard.api.auth import get_api_rights
 from dashboard.api.metric_names import get_metric_unit
-from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import (
-    Moment,
-    Number,
-    Text,
-    format_timestamp,
-    serialize_number_or_infinity,
-)
 from dashboard.api.series_objects import resolve_series_objects
 from dashboard.api.series_request import describe_invalid_metric_names, parse_time_range
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.schemas import Moment, Number, Text, format_timestamp, serialize_number_or_infinity
 
 router = Router(tags=["series"])
 MOST_RANKED = 500

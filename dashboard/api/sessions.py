@@ -14,8 +14,8 @@ from dashboard.accounts.models import Role
 from dashboard.accounts.sessions import ActiveSession, list_active_sessions
 from dashboard.actions import sign_in_security
 from dashboard.api.auth import get_api_actor, get_api_rights
-from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import Moment, Page, PageQuery, build_page, format_timestamp
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.schemas import Moment, Page, PageQuery, build_page, format_timestamp
 
 router = Router(tags=["sessions"])
 

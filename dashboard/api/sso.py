@@ -15,11 +15,11 @@ from dashboard.accounts.models import Role
 from dashboard.actions import sso as acting
 from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.member_schemas import PERMISSIONS, GrantScope, Permission, RoleName
-from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import Page, PageQuery, SentId, Text, build_page
 from dashboard.sso import mappings
 from dashboard.sso.claims import is_storable_claim
 from dashboard.sso.models import MAX_LENGTH, GroupMapping
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.schemas import Page, PageQuery, SentId, Text, build_page
 
 router = Router(tags=["members"])
 

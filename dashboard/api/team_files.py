@@ -14,9 +14,9 @@ from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role
 from dashboard.actions.teams import apply_teams
 from dashboard.api.auth import get_api_actor, get_api_rights
-from dashboard.api.openapi_parts import build_openapi_media_types
-from dashboard.api.problems import ProblemError
-from dashboard.api.yaml_files import FILE_BODY, parse_file_body
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.openapi import build_openapi_media_types
+from dashboard.web.api.yaml_files import FILE_BODY, parse_file_body
 
 router = Router(tags=["teams"])
 

@@ -9,15 +9,15 @@ from ninja import Query, Router, Schema
 from pydantic import Field
 
 from dashboard.accounts.guards import get_broker_or_404
-from dashboard.api import timestamps
 from dashboard.api.auth import get_api_rights
 from dashboard.api.broker_names import BrokerId
-from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import Moment, format_timestamp
-from dashboard.api.timestamps import FORMATS
 from dashboard.queries.timeline import Category, Event, TimelineTarget, read_timeline
 from dashboard.queries.timeline.event import Position
 from dashboard.queries.timeline.read import ALL, OF_OBJECTS
+from dashboard.web.api import timestamps
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.schemas import Moment, format_timestamp
+from dashboard.web.api.timestamps import FORMATS
 
 router = Router(tags=["timeline"])
 

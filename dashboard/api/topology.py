@@ -20,9 +20,9 @@ from brokers.topology.reading import Topology, get_recent_topology
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.actions.failures import explain_broker_error
 from dashboard.api.auth import get_api_rights
-from dashboard.api.problems import ProblemError
-from dashboard.api.schemas import Moment, Text, build_json_response, format_timestamp
-from dashboard.forms.json_check import parse_headers_json
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.schemas import Moment, Text, build_json_response, format_timestamp
+from dashboard.web.forms.json_check import parse_headers_json
 
 router = Router(tags=["topology"])
 # Inline, because the schema name `Kind` belongs to the kinds of objects that have metrics.

@@ -55,11 +55,11 @@ from dashboard.api.annotations import router as annotations_router
 from dashboard.api.auth import Person
 from dashboard.api.broker_names import allow_broker_name_in_url
 from dashboard.api.error_handlers import install_error_handlers
-from dashboard.api.problems import ProblemError, build_error_response
-from dashboard.api.unknown_params import reject_unknown_params
 from dashboard.config.base_path import API_ROOT
 from dashboard.dashboards.api import router as dashboards_router
 from dashboard.lists.registry import LISTS
+from dashboard.web.api.errors import ProblemError, build_error_response
+from dashboard.web.api.unknown_params import reject_unknown_params
 
 app_name = "api"
 

@@ -17,9 +17,9 @@ from dashboard.accounts.guards import get_broker_and_require_role, get_broker_or
 from dashboard.accounts.rights import Role
 from dashboard.actions import usage as acting
 from dashboard.api.auth import get_api_actor, get_api_rights
-from dashboard.api.quantities import Days
-from dashboard.api.schemas import Moment, StrictSchema, Text, format_timestamp
 from dashboard.queries.access.usage import load_usage_status
+from dashboard.web.api.quantities import Days
+from dashboard.web.api.schemas import Moment, StrictSchema, Text, format_timestamp
 
 router = Router(tags=["access"])
 

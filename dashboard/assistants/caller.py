@@ -18,11 +18,11 @@ from django.core.handlers.wsgi import WSGIRequest
 
 from brokers.rabbitmq.secrets import hide_secrets
 from brokers.registry.models import Broker
-from dashboard import formats
 from dashboard.accounts import tokens
 from dashboard.accounts.audit import ActionSource, Actor
 from dashboard.accounts.rights import Rights, load_rights
 from dashboard.config.base_path import API_ROOT
+from dashboard.web import formats
 
 
 class ToolCallError(Exception):

@@ -33,7 +33,6 @@ from dashboard.accounts.audit import ActionOutcome, ActionRefusedError
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Rights, Role
 from dashboard.actions import messages
-from dashboard.api.quantities import Count, Hours
 from dashboard.assistants.caller import CALLER, ToolCallError, build_queue_api_path, mark_as_untrusted
 from dashboard.queries.access.all_brokers import OBJECT_OPERATIONS, check_access_on_all_brokers, list_visible_brokers
 from dashboard.queries.find.objects import search_objects
@@ -53,6 +52,7 @@ from dashboard.queries.queue_page.consumer_rows import list_stuck_consumers
 from dashboard.queries.queue_page.page import build_queue_page
 from dashboard.queries.queue_page.visible_queue import find_queue
 from dashboard.queries.queues.urls import build_queue_url
+from dashboard.web.api.quantities import Count, Hours
 
 _MOST: Final = 30
 _READ_AT_MOST: Final = 2_000

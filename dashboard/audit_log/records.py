@@ -16,8 +16,8 @@ from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights
 from dashboard.audit_log.changes import diff_fields
 from dashboard.audit_log.models import AuditChange
-from dashboard.csv_format import escape_spreadsheet_formula, format_csv_line
 from dashboard.queries.activity.labels import get_action_label
+from dashboard.web.csv_format import escape_spreadsheet_formula, format_csv_line
 
 # A bulk action can change thousands of objects. Lists and forwarded lines include this many of them.
 LISTED_CHANGES = 100

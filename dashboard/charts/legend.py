@@ -5,9 +5,9 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 
-from dashboard import formats
-from dashboard.cells import ChartPoints
 from dashboard.charts.figures import Axis, ChartDefinition, Trace
+from dashboard.web import formats
+from dashboard.web.cells import ChartPoints
 
 _FORMATS: dict[Axis | None, Callable[[float], str]] = {
     Axis.STOCK: formats.format_count,

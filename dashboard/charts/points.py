@@ -9,9 +9,9 @@ from numpy.typing import NDArray
 
 from brokers.clock import DAY_MS, HOUR_MS
 from brokers.series.read import Series
-from dashboard import formats
-from dashboard.cells import ChartPoints
 from dashboard.charts.figures import ChartDefinition
+from dashboard.web import formats
+from dashboard.web.cells import ChartPoints
 
 
 def build_chart_points(series: Series, figure: ChartDefinition) -> ChartPoints:

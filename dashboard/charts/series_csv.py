@@ -11,7 +11,12 @@ from collections.abc import Iterator, Sequence
 import numpy as np
 from numpy.typing import NDArray
 
-from dashboard.csv_format import escape_spreadsheet_formula, format_csv_line, format_csv_number, format_iso_timestamp
+from dashboard.web.csv_format import (
+    escape_spreadsheet_formula,
+    format_csv_line,
+    format_csv_number,
+    format_iso_timestamp,
+)
 
 Column = tuple[str, NDArray[np.int64], NDArray[np.float64]]
 

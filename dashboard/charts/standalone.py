@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from django.utils import timezone
 
 from brokers.series.rates import LATE_POLL_MS
-from dashboard.cells import ChartPoints
 from dashboard.charts.figures import ChartDefinition
+from dashboard.web.cells import ChartPoints
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ from typing import Final
 from dashboard.cli.client import Client
 from dashboard.cli.output import Json, print_json, print_table, print_to_stderr
 from dashboard.cli.values import UNKNOWN, format_metric, warn_if_broker_data_is_stale
-from dashboard.lag_accuracy import format_lag_with_accuracy
+from dashboard.web.lag_accuracy import format_lag_with_accuracy
 
 _HEADERS: Final = ("VHOST", "QUEUE", "TYPE", "STATE", "READY", "UNACKED", "CONSUMERS", "LAG")
 

@@ -10,12 +10,12 @@ from pydantic import Field
 
 from brokers.alerts.rule_import import summarize_difference
 from dashboard.api.auth import get_api_actor, get_api_rights
-from dashboard.api.openapi_parts import build_openapi_media_types
-from dashboard.api.problems import ProblemError
-from dashboard.api.yaml_files import FILE_BODY, parse_file_body
 from dashboard.dashboards.actions import apply_dashboards
 from dashboard.dashboards.files import dump_all_dashboards, read_dashboards
 from dashboard.dashboards.queries import Viewer
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.openapi import build_openapi_media_types
+from dashboard.web.api.yaml_files import FILE_BODY, parse_file_body
 
 router = Router(tags=["dashboards"])
 

@@ -12,8 +12,8 @@ from brokers.alerts.rules_file import LARGEST, RulesFileError, decode_file
 from dashboard.dashboards.files import parse_panel_chart, read_dashboards
 from dashboard.dashboards.models import NAME_LENGTH
 from dashboard.dashboards.queries import Viewer
-from dashboard.forms.base import Form
-from dashboard.forms.fields import PROSE, Checkbox, Choice, Text
+from dashboard.web.forms.base import Form
+from dashboard.web.forms.fields import PROSE, Checkbox, Choice, Text
 
 
 class _Title(Text):

@@ -12,12 +12,8 @@ import msgspec
 from django.utils import timezone
 
 from dashboard.accounts.rights import Rights
-from dashboard.cells import View, hash_static_content
-from dashboard.charts.window import Window, parse_window
 from dashboard.dashboards.models import Dashboard
 from dashboard.dashboards.queries import Viewer, compute_revision
-from dashboard.formats import format_display_name
-from dashboard.queries.batch import run_query_or_reuse_stale_result
 from dashboard.queries.charts.cards import Charts
 from dashboard.queries.charts.page import (
     ChartPage,
@@ -33,6 +29,10 @@ from dashboard.queries.metrics.data_age import (
 )
 from dashboard.queries.metrics.facts import list_broker_states
 from dashboard.queries.timeline import Event, TimelineTarget, list_chart_markers
+from dashboard.web.batch import run_query_or_reuse_stale_result
+from dashboard.web.cells import View, hash_static_content
+from dashboard.web.formats import format_display_name
+from dashboard.web.time_range.window import Window, parse_window
 
 UNAVAILABLE_SHAPE: Final = "unavailable"
 

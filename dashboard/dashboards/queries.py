@@ -16,13 +16,13 @@ from brokers.teams.models import Team
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Rights, Role
-from dashboard.cells import hash_static_content
 from dashboard.charts.chart_url import ChartUrl, TopRanking
 from dashboard.dashboards.built_in import CLUSTER_KEY, TEAM_PREFIX, build_cluster_dashboard, build_team_dashboard
 from dashboard.dashboards.models import Dashboard, Panel
-from dashboard.ids import parse_id
 from dashboard.queries.charts.visible_url import restrict_chart_url
 from dashboard.queries.teams.directory import VisibleTeams
+from dashboard.web.cells import hash_static_content
+from dashboard.web.ids import parse_id
 
 NOT_FOUND: Final = "This dashboard doesn’t exist, or you don’t have access to it."
 

@@ -17,7 +17,6 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
 from dashboard.accounts.rights import get_request_rights
-from dashboard.cells import hash_static_content
 from dashboard.dashboards import actions
 from dashboard.dashboards.built_in import CLUSTER_KEY
 from dashboard.dashboards.files import dump_dashboards, parse_panel_chart
@@ -26,10 +25,11 @@ from dashboard.dashboards.models import NAME_LENGTH, Dashboard, Panel
 from dashboard.dashboards.page import UNAVAILABLE_SHAPE, build_dashboard_page
 from dashboard.dashboards.preview import describe_changes
 from dashboard.dashboards.queries import NOT_FOUND, Viewer
-from dashboard.forms.base import Form
-from dashboard.ids import parse_whole_number
-from dashboard.in_place import REFRESH_HEADER
-from dashboard.pages.responses import build_download_response
+from dashboard.web.cells import hash_static_content
+from dashboard.web.forms.base import Form
+from dashboard.web.ids import parse_whole_number
+from dashboard.web.in_place import REFRESH_HEADER
+from dashboard.web.responses import build_download_response
 
 _require_get_or_post = require_http_methods(["GET", "HEAD", "POST"])
 

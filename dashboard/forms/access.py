@@ -10,10 +10,10 @@ from typing import Final
 from django import forms
 from django.urls import reverse
 
-from dashboard.forms.base import Form
-from dashboard.forms.fields import PROSE, Checkbox, Choice, Name, Secret, Text
 from dashboard.queries.access.all_brokers import OBJECT_OPERATIONS
 from dashboard.queries.access.permission_check import OPERATION_WORDS
+from dashboard.web.forms.base import Form
+from dashboard.web.forms.fields import PROSE, Checkbox, Choice, Name, Secret, Text
 
 _SUGGESTED: Final = ("user", "queue", "destination", "source", "exchange", "dlx", "ae")
 _OPERATIONS: Final = [

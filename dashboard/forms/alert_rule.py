@@ -27,9 +27,6 @@ from brokers.units.durations import format_rule_duration
 from brokers.units.quantities import parse_quantity
 from brokers.usual.read import has_usual_range
 from dashboard.accounts.rights import Role
-from dashboard.formats import format_display_name
-from dashboard.forms import fields
-from dashboard.forms.base import Form
 from dashboard.queries.alerts import words
 from dashboard.queries.alerts.rule_access import IN_VHOSTS, RuleAccess
 from dashboard.queries.alerts.rule_descriptions import describe_condition
@@ -41,6 +38,9 @@ from dashboard.queries.alerts.thresholds import (
     get_default_metric,
     get_threshold_unit,
 )
+from dashboard.web.formats import format_display_name
+from dashboard.web.forms import fields
+from dashboard.web.forms.base import Form
 
 _PREDICT = {"": "Current value", "1h": "Forecast in 1 h", "6h": "Forecast in 6 h", "1d": "Forecast in 1 day"}
 _STATES = {name: words.STATES[name].capitalize() for name in reversed(STATES)}

@@ -6,10 +6,10 @@ from collections.abc import Mapping
 
 from brokers.nul_characters import remove_nul_characters
 from dashboard.accounts import audit_queries
-from dashboard.charts.period import Period
-from dashboard.forms.base import Form
-from dashboard.forms.fields import Choice, OpenChoice, Text
 from dashboard.queries.activity.labels import get_action_label
+from dashboard.web.forms.base import Form
+from dashboard.web.forms.fields import Choice, OpenChoice, Text
+from dashboard.web.time_range.period import Period
 
 
 class AuditFilterForm(Form):

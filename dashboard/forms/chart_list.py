@@ -24,10 +24,10 @@ from dashboard.charts.chart_url import (
     TopRanking,
     parse_top_ranking,
 )
-from dashboard.forms import fields
-from dashboard.forms.base import Form
 from dashboard.queries.charts.series_list import describe_list_scope
 from dashboard.queries.metrics.facts import VisibleBrokerState
+from dashboard.web.forms import fields
+from dashboard.web.forms.base import Form
 
 # Per broker.
 _MOST_VHOSTS = 200

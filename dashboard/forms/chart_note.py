@@ -14,11 +14,11 @@ from dashboard.actions import annotations as acting
 from dashboard.annotations.document import INVALID_END, INVALID_START, NoteDocument, validate_note
 from dashboard.annotations.models import LONGEST, Annotation
 from dashboard.annotations.visible_notes import can_change_notes
-from dashboard.formats import format_display_name
-from dashboard.forms import fields
-from dashboard.forms.base import Form
-from dashboard.ids import parse_id
 from dashboard.queries.metrics.facts import VisibleBrokerState
+from dashboard.web.formats import format_display_name
+from dashboard.web.forms import fields
+from dashboard.web.forms.base import Form
+from dashboard.web.ids import parse_id
 
 _MOST_VHOSTS = 200
 

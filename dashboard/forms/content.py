@@ -13,8 +13,8 @@ from brokers.content.masking.detectors import DETECTORS
 from brokers.content.models import BodyFormat, BodySchema, DecodingRule, MaskingRule
 from brokers.content.uploads import MAX_UPLOAD_BYTES
 from dashboard.actions.reveal import MAX_REASON
-from dashboard.forms.base import Form
-from dashboard.forms.fields import PROSE, Choice, Text
+from dashboard.web.forms.base import Form
+from dashboard.web.forms.fields import PROSE, Choice, Text
 
 _DETECTOR = f"{MaskingRule.Kind.DETECTOR}:"
 

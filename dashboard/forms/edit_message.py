@@ -20,8 +20,8 @@ from dashboard.actions.masked_edits import (
     replace_masked_values_with_placeholders,
 )
 from dashboard.actions.message_edits import normalize_newlines_and_nul_characters
-from dashboard.forms.fields import Checkbox
 from dashboard.forms.publish import PublishForm, properties_to_form_values
+from dashboard.web.forms.fields import Checkbox
 
 # Larger bodies would exceed the size limit of a form.
 _LARGEST_BODY: Final = 1 << 20

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from brokers.messages.models import MAX_NOTE
-from dashboard.forms.base import Form
-from dashboard.forms.fields import PROSE, Text
+from dashboard.web.forms.base import Form
+from dashboard.web.forms.fields import PROSE, Text
 
 
 class GroupNoteForm(Form):

@@ -10,9 +10,9 @@ from brokers.alerts.silences import SilenceError
 from brokers.health.problem import Severity
 from dashboard.accounts.audit import Actor
 from dashboard.actions import problems as acting
-from dashboard.forms import fields
-from dashboard.forms.base import Form
 from dashboard.queries.problems.problem import Problem
+from dashboard.web.forms import fields
+from dashboard.web.forms.base import Form
 
 CUSTOM = "custom"
 # Durations in minutes. Advice and permission findings last longer than incidents.

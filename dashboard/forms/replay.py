@@ -21,8 +21,8 @@ from dashboard.actions.replay_request import (
     Away,
     ReplayRequest,
 )
-from dashboard.forms.base import Form
-from dashboard.forms.fields import Checkbox, Name, Number, Text, WholeNumber
+from dashboard.web.forms.base import Form
+from dashboard.web.forms.fields import Checkbox, Name, Number, Text, WholeNumber
 
 _MOST_MESSAGES: Final = 10_000
 _TARGETS: Final = frozenset({"own_queue", "origin", "queue", "exchange", "inbox", "nowhere"})

@@ -7,9 +7,9 @@ from dataclasses import asdict
 from django.http import QueryDict
 
 from brokers.series.retention import Retention
-from dashboard.forms import fields
-from dashboard.forms.base import Form
 from dashboard.queries.retention.page import FIELDS, parse_retention_form
+from dashboard.web.forms import fields
+from dashboard.web.forms.base import Form
 
 
 class RetentionForm(Form):

@@ -12,9 +12,9 @@ from django.utils import timezone
 from brokers.reviews.decisions import MAX_COMMENT, DecisionInput
 from brokers.reviews.lifecycle import NewReview
 from brokers.reviews.models import Decision, Entry
-from dashboard.forms.base import Form
-from dashboard.forms.fields import PROSE, Choice, Date, Name, OpenChoice, Text, WholeNumber
 from dashboard.queries.access.levels import PERMISSIONS
+from dashboard.web.forms.base import Form
+from dashboard.web.forms.fields import PROSE, Choice, Date, Name, OpenChoice, Text, WholeNumber
 
 DEFAULT_DAYS = 90
 

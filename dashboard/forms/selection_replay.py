@@ -9,9 +9,9 @@ from django import forms
 
 from brokers.messages.replay.spec import DEFAULT_BACKLOG
 from dashboard.actions.replay_request import MOST_A_SECOND, RATE_SENTENCE, ReplayRequest
-from dashboard.forms.base import Form
-from dashboard.forms.fields import Choice
 from dashboard.forms.replay import PROTECTION, ReplayForm
+from dashboard.web.forms.base import Form
+from dashboard.web.forms.fields import Choice
 
 _TARGETS: Final = (
     ("own_queue", "Source queue"),

@@ -10,10 +10,10 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor
 from dashboard.accounts.rights import Rights, Role
 from dashboard.actions import alerts as acting
-from dashboard.forms import fields
-from dashboard.forms.base import Form
-from dashboard.ids import parse_id
 from dashboard.queries.alerts.visible_alerts import can_view_all_rules
+from dashboard.web.forms import fields
+from dashboard.web.forms.base import Form
+from dashboard.web.ids import parse_id
 
 
 class SilenceForm(Form):

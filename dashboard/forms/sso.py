@@ -8,11 +8,11 @@ from django import forms
 
 from brokers.teams.models import Team
 from dashboard.accounts.forms import GrantForm
-from dashboard.forms.base import Form
-from dashboard.forms.fields import Text
 from dashboard.sso import mappings
 from dashboard.sso.claims import clean_group_names, is_storable_claim
 from dashboard.sso.models import MAX_LENGTH, GroupMapping, Identity
+from dashboard.web.forms.base import Form
+from dashboard.web.forms.fields import Text
 
 
 class _GroupForm(forms.Form):

@@ -20,9 +20,9 @@ from brokers.teams.document import (
 )
 from brokers.teams.models import URL_LENGTH, QueueProfile, Team
 from dashboard.accounts.models import User
-from dashboard.forms import fields
-from dashboard.forms.base import Form
 from dashboard.queries.queues.work import WORK_LABELS
+from dashboard.web.forms import fields
+from dashboard.web.forms.base import Form
 
 _URL: dict[str, Any] = {"example": "https://wiki.example.org/runbook", "attrs": {"inputmode": "url"}}
 

@@ -7,9 +7,9 @@ from collections.abc import Collection
 from django import forms
 from django.http import QueryDict
 
-from dashboard.forms import fields
-from dashboard.forms.base import Form
 from dashboard.queries.timeline import Category
+from dashboard.web.forms import fields
+from dashboard.web.forms.base import Form
 
 
 class TimelineFilter(Form):

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from dashboard.forms import fields
-from dashboard.forms.base import Form
+from dashboard.web.forms import fields
+from dashboard.web.forms.base import Form
 
 
 class ListenerForm(Form):

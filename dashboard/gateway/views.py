@@ -23,7 +23,6 @@ from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.models import User
 from dashboard.accounts.rights import Power, get_request_rights
 from dashboard.actions.failures import explain_broker_error
-from dashboard.api.raw_path import decode_path_segment, get_raw_path
 from dashboard.config.base_path import BASE_PATH
 from dashboard.gateway.broker_reads import BrokerResponseError, ManagementApiReader
 from dashboard.gateway.concurrent_calls import BusyError, limit_concurrency
@@ -33,6 +32,7 @@ from dashboard.gateway.responses import build_error_response, build_not_found_re
 from dashboard.gateway.routes import PUBLISHING_ALIVENESS_TEST, find_route
 from dashboard.gateway.vhost_filter import BadPageError
 from dashboard.gateway.writer import WriteHandler
+from dashboard.web.api.raw_path import decode_path_segment, get_raw_path
 
 ROOT = f"{BASE_PATH}/rabbitmq/"
 # Larger than RabbitMQ's default limit (`management.http.max_body_size`).

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Generic
 
-from dashboard.cells import Cell
 from dashboard.lists.columns import L
+from dashboard.web.cells import Cell
 
 # Per column. An entry takes 0.3 to 1 kB.
 MAX_CELLS = 1_024

@@ -10,8 +10,8 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from dashboard.cells import Cell
 from dashboard.lists.query import ListQuery
+from dashboard.web.cells import Cell
 
 Floats = NDArray[np.float64]
 Indices = NDArray[np.intp]

@@ -6,9 +6,14 @@ import math
 from collections.abc import Iterator
 
 from dashboard.accounts.rights import Rights
-from dashboard.csv_format import escape_spreadsheet_formula, format_csv_line, format_csv_number, format_iso_timestamp
 from dashboard.lists.listing import L, Listing, Q, R
 from dashboard.queries.metrics.facts import list_broker_states
+from dashboard.web.csv_format import (
+    escape_spreadsheet_formula,
+    format_csv_line,
+    format_csv_number,
+    format_iso_timestamp,
+)
 
 # The number of rows built per batch.
 _AT_ONCE = 500

@@ -15,7 +15,6 @@ from brokers.registry.details import ExchangeDetail
 from brokers.registry.slots import KnownObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
-from dashboard.cells import Cell
 from dashboard.lists.columns import Column, Floats, Indices, StaticCell, Tag
 from dashboard.lists.listing import BrokerRowData, Listing, Row, build_broker_column
 from dashboard.lists.query import LONGEST, ListQuery, QuickFilter, declare_boolean_filter, declare_text_filter
@@ -26,6 +25,7 @@ from dashboard.queries.metrics.cell_keys import build_exchange_key
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.metrics.metric_cells import explain_why_metric_is_unknown
 from dashboard.queries.queues.urls import build_exchange_url
+from dashboard.web.cells import Cell
 
 _RATES = ("publish_rate", "confirm_rate", "return_rate", "drop_rate")
 _BUILT_IN = "amq."

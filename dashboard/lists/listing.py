@@ -11,14 +11,14 @@ import msgspec
 from django.urls import reverse
 
 from brokers.rabbitmq.operations.operation import Operation
-from dashboard import formats
 from dashboard.accounts.rights import Rights
-from dashboard.cells import Cell, Cells
-from dashboard.formats import format_display_name
 from dashboard.lists.columns import Column, Floats, Indices, StaticCell, Tag
 from dashboard.lists.query import ListQuery, describe_invalid_params, parse_list_query
 from dashboard.lists.selection import Selection
 from dashboard.queries.metrics.facts import VisibleBrokerState
+from dashboard.web import formats
+from dashboard.web.cells import Cell, Cells
+from dashboard.web.formats import format_display_name
 
 # Longer names are truncated on most screens, so they also get a tooltip.
 LONG_NAME = 36

@@ -11,10 +11,8 @@ from brokers.collect.state import Condition
 from brokers.rabbitmq.errors import build_grant_command
 from brokers.rabbitmq.operations.operation import Operation
 from brokers.rabbitmq.operations.table import OPERATIONS
-from dashboard import formats
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Rights
-from dashboard.cells import Cell, Cells, View, hash_static_content
 from dashboard.lists.columns import Column, ColumnHeader, build_headers, get_visible_columns
 from dashboard.lists.filters import (
     DropdownFilter,
@@ -29,10 +27,12 @@ from dashboard.lists.filters import (
 from dashboard.lists.listing import L, Listing, Q, R, Row, RowCell
 from dashboard.lists.query import get_filters
 from dashboard.lists.selection import Selection, compute_page_number_and_count
-from dashboard.queries.batch import get_batch_cache, run_query_once_per_batch
 from dashboard.queries.metrics import cell_builders
 from dashboard.queries.metrics.facts import VisibleBrokerState, list_broker_states
-from dashboard.queries.wording import format_truncated_list
+from dashboard.web import formats
+from dashboard.web.batch import get_batch_cache, run_query_once_per_batch
+from dashboard.web.cells import Cell, Cells, View, hash_static_content
+from dashboard.web.wording import format_truncated_list
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,6 @@ from brokers.metrics.registry import Form, get_metric_definition
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import KnownObject
 from brokers.series.metrics import Kind
-from dashboard.cells import Cell
 from dashboard.lists.cell_cache import CellCache
 from dashboard.lists.columns import Column, Floats, Indices
 from dashboard.queries.metrics import cell_builders
@@ -24,6 +23,7 @@ from dashboard.queries.queues.arrays import BrokerQueues, QueueRows, decode_queu
 from dashboard.queries.queues.badges import list_row_badges
 from dashboard.queries.queues.states import Badge, State, get_state_by_rank, get_state_ranks
 from dashboard.queries.queues.unknown_metrics import explain_why_queue_metric_is_unknown
+from dashboard.web.cells import Cell
 
 # For a stale broker, gauges and counters keep their last value, and derived metrics are unknown.
 _STOCKS = frozenset({Form.GAUGE, Form.COUNTER})

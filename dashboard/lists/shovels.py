@@ -20,7 +20,6 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Rights
-from dashboard.cells import Cell
 from dashboard.lists.columns import Column, Floats, Indices, StaticCell
 from dashboard.lists.listing import BrokerRowData, Listing, Row, build_broker_column
 from dashboard.lists.query import LONGEST, ListQuery, QuickFilter, declare_boolean_filter, declare_text_filter
@@ -30,6 +29,7 @@ from dashboard.queries.metrics import cell_builders
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.on_demand import FIRST_PAINT_S, PATIENCE_S, FetchResult, OnDemandReader
 from dashboard.queries.queues.urls import build_exchange_url, build_queue_list_url, build_queue_url
+from dashboard.web.cells import Cell
 
 _KINDS = {LinkKind.SHOVEL: "shovel", LinkKind.FEDERATION: "federation link"}
 _STATES = {

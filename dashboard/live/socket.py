@@ -39,7 +39,7 @@ from dashboard.live.subscriptions import Subscription, Subscriptions
 from dashboard.live.threads import run_in_thread
 from dashboard.live.topics import TOPICS
 from dashboard.live.views import get_view_cache
-from dashboard.time_zone import parse_time_zone
+from dashboard.web.time_zone import parse_time_zone
 
 logger = logging.getLogger(__name__)
 

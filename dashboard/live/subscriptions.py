@@ -10,10 +10,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from dashboard.cells import View
 from dashboard.live import frames
 from dashboard.live.frames import Frame
 from dashboard.live.messages import MOST_SUBSCRIPTIONS
+from dashboard.web.cells import View
 
 _Builder = Callable[[str, int, View | None, View, int], Frame | None]
 

@@ -23,16 +23,13 @@ from django.utils import timezone
 from brokers import clock
 from brokers.alerts.models import Change
 from dashboard.accounts.rights import Rights
-from dashboard.cells import View
 from dashboard.charts.chart_url import ChartUrl, parse_chart_url
 from dashboard.dashboards.page import build_live_dashboard_view
-from dashboard.ids import parse_id
 from dashboard.lists.page import build_list_page
 from dashboard.lists.registry import LISTS
 from dashboard.live.refused import SubscriptionRefused, build_broker_not_found_error
 from dashboard.live.snapshot_watcher import JOBS
 from dashboard.queries.alerts.live import build_live_update_for_alerts
-from dashboard.queries.batch import run_query_or_reuse_stale_result
 from dashboard.queries.broker.charts import read_live_broker_chart_points
 from dashboard.queries.broker.page import build_broker_page
 from dashboard.queries.charts.page import build_chart_page, build_live_update_for_chart
@@ -52,6 +49,9 @@ from dashboard.queries.replays.params import parse_page_number, parse_replay_fil
 from dashboard.queries.replays.replay_list import build_replay_list
 from dashboard.queries.timeline import TimelineTarget, list_chart_markers
 from dashboard.queries.timeline.version import hash_latest_timeline_events
+from dashboard.web.batch import run_query_or_reuse_stale_result
+from dashboard.web.cells import View
+from dashboard.web.ids import parse_id
 
 Params = Mapping[str, Any]
 TopicView = Callable[[Rights, Params, dt.tzinfo, int], View]

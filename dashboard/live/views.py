@@ -19,12 +19,12 @@ from django.utils import timezone
 
 from brokers import clock
 from dashboard.accounts.rights import Rights
-from dashboard.cells import View
 from dashboard.live.frames import FrameCache
 from dashboard.live.snapshot_watcher import get_snapshot_watcher
 from dashboard.live.threads import Turns, run_in_thread
 from dashboard.live.topics import TOPICS
-from dashboard.queries.batch import Batch, CachedSlowQuery
+from dashboard.web.batch import Batch, CachedSlowQuery
+from dashboard.web.cells import View
 
 logger = logging.getLogger(__name__)
 

@@ -19,7 +19,6 @@ from brokers.health.problem import Code
 from brokers.rabbitmq.errors import truncate_as_single_line
 from brokers.series.metrics import Kind
 from brokers.teams.ownership import Ownership
-from dashboard import formats
 from dashboard.accounts.rights import Rights, Role, Scope
 from dashboard.notifying import messages
 from dashboard.notifying.alert_lines import describe_firing_alerts
@@ -30,9 +29,10 @@ from dashboard.queries.problems.audience import Audience
 from dashboard.queries.problems.problem import Problem
 from dashboard.queries.problems.wording import describe_detection, get_advice, load_occurrence
 from dashboard.queries.timeline import Category, Event, TimelineTarget, list_changes_in_preceding_hour
-from dashboard.queries.wording import format_truncated_list
 from dashboard.timeline.compare import CONSUMER_EXITED
 from dashboard.timeline.models import AffectedObject
+from dashboard.web import formats
+from dashboard.web.wording import format_truncated_list
 
 _MOST_CHANGES, _MOST_EXPLAINED, _MOST_QUEUES, _LONGEST_LINE = 3, 3, 5, 600
 # Anyone may read a channel, so it gets only the changes that a viewer can see.

@@ -16,7 +16,6 @@ from brokers.rabbitmq.permissions.findings import AccessFinding
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.forms.access import AccessCheckForm
-from dashboard.pages.responses import CSV, build_download_response
 from dashboard.queries.access.csv_export import Table, build_permissions_table, generate_access_csv
 from dashboard.queries.access.findings import filter_findings_by_vhost, split_open_and_accepted_findings
 from dashboard.queries.access.findings_cache import wait_for_findings
@@ -29,6 +28,7 @@ from dashboard.queries.access.visible_permissions import (
     load_visible_permissions,
 )
 from dashboard.queries.access_edits.history import count_changes_made_outside_warren
+from dashboard.web.responses import CSV, build_download_response
 
 # On a large broker, findings take longer than this. Pages are then shown without them.
 _PATIENCE_S = 0.1

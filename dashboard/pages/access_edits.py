@@ -25,7 +25,6 @@ from dashboard.accounts.guards import get_broker_and_require_role, get_plan_or_4
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.actions import access as acting
 from dashboard.actions import reviews
-from dashboard.charts.period import parse_period
 from dashboard.confirmations.contract import ConfirmationRequiredError
 from dashboard.forms.access import NewPasswordForm
 from dashboard.forms.access_edit import AccessEditForm, get_permissions_fetch_error, load_stored_access_records
@@ -35,6 +34,7 @@ from dashboard.queries.access_edits.history import build_history_page
 from dashboard.queries.access_edits.plan import build_plan_page
 from dashboard.queries.access_edits.refusal_watch import check_refusal_watch
 from dashboard.queries.access_edits.trial import summarize_trial
+from dashboard.web.time_range.period import parse_period
 
 
 @require_http_methods(["GET", "POST"])

@@ -11,10 +11,7 @@ from django.views.decorators.http import require_POST, require_safe
 from brokers import clock
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import get_request_rights
-from dashboard.csv_format import format_csv_line
 from dashboard.forms.access import AllBrokersCheckForm
-from dashboard.ids import parse_id
-from dashboard.pages.responses import CSV, build_download_response, sanitize_local_path
 from dashboard.queries.access import permission_cache
 from dashboard.queries.access.all_brokers import (
     OBJECT_OPERATIONS,
@@ -22,6 +19,9 @@ from dashboard.queries.access.all_brokers import (
     generate_csv_rows,
     list_visible_brokers,
 )
+from dashboard.web.csv_format import format_csv_line
+from dashboard.web.ids import parse_id
+from dashboard.web.responses import CSV, build_download_response, sanitize_local_path
 
 
 @require_safe

@@ -18,9 +18,7 @@ from dashboard.accounts.guards import get_broker_and_require_role, get_broker_or
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.actions import accepted_risks
 from dashboard.forms.access import AcceptRiskForm
-from dashboard.in_place import get_dialog_parent_url
 from dashboard.pages.access import build_csv_download, build_tab_context, get_access_or_error_page
-from dashboard.pages.responses import sanitize_local_path
 from dashboard.queries.access.csv_export import build_findings_table
 from dashboard.queries.access.findings import (
     build_findings_page,
@@ -33,6 +31,8 @@ from dashboard.queries.access.findings import (
 from dashboard.queries.access.findings_cache import wait_for_findings
 from dashboard.queries.access.markup import render_quoted_text_as_code
 from dashboard.queries.access.visible_permissions import VisibleAccess
+from dashboard.web.in_place import get_dialog_parent_url
+from dashboard.web.responses import sanitize_local_path
 
 # How long the page waits. On a larger broker, it loads the findings afterwards.
 _PATIENCE_S = 1.5

@@ -9,7 +9,6 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
 from dashboard.accounts.rights import get_request_rights
-from dashboard.pages.responses import CSV, build_download_response
 from dashboard.queries.access.markup import render_quoted_text_as_code
 from dashboard.queries.reviews.current_report import read_report
 from dashboard.queries.reviews.report import compute_report_checksum, encode_report
@@ -22,6 +21,7 @@ from dashboard.queries.reviews.rows import (
     summarize_usage_data_coverage,
 )
 from dashboard.queries.reviews.visible import get_review_or_404
+from dashboard.web.responses import CSV, build_download_response
 
 
 @require_safe

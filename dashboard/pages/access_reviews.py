@@ -21,15 +21,12 @@ from brokers.registry.models import BrokerObject
 from brokers.reviews.decisions import hash_entries
 from brokers.reviews.lifecycle import explain_why_not_closable, find_running_trial
 from brokers.reviews.models import Decision, Review
-from dashboard import formats
 from dashboard.accounts.audit import Actor, get_request_actor
 from dashboard.accounts.guards import get_broker_and_require_role, require_role
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.actions import reviews as acting
 from dashboard.actions.reviews import ReviewRefusedError
-from dashboard.forms.base import Form
 from dashboard.forms.reviews import DecisionForm, RemainingDecisionsForm, StartReviewForm
-from dashboard.in_place import get_dialog_parent_url
 from dashboard.queries.access.visible_permissions import list_external_auth_backends
 from dashboard.queries.reviews.report import list_refusals_after_changes
 from dashboard.queries.reviews.report_members import read_review_members
@@ -50,7 +47,10 @@ from dashboard.queries.reviews.visible import (
     list_review_entries,
     list_visible_reviews,
 )
-from dashboard.queries.wording import format_quantity, format_truncated_list
+from dashboard.web import formats
+from dashboard.web.forms.base import Form
+from dashboard.web.in_place import get_dialog_parent_url
+from dashboard.web.wording import format_quantity, format_truncated_list
 
 _PAGE_SIZE = 50
 _dialog = require_http_methods(["GET", "POST"])

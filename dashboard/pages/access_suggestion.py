@@ -10,7 +10,6 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
-from dashboard import formats
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.actions import reviews as acting
 from dashboard.actions.reviews import ReviewRefusedError
@@ -23,6 +22,7 @@ from dashboard.queries.reviews.rows import (
 from dashboard.queries.reviews.visible import (
     get_reviewable_broker,
 )
+from dashboard.web import formats
 
 
 @require_safe

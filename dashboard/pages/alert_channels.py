@@ -20,8 +20,8 @@ from dashboard.accounts.guards import require_global_admin, require_role
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.actions import alert_channels as acting
 from dashboard.forms.alert_channel import ChannelForm
-from dashboard.pages.responses import redirect_with_full_page_load
 from dashboard.queries.alerts.channel_list import list_channel_rows
+from dashboard.web.responses import redirect_with_full_page_load
 
 
 @require_safe

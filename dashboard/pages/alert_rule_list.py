@@ -17,12 +17,12 @@ from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.actions import alert_rules as acting
-from dashboard.ids import parse_whole_number
-from dashboard.pages.responses import sanitize_local_path
 from dashboard.queries.alerts.rule_access import RuleAccess, get_visible_rule_or_404, may_create_rules
 from dashboard.queries.alerts.rule_list import build_rule_rows, get_last_evaluation, list_rules_in_scope
 from dashboard.queries.alerts.rule_preview import suggest_rule_templates
 from dashboard.shell.scope import parse_scope_from_url
+from dashboard.web.ids import parse_whole_number
+from dashboard.web.responses import sanitize_local_path
 
 
 @require_safe

@@ -11,10 +11,10 @@ from brokers.alerts.models import Rule
 from brokers.registry.models import Broker
 from brokers.units.patterns import escape_glob
 from dashboard.accounts.rights import Role
-from dashboard.formats import format_display_name
 from dashboard.queries.alerts.rule_access import RuleAccess, is_rule_applicable
 from dashboard.shell.menu_pages import ALERT_RULES
 from dashboard.shell.scope import Scope, get_remembered_scope, restrict_scope_to_user_access
+from dashboard.web.formats import format_display_name
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,7 +25,6 @@ from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Rights, Role, get_request_rights
 from dashboard.actions import alert_rules as acting
 from dashboard.forms.alert_rule import RuleForm, clear_dependent_fields
-from dashboard.ids import parse_whole_number
 from dashboard.pages.alert_rule_scope import EditorScope
 from dashboard.queries.alerts.rule_access import (
     RuleAccess,
@@ -42,6 +41,7 @@ from dashboard.queries.alerts.rule_descriptions import (
 )
 from dashboard.queries.alerts.rule_preview import preview_rule
 from dashboard.queries.alerts.thresholds import round_up_to_nice_number
+from dashboard.web.ids import parse_whole_number
 
 _SPAN = "7d"
 _SPANS = [(name, word) for name, (word, _, _) in SPANS.items()]

@@ -33,9 +33,7 @@ from dashboard.actions.replay_request import ReplayRequest, check_source_and_tar
 from dashboard.actions.replays import start_audited_replay
 from dashboard.confirmations.contract import ConfirmationRequiredError
 from dashboard.confirmations.preview import format_message_count
-from dashboard.ids import parse_whole_number
 from dashboard.pages.confirmation import parse_posted_confirmation, render_confirmation_page
-from dashboard.pages.responses import build_download_response
 from dashboard.pages.scans import get_queue_or_404, render_archived_groups_page
 from dashboard.pages.selection_actions import render_action_error
 from dashboard.queries.messages.archive import get_archive_url, list_queues_with_archived_messages
@@ -43,6 +41,8 @@ from dashboard.queries.messages.message_view import encode_message_as_json
 from dashboard.queries.messages.messages_page import convert_archive_row_to_raw_message
 from dashboard.queries.messages.selected import ScanSelection, find_selected_messages, read_param
 from dashboard.queries.queues.urls import build_dead_letters_url
+from dashboard.web.ids import parse_whole_number
+from dashboard.web.responses import build_download_response
 
 
 @require_safe

@@ -24,10 +24,10 @@ from dashboard.audit_log.records import (
     build_audit_record,
     prefetch_entry_details,
 )
-from dashboard.charts.period import parse_period
 from dashboard.forms.audit import AuditFilterForm
-from dashboard.ids import parse_whole_number
 from dashboard.queries.activity import VisibleAuditEntry, build_visible_audit_entries
+from dashboard.web.ids import parse_whole_number
+from dashboard.web.time_range.period import parse_period
 
 # The icon and tone of each outcome.
 _STATES = {

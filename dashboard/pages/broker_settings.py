@@ -27,14 +27,14 @@ from dashboard.accounts.guards import RefusedError, get_broker_and_require_role,
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.actions import brokers as acting
 from dashboard.actions.connection import SignInResult, summarize_connection_test
-from dashboard.cells import Cell
 from dashboard.confirmations.allowance import MoreThanConfirmedError
 from dashboard.confirmations.contract import ConfirmationRequiredError
 from dashboard.forms.broker import BrokerForm
 from dashboard.install.redis_status import add_redis_cause
 from dashboard.pages.confirmation import parse_posted_confirmation, render_confirmation_page
-from dashboard.pages.responses import redirect_with_full_page_load
 from dashboard.queries.collector.page import STATES
+from dashboard.web.cells import Cell
+from dashboard.web.responses import redirect_with_full_page_load
 
 _any_method = require_http_methods(["GET", "POST"])
 _secret = sensitive_post_parameters(*SECRETS)

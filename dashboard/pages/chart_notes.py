@@ -14,7 +14,7 @@ from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import get_request_rights
 from dashboard.actions import annotations as acting
 from dashboard.annotations.visible_notes import can_change_notes, get_note_or_404
-from dashboard.in_place import get_dialog_parent_url
+from dashboard.web.in_place import get_dialog_parent_url
 
 
 @require_http_methods(["GET", "POST"])

@@ -28,9 +28,7 @@ from dashboard.charts.chart_url import (
 from dashboard.charts.series_csv import generate_series_csv
 from dashboard.forms.chart_list import ListForm
 from dashboard.forms.chart_note import NoteForm
-from dashboard.in_place import REFRESH_HEADER
 from dashboard.pages import chart_notes
-from dashboard.pages.responses import CSV, build_download_response
 from dashboard.queries.alerts.rule_access import may_create_rules
 from dashboard.queries.charts.cards import append_query_params
 from dashboard.queries.charts.object_picker import (
@@ -53,6 +51,8 @@ from dashboard.queries.charts.series_list import (
 )
 from dashboard.queries.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.queries.teams.directory import VisibleTeams
+from dashboard.web.in_place import REFRESH_HEADER
+from dashboard.web.responses import CSV, build_download_response
 
 
 @require_http_methods(["GET", "HEAD", "POST"])

@@ -22,9 +22,9 @@ from brokers.units.plurals import pluralize
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import require_global_admin
 from dashboard.actions import content as acting
-from dashboard.forms.base import Form
 from dashboard.forms.content import DecodingRuleForm, FailureMappingForm, MaskingRuleForm, MaskingTestForm, SchemaForm
 from dashboard.queries.messages.message_view import render_body
+from dashboard.web.forms.base import Form
 
 _get_or_post = require_http_methods(["GET", "POST"])
 

@@ -35,10 +35,10 @@ from dashboard.actions import definitions as acting
 from dashboard.actions import definitions_import as importing
 from dashboard.confirmations.contract import ConfirmationRequiredError
 from dashboard.pages.confirmation import parse_posted_confirmation, render_confirmation_page
-from dashboard.pages.responses import build_download_response
 from dashboard.queries.definitions.report import iter_report_lines
 from dashboard.queries.definitions.rows import DifferenceRow, get_selected_differences, group_rows_by_status
 from dashboard.queries.operations.navigation import list_allowed_vhosts
+from dashboard.web.responses import build_download_response
 
 _FILE, _BACKUP, _BROKER = "file", "copy", "broker"
 _LEFT_OUT_SHOWN: Final = 200

@@ -25,21 +25,21 @@ from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 from brokers.topology.reading import get_possibly_stale_topology
-from dashboard import formats
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission
 from dashboard.accounts.rights import Power, get_request_rights
 from dashboard.actions.edited_replays import OriginalMessage, publish_edited_copy, replace_original_with_edited_message
 from dashboard.actions.scans import record_scan_view_in_audit_log
 from dashboard.forms.edit_message import EditMessageForm
-from dashboard.forms.json_check import InvalidJsonForm, find_json_error_caused_by_edit
-from dashboard.ids import parse_id
-from dashboard.in_place import get_dialog_parent_url
 from dashboard.queries.messages.archive import get_archive_url
 from dashboard.queries.messages.selected import find_selected_messages, read_param
 from dashboard.queries.queue_page.visible_queue import find_queue
 from dashboard.queries.queues.urls import build_dead_letters_url
 from dashboard.queries.replays.replay_targets import list_target_queue_names
+from dashboard.web import formats
+from dashboard.web.forms.json_check import InvalidJsonForm, find_json_error_caused_by_edit
+from dashboard.web.ids import parse_id
+from dashboard.web.in_place import get_dialog_parent_url
 
 _TITLE = "Edit and replay"
 _NAMING_PROPERTIES = {"message_id": "Message ID", "correlation_id": "Correlation ID", "type": "Type"}

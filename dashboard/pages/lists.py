@@ -26,7 +26,7 @@ from dashboard.lists.queues.columns import serialize_column_selection
 from dashboard.lists.registry import LISTS
 from dashboard.pages import selected_rows
 from dashboard.pages.group_overview import build_group_overview
-from dashboard.pages.responses import CSV, build_download_response
+from dashboard.web.responses import CSV, build_download_response
 
 
 def build_list_view(listing: Listing[Any, Any, Any]) -> Callable[..., HttpResponse]:

@@ -21,7 +21,6 @@ from dashboard.accounts.guards import get_broker_and_require_role
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.actions import load_tests as acting
 from dashboard.forms.load_test import LoadTestForm
-from dashboard.ids import parse_id
 from dashboard.queries.probe.load_charts import build_comparison_charts, build_load_test_charts
 from dashboard.queries.probe.load_formatting import describe_planned_load_test
 from dashboard.queries.probe.load_runs import (
@@ -31,6 +30,7 @@ from dashboard.queries.probe.load_runs import (
     get_load_test_or_404,
 )
 from dashboard.queries.probe.page import list_visible_vhosts
+from dashboard.web.ids import parse_id
 
 _FIRST_LOAD = LoadTestSettings(rate=1000, window=200, prefetch=200)
 _PAGE_SIZE, _MOST_COMPARED = 50, 6

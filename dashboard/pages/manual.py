@@ -11,7 +11,7 @@ from django.views import static
 from django.views.decorators.http import require_safe
 
 from dashboard.config.data_folder import FILES_DIR
-from dashboard.static_files import make_streaming_response_async
+from dashboard.web.static_files import make_streaming_response_async
 
 SITE_DIR = FILES_DIR / "site"
 

@@ -17,7 +17,7 @@ from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import get_request_rights
 from dashboard.accounts.undo_log import has_undo
 from dashboard.actions import batch_operations, undo
-from dashboard.pages.responses import sanitize_local_path
+from dashboard.web.responses import sanitize_local_path
 
 
 @require_http_methods(["GET", "POST"])

@@ -29,14 +29,14 @@ from dashboard.actions import undo as undoing
 from dashboard.actions.outcome_checks import OutcomePendingError
 from dashboard.confirmations.contract import ConfirmationRequiredError
 from dashboard.forms.operation import OperationForm
-from dashboard.in_place import get_dialog_parent_url
 from dashboard.pages.confirmation import create_confirmation_prompt, parse_posted_confirmation, render_confirmation_page
 from dashboard.pages.operation_form_state import FormState
-from dashboard.pages.responses import sanitize_local_path
 from dashboard.queries.metrics.facts import list_broker_states
 from dashboard.queries.operations.effects import describe_whether_undo_is_possible
 from dashboard.queries.operations.navigation import get_operation_target_url, get_success_url, list_allowed_vhosts
 from dashboard.queries.operations.suggestions import suggest_form_field_values
+from dashboard.web.in_place import get_dialog_parent_url
+from dashboard.web.responses import sanitize_local_path
 
 # These kinds are edited on the Access pages, which show a preview first.
 _UNDER_ACCESS = frozenset({"user", "permission", "topic_permission"})

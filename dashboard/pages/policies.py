@@ -23,7 +23,6 @@ from dashboard.accounts.rights import Rights, get_request_rights
 from dashboard.actions import operations as acting
 from dashboard.confirmations.contract import ConfirmationRequiredError
 from dashboard.forms.policy import KEYS, PolicyForm, compute_policy_digest, policy_to_form_values
-from dashboard.in_place import get_dialog_parent_url
 from dashboard.lists.page import find_inaccessible_vhosts
 from dashboard.pages.confirmation import parse_posted_confirmation, render_confirmation_page
 from dashboard.pages.operations import flash_operation_result
@@ -34,7 +33,8 @@ from dashboard.queries.policies.preview import preview_policy_effects
 from dashboard.queries.policies.reading import Policies, fetch_policies
 from dashboard.queries.policies.rows import build_policy_rows
 from dashboard.queries.timeline import TimelineTarget
-from dashboard.templatetags.addresses import link
+from dashboard.web.in_place import get_dialog_parent_url
+from dashboard.web.tags.urls import link
 
 _TARGETS_SHOWN = 200
 

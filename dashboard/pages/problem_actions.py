@@ -16,21 +16,21 @@ from django.views.decorators.http import require_http_methods, require_POST
 from brokers import clock
 from brokers.health.problem import Severity
 from brokers.teams.ownership import get_user_team_ids
-from dashboard import formats
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.actions import problems as acting
 from dashboard.forms.problem import AcknowledgeForm, SilenceProblemForm
-from dashboard.in_place import get_dialog_parent_url
 from dashboard.pages.problems import get_problem_or_404
-from dashboard.pages.responses import sanitize_local_path
 from dashboard.queries.problems.filters import Filters, filter_by_owner
 from dashboard.queries.problems.groups import hash_members, select_operable_problems
 from dashboard.queries.problems.open_problems import list_open_problems
 from dashboard.queries.problems.page import build_problem_page
 from dashboard.queries.problems.problem import RANKS, Problem, ProblemStatus
-from dashboard.queries.wording import format_quantity
+from dashboard.web import formats
+from dashboard.web.in_place import get_dialog_parent_url
+from dashboard.web.responses import sanitize_local_path
+from dashboard.web.wording import format_quantity
 
 _GONE = "These problems have changed or are resolved. Nothing was changed."
 

@@ -23,9 +23,7 @@ from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import describe_missing_permission, get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import Power, get_request_rights
 from dashboard.actions import messages as acting
-from dashboard.forms.json_check import parse_headers_json
 from dashboard.forms.publish import PublishForm
-from dashboard.in_place import get_dialog_parent_url
 from dashboard.queries.publish.page import (
     PublishResult,
     build_publish_result,
@@ -34,6 +32,8 @@ from dashboard.queries.publish.page import (
 )
 from dashboard.queries.queues.urls import build_queue_list_url, build_queue_url
 from dashboard.queries.replays.replay_targets import list_target_queue_names
+from dashboard.web.forms.json_check import parse_headers_json
+from dashboard.web.in_place import get_dialog_parent_url
 
 
 @csrf_exempt  # `_handle_post` checks the token, because the CSRF middleware would reject a large form with a bare 400

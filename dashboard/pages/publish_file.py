@@ -31,10 +31,10 @@ from dashboard.confirmations.contract import (
 )
 from dashboard.confirmations.preview import DestructiveAction, Preview, format_message_count
 from dashboard.forms.publish_file import MAX_FILE_BYTES, PublishFileForm
-from dashboard.in_place import get_dialog_parent_url
 from dashboard.pages.publish import get_back_url, get_broker_and_vhost
 from dashboard.queries.publish.file_preview import build_file_preview
 from dashboard.queries.replays.replay_targets import list_target_queue_names
+from dashboard.web.in_place import get_dialog_parent_url
 
 _STATUS_LABELS: Final = {
     PublishStatus.ROUTED: "Routed",

@@ -19,11 +19,9 @@ from dashboard.accounts.guards import build_broker_not_found_error, get_broker_o
 from dashboard.accounts.rights import Power, get_request_rights
 from dashboard.actions import clients, newest_only
 from dashboard.confirmations.contract import ConfirmationRequiredError
-from dashboard.in_place import get_dialog_parent_url
 from dashboard.pages.confirmation import parse_posted_confirmation, render_confirmation_page
 from dashboard.pages.queue_header import build_header_context, get_allowed_actions
 from dashboard.pages.timeline import build_activity_context
-from dashboard.queries.batch import share_results_within_request
 from dashboard.queries.charts.cards import read_chart_points_for_window
 from dashboard.queries.charts.deferred_markers import serialize_markers
 from dashboard.queries.metrics.facts import list_broker_states
@@ -51,6 +49,8 @@ from dashboard.queries.queue_page.stream_readers import ReaderTable, build_reade
 from dashboard.queries.queue_page.visible_queue import VisibleQueue, find_queue
 from dashboard.queries.queues.urls import build_queue_list_url, build_queue_url
 from dashboard.queries.timeline import TimelineTarget, list_chart_markers
+from dashboard.web.batch import share_results_within_request
+from dashboard.web.in_place import get_dialog_parent_url
 
 
 @require_safe

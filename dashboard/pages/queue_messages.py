@@ -38,7 +38,6 @@ from dashboard.actions.replays import start_audited_replay
 from dashboard.actions.scans import record_scan_view_in_audit_log
 from dashboard.confirmations.preview import format_message_count
 from dashboard.pages.queue_header import build_header_context
-from dashboard.pages.responses import build_download_response, redirect_with_full_page_load
 from dashboard.pages.scans import get_queue_or_404, render_dead_letter_queue_page
 from dashboard.queries.messages.archive import get_archive_url
 from dashboard.queries.messages.message_view import encode_message_as_json
@@ -52,6 +51,7 @@ from dashboard.queries.messages.peek_callout import (
     parse_peek_count,
 )
 from dashboard.queries.queue_page.visible_queue import VisibleQueue
+from dashboard.web.responses import build_download_response, redirect_with_full_page_load
 
 # The longest that a request spends archiving. Any remaining messages stay in the queue.
 _TAKE_AT_MOST_S = 45.0

@@ -23,11 +23,11 @@ from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.actions import teams as acting
 from dashboard.forms.teams import QueueProfileForm
-from dashboard.ids import parse_whole_number
 from dashboard.queries.queue_page.visible_queue import find_queue
 from dashboard.queries.queues.urls import build_queue_url
 from dashboard.queries.teams.directory import VisibleTeams
 from dashboard.queries.teams.unowned import find_indexes_of_unowned_queues, list_unowned_queues
+from dashboard.web.ids import parse_whole_number
 
 _PAGE_SIZE = 50
 

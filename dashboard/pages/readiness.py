@@ -10,12 +10,12 @@ from django.utils import timezone
 from django.views.decorators.http import require_safe
 
 from brokers.readiness import releases
-from dashboard import formats
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.api.readiness import export_report_as_csv
 from dashboard.queries.readiness.page import STATUS_TONES, build_finding_cards, count_objects_by_upgrade_effect
 from dashboard.queries.readiness.report import InvalidUpgradeTargetError, ReadinessError, check_upgrade_readiness
+from dashboard.web import formats
 
 
 @require_safe

@@ -31,7 +31,6 @@ from dashboard.actions.replay_confirmation import preview_replay
 from dashboard.actions.replay_request import ReplayRequest, UnavailableSourceOrTargetError
 from dashboard.confirmations.contract import ConfirmationRequiredError
 from dashboard.forms.replay import ReplayForm, parse_replay_params, parse_replay_rate
-from dashboard.ids import parse_id
 from dashboard.pages.confirmation import create_confirmation_prompt, parse_posted_confirmation
 from dashboard.queries.queue_page.visible_queue import VisibleQueue, find_queue
 from dashboard.queries.queues.urls import build_queue_url
@@ -41,6 +40,7 @@ from dashboard.queries.replays.params import Show, parse_page_number, parse_repl
 from dashboard.queries.replays.replay_list import build_replay_list
 from dashboard.queries.replays.replay_targets import get_replay_target_choices, list_target_queue_names
 from dashboard.queries.replays.visible_replays import get_visible_replay
+from dashboard.web.ids import parse_id
 
 _SALT = "dry run summary"
 _SHOWS = ((Show.ALL, "All"), (Show.LIVE, "In progress"), (Show.FAILED, "Failed"))

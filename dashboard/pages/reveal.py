@@ -27,10 +27,10 @@ from dashboard.accounts.rights import Power, get_request_rights
 from dashboard.actions import messages as acting
 from dashboard.actions.reveal import get_masked_or_unmasked_content_reader
 from dashboard.forms.content import RevealForm
-from dashboard.ids import parse_whole_number
 from dashboard.queries.messages.message_view import MessageEvent, build_download_url, build_message_view
 from dashboard.queries.messages.messages_page import convert_archive_row_to_raw_message
 from dashboard.queries.messages.peek_callout import parse_peek_count
+from dashboard.web.ids import parse_whole_number
 
 
 @sensitive_variables()

@@ -48,7 +48,7 @@ from dashboard.queries.replays.checks import (
 from dashboard.queries.replays.dry_run import DryRunSummary, summarize_dry_run
 from dashboard.queries.replays.redeliveries import fetch_redelivery_warning
 from dashboard.queries.replays.replay_targets import list_target_queue_names
-from dashboard.queries.wording import format_quantity
+from dashboard.web.wording import format_quantity
 
 _VERBS: Final = {"": "Replay", "inbox": "Archive", "nowhere": "Delete"}
 _SELECTION_FIELDS: Final = (

@@ -16,17 +16,17 @@ from brokers.teams.document import TeamDocument
 from brokers.teams.models import Team
 from brokers.teams.pattern_warnings import list_pattern_warnings
 from brokers.teams.teams_file import dump_teams
-from dashboard import formats
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import require_global_admin
 from dashboard.accounts.rights import get_request_rights
 from dashboard.actions import teams as acting
-from dashboard.forms.base import Form
 from dashboard.forms.teams import MemberForm, PatternForm, TeamForm
-from dashboard.pages.responses import build_download_response
 from dashboard.queries.teams import team_page as queries
 from dashboard.queries.teams.directory import VisibleTeams
 from dashboard.queries.teams.unowned import find_indexes_of_unowned_queues
+from dashboard.web import formats
+from dashboard.web.forms.base import Form
+from dashboard.web.responses import build_download_response
 
 _ASSIGNED_SHOWN = 100
 _dialog = require_http_methods(["GET", "HEAD", "POST"])

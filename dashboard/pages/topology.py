@@ -17,7 +17,6 @@ from brokers.registry.models import Broker
 from brokers.topology.graph import Kind, Way, get_cached_graph
 from brokers.topology.mermaid import render_mermaid
 from brokers.topology.reading import FRESH_S, Topology, get_possibly_stale_topology, get_recent_topology
-from dashboard import formats
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import get_request_rights
 from dashboard.actions.failures import explain_broker_error
@@ -35,6 +34,7 @@ from dashboard.queries.topology.page import (
     parse_route_query,
     run_route_query,
 )
+from dashboard.web import formats
 
 
 @require_safe

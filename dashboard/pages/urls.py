@@ -76,11 +76,11 @@ from dashboard.pages import (
     selection_actions,
     sso,
     teams,
-    time_range,
     timeline,
     topology,
     users,
 )
+from dashboard.web.time_range import views as time_range
 
 app_name = "pages"
 urlpatterns = [

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from brokers.topology.advice import Advice, AdviceItem
-from dashboard import formats
 from dashboard.lists.dead_letters.descriptions import describe_routing_problem
 from dashboard.queries.topology.words import join_names
-from dashboard.queries.wording import format_quantity
+from dashboard.web import formats
+from dashboard.web.wording import format_quantity
 
 # Severity, title and reason. Advice can be minutes old, so it has no message counts.
 _WORDS = {

@@ -22,7 +22,7 @@ from brokers.usage.models import Observation
 from brokers.usage.operations import UsageOperation
 from dashboard.problems.checks import CheckResult, load_check_state, select_open_problems
 from dashboard.problems.clients.queues import find_queues_of_user, pair_with_vhost
-from dashboard.queries.wording import format_truncated_list
+from dashboard.web.wording import format_truncated_list
 
 # While a change is watched, the check runs at every opportunity.
 _WATCHING_EVERY_MS: Final = 8_000

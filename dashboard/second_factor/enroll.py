@@ -31,10 +31,10 @@ from dashboard.accounts.audit import ActionRefusedError, act, get_request_actor
 from dashboard.accounts.middleware import allow_during_two_factor_setup
 from dashboard.accounts.models import User
 from dashboard.accounts.sessions import end_sessions
-from dashboard.pages.responses import sanitize_local_path
 from dashboard.second_factor.forms import AddAppForm, AddPasskeyForm, ConfirmPasswordForm
 from dashboard.second_factor.policy import get_factors, is_second_factor_required, must_set_up_second_factor
 from dashboard.second_factor.summary import describe_factor
+from dashboard.web.responses import sanitize_local_path
 
 # A dialog opens without the password for this long after it was entered. Submitting is allowed for longer.
 OPEN_WITHIN_S = 5 * 60

@@ -16,7 +16,6 @@ from django.utils.http import urlencode
 
 from brokers import clock
 from brokers.collect.state import get_broker_state
-from dashboard import formats
 from dashboard.accounts.grant_labels import describe_scope
 from dashboard.accounts.models import User
 from dashboard.accounts.rights import Rights, get_request_rights
@@ -41,6 +40,7 @@ from dashboard.shell.scope import (
     restrict_scope_to_user_access,
     search_visible_vhosts,
 )
+from dashboard.web import formats
 
 _SEPARATORS = str.maketrans("@.-_+", "     ")
 # These forms show no polled data, so they get no warning about stale data.

@@ -12,7 +12,7 @@ from dashboard.charts.legend import build_legend_rows, choose_legend_width
 from dashboard.charts.plotly_styles import get_style_ids
 from dashboard.charts.standalone import StandaloneChart
 from dashboard.queries.charts.cards import ChartCard, Charts
-from dashboard.templatetags.components import register_component
+from dashboard.web.tags.components import register_component
 
 register = template.Library()
 Size = Literal["", "compact", "normal", "tall"]

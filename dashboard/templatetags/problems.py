@@ -9,10 +9,10 @@ from django import template
 from django.utils import timezone
 
 from brokers import clock
-from dashboard import formats
 from dashboard.accounts.rights import get_request_rights
 from dashboard.queries.problems.open_problems import list_problems_for_object
 from dashboard.queries.problems.rows import build_problem_rows
+from dashboard.web import formats
 
 register = template.Library()
 

@@ -14,12 +14,12 @@ from django import template
 from django.template.loader import render_to_string
 from django.utils.safestring import SafeString
 
-from dashboard.cell_markup import escape, render_cell
-from dashboard.cells import Cells
 from dashboard.lists.columns import StaticCell
 from dashboard.lists.listing import Row
-from dashboard.templatetags.components import broker_label
-from dashboard.templatetags.names import cut
+from dashboard.web.cell_markup import escape, render_cell
+from dashboard.web.cells import Cells
+from dashboard.web.tags.components import broker_label
+from dashboard.web.tags.names import cut
 
 register = template.Library()
 

@@ -1,8 +1,8 @@
-// Inserts the server-rendered cells of live frames (dashboard/cell_markup.py) into the page, and updates the displayed
+// Inserts the server-rendered cells of live frames (dashboard/web/cell_markup.py) into the page, and updates the displayed
 // ages every second.
 
-import { duration } from "./duration.js";
-import { morph } from "./morph.js";
+import { duration } from "./web/duration.js";
+import { morph } from "./web/morph.js";
 
 export { duration };
 

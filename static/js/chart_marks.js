@@ -3,7 +3,7 @@
 
 import { formatChartTime } from "./chart_time.js";
 import { findGaps, toPercent } from "./chart_values.js";
-import { duration } from "./duration.js";
+import { duration } from "./web/duration.js";
 
 const MARKS_ID = "chart-marks";
 const SVG = "http://www.w3.org/2000/svg";

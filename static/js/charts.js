@@ -10,7 +10,7 @@ import { watchLegends } from "./chart_legend.js";
 import { loadPlotly } from "./chart_library.js";
 import { drawMarks, watchMarks } from "./chart_marks.js";
 import { assignColors, watchTheme } from "./chart_theme.js";
-import { duration } from "./duration.js";
+import { duration } from "./web/duration.js";
 import {
   advanceLiveRange,
   buildRangeUrl,
@@ -18,7 +18,7 @@ import {
   getRangeParams,
   getTimeRange,
   setFixedRange,
-} from "./time_range.js";
+} from "./web/time_range.js";
 
 const RETRY_MS = 5_000;
 // If no poll arrives for this long, the clock moves a live range instead, so that an outage shows as a growing gap.

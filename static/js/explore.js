@@ -2,10 +2,10 @@
 
 import { renderChartImage } from "./chart_image.js";
 import { chartsByKey } from "./charts.js";
-import { copyText } from "./copy.js";
+import { copyText } from "./web/copy.js";
 import { resubscribe } from "./live.js";
-import { buildRangeUrl, getRangeParams, getTimeRange } from "./time_range.js";
-import { showToast } from "./toasts.js";
+import { buildRangeUrl, getRangeParams, getTimeRange } from "./web/time_range.js";
+import { showToast } from "./web/toasts.js";
 
 const RESET_LABEL_MS = 2500;
 

@@ -14,7 +14,7 @@ from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.live.topics import TOPICS
 from dashboard.queries.alerts.history import PAGE_SIZE
-from dashboard.time_zone import parse_time_zone
+from dashboard.web.time_zone import parse_time_zone
 from tests.alerts.rows import make_rule, make_webhook
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.pages import read_html

@@ -9,8 +9,8 @@ import pytest
 from django.test import RequestFactory
 
 from dashboard.api.openapi import build_openapi_document
-from dashboard.api.problems import ProblemError
 from dashboard.api.urls import api
+from dashboard.web.api.errors import ProblemError
 
 
 def lenient_objects(schemas: dict[str, Any], schema: Any, place: str) -> Iterator[str]:

@@ -14,13 +14,13 @@ from django.utils.html import json_script
 from playwright.sync_api import Page, expect
 
 from brokers.series.metrics import Kind
-from dashboard.cells import ChartPoints
 from dashboard.charts.chart_axes import ChartLine, build_chart_definition
 from dashboard.charts.chart_metrics import get_chartable_metrics
 from dashboard.charts.figures import Axis, ChartDefinition, Trace, get_series_color
 from dashboard.charts.standalone import StandaloneChart
-from dashboard.charts.window import Window
 from dashboard.queries.charts.cards import ChartCard
+from dashboard.web.cells import ChartPoints
+from dashboard.web.time_range.window import Window
 from tests.live.conftest import bare_page
 
 __all__ = ["bare_page"]
@@ -63,7 +63,7 @@ def show(bare_page: Show) -> Show:
 def refresh(page: Page, *cards: ChartCard) -> None:
     page.locator("main").evaluate(
         """async (main, innerHTML) => {
-          const { morph } = await import('/static/js/morph.js');
+          const { morph } = await import('/static/js/web/morph.js');
           morph(main, Object.assign(document.createElement('main'), { innerHTML }));
           main.dispatchEvent(new CustomEvent('htmx:load', { bubbles: true }));
         }""",

@@ -5,7 +5,14 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dashboard.charts.window import MAX_POINTS, RANGES, Window, build_rolling_window, choose_step_ms, parse_window
+from dashboard.web.time_range.window import (
+    MAX_POINTS,
+    RANGES,
+    Window,
+    build_rolling_window,
+    choose_step_ms,
+    parse_window,
+)
 from tests.support.cases import all_cases
 
 NOW = 1_790_000_000_000

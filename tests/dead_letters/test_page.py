@@ -26,7 +26,7 @@ from dashboard.lists.dead_letters.peek_safety import render_peek_safety_cell
 from dashboard.lists.page import build_list_page
 from dashboard.live.topics import TOPICS
 from dashboard.queries.queues.arrays import BrokerQueues
-from dashboard.time_zone import parse_time_zone
+from dashboard.web.time_zone import parse_time_zone
 from tests.dead_letters.conftest import fill
 from tests.support.builders import make_broker, make_user
 from tests.support.pages import read_html

@@ -28,7 +28,7 @@ URL_ATTRIBUTE = re.compile(r'\s(href|src|(?:form)?action|hx-(?:get|post)|data-[\
 NOT_A_URL = re.compile(r"/(s|min)?$")
 LITERAL_URL = {
     "templates/**/*.html": r"""\b(href|src|action|hx[-_](get|post)|data-[\w-]*url)=["']/""",
-    "static/js/*.js": r"""(fetch|URL|WebSocket|assign|open)\(["'`]/|(href|action) = ["'`]/""",
+    "static/js/**/*.js": r"""(fetch|URL|WebSocket|assign|open)\(["'`]/|(href|action) = ["'`]/""",
     "dashboard/**/*.py": r"""(redirect\(|Redirect\(|"Location"\] = |\.link\(|href=|_url=|_url": )f?["']/""",
 }
 

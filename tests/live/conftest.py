@@ -87,7 +87,9 @@ def bare_page(page: Page) -> Callable[[str], Page]:
         def answer(route: Route) -> None:
             path = urlsplit(route.request.url).path
             if path.startswith("/static/js/"):
-                route.fulfill(body=(_SCRIPTS / Path(path).name).read_text(), content_type="text/javascript")
+                route.fulfill(
+                    body=(_SCRIPTS / path.removeprefix("/static/js/")).read_text(), content_type="text/javascript"
+                )
             elif path == "/":
                 route.fulfill(body=document, content_type="text/html")
             else:

@@ -10,10 +10,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from dashboard.cells import Cell, ChartPoints, View
 from dashboard.live import frames
 from dashboard.live.messages import MOST_SUBSCRIPTIONS
 from dashboard.live.subscriptions import Subscriptions
+from dashboard.web.cells import Cell, ChartPoints, View
 from tests.live.client import ClientView
 from tests.support.examples import scale_examples
 

@@ -16,11 +16,11 @@ from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.asgi import list_allowed_websocket_origins
-from dashboard.cells import Cell, View
 from dashboard.live import snapshot_watcher, topics
 from dashboard.live.refused import SubscriptionRefused
 from dashboard.live.socket import TRY_AGAIN_LATER
 from dashboard.live.topics import Topic
+from dashboard.web.cells import Cell, View
 from tests.live.client import ClientView, Socket, make_session_client, open_socket
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 

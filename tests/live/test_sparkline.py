@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dashboard.cells import SparklinePaths
-from dashboard.charts.sparkline import (
+from dashboard.web.cells import SparklinePaths
+from dashboard.web.sparkline import (
     HEADROOM,
     HEIGHT,
     HOUR_POINTS,

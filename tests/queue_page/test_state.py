@@ -13,7 +13,6 @@ from brokers.lag.consumer_evidence import ConsumerStateMetrics
 from brokers.lag.state import ConsumerState
 from brokers.registry.details import QueueDetail
 from brokers.series.read import Series
-from dashboard.cell_markup import TONES
 from dashboard.queries.queue_page.state import (
     EVIDENCE_METRICS,
     PollCounts,
@@ -23,6 +22,7 @@ from dashboard.queries.queue_page.state import (
     summarize_queue_state,
 )
 from dashboard.queries.queues.states import determine_queue_state
+from dashboard.web.cell_markup import TONES
 
 NAN = math.nan
 CLASSIC = QueueDetail(type="classic", durable=True, state="running")

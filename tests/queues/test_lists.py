@@ -15,7 +15,7 @@ from dashboard.accounts.rights import load_rights
 from dashboard.lists.dead_letters.listing import DEAD_LETTERS, LettersQuery, Show
 from dashboard.live.refused import SubscriptionRefused
 from dashboard.live.topics import TOPICS
-from dashboard.time_zone import parse_time_zone
+from dashboard.web.time_zone import parse_time_zone
 from tests.api.conftest import make_api_client
 from tests.dead_letters.conftest import fill
 from tests.support.builders import make_broker, make_user

@@ -16,13 +16,13 @@ from brokers.collect.models import PollState
 from brokers.registry.details import QueueDetail, VhostDetail
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
-from dashboard import formats
 from dashboard.accounts.models import Role, User
 from dashboard.accounts.rights import load_rights
 from dashboard.live.refused import SubscriptionRefused
 from dashboard.live.topics import TOPICS
 from dashboard.queries.queues.urls import build_queue_list_url
-from dashboard.time_zone import parse_time_zone
+from dashboard.web import formats
+from dashboard.web.time_zone import parse_time_zone
 from tests.problems.support import list_problem_rows
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.pages import read_html

@@ -17,12 +17,12 @@ from brokers.collect import poll
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
-from dashboard.formats import format_display_name
 from dashboard.lists.page import build_list_page
 from dashboard.lists.queues.listing import QUEUES
 from dashboard.lists.queues.query import QueuesQuery
 from dashboard.queries.queues.urls import build_queue_list_url, build_queue_url
-from dashboard.time_zone import parse_time_zone
+from dashboard.web.formats import format_display_name
+from dashboard.web.time_zone import parse_time_zone
 from tests.collect.conftest import register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user

@@ -20,7 +20,6 @@ from dashboard.api.openapi import build_openapi_document
 from dashboard.api.urls import api
 from dashboard.assistants.server import get_mcp_server
 from dashboard.audit_log.records import CSV_COLUMNS, AuditRecord
-from dashboard.cells import Cell, ChartPoints, View
 from dashboard.cli.arguments import PARSERS
 from dashboard.config.settings_catalog import VARIABLES
 from dashboard.gateway import routes
@@ -30,6 +29,7 @@ from dashboard.live.topics import TOPICS
 from dashboard.pages import broker_metrics
 from dashboard.pages.queue_selection import QueueSelection
 from dashboard.pages.warren_metrics import build_prometheus_registry
+from dashboard.web.cells import Cell, ChartPoints, View
 from tests.releases.catalog import ROOT
 from tests.releases.schemas import flatten_input, flatten_openapi, flatten_output
 from tests.series.histories import BEGIN

@@ -12,7 +12,7 @@ from brokers.messages import archiving
 from dashboard.accounts.models import AuditEntry, Grant, Role
 from dashboard.accounts.rights import load_rights
 from dashboard.live.topics import TOPICS
-from dashboard.time_zone import parse_time_zone
+from dashboard.web.time_zone import parse_time_zone
 from tests.replays.dialogs import Dialog
 from tests.support.builders import make_user
 from tests.support.letters import enqueue_replay, replay, run_job_inline

@@ -23,10 +23,10 @@ from brokers.series.metrics import Kind
 from brokers.units.plurals import format_count_with_noun
 from brokers.units.quantities import parse_quantity
 from brokers.units.times import parse_date, parse_time_ms
-from dashboard import formats
 from dashboard.queries.alerts.thresholds import format_metric_value_compactly, get_threshold_unit
 from dashboard.queries.alerts.words import format_metric_value
-from dashboard.queries.wording import format_quantity
+from dashboard.web import formats
+from dashboard.web.wording import format_quantity
 from tests.live.conftest import bare_page
 from tests.support.cases import all_cases
 
@@ -42,11 +42,11 @@ SHARED = {
 }
 SHARED_TIMES = {"time_with_seconds": 1000, "time_of_day": 60_000, "full_time": 1000}
 FRACTIONAL = {
-    **{f"dashboard.formats:format_{name}": unit for unit, names in SHARED.items() for name in names.split()},
+    **{f"dashboard.web.formats:format_{name}": unit for unit, names in SHARED.items() for name in names.split()},
     "brokers.units.numbers:format_number": "messages",
-    "dashboard.csv_format:format_csv_number": "/s",
+    "dashboard.web.csv_format:format_csv_number": "/s",
     "dashboard.queries.alerts.words:format_ratio_to_baseline": "ratio",
-    "dashboard.queries.wording:format_milliseconds": "ms",
+    "dashboard.web.wording:format_milliseconds": "ms",
     "dashboard.queries.queues.failures:format_period": "s",
     "dashboard.queries.queues.overflow:format_loss_rate": "/s",
 }
@@ -71,8 +71,8 @@ UTC_TIMES = {
     "brokers.alerts.channels.alertmanager.transport:_format_timestamp": 1000,
     "brokers.alerts.channels.webhook.template:_format_timestamp": 1000,
     "brokers.collect.clock_reset:format_utc_datetime": 60_000,
-    "dashboard.api.schemas:format_timestamp": 1,
-    "dashboard.csv_format:format_iso_timestamp": 1000,
+    "dashboard.web.api.schemas:format_timestamp": 1,
+    "dashboard.web.csv_format:format_iso_timestamp": 1000,
 }
 WORDS = {"", "empty", "no consumers", "less than a minute"}
 
@@ -163,7 +163,7 @@ def test_values_printed_by_javascript(bare_page: Callable[..., Page]) -> None:
         """async ([kinds, values]) => {
             const { formatter } = await import('/static/js/chart_words.js');
             const { axisFor } = await import('/static/js/chart_axis.js');
-            const { duration } = await import('/static/js/duration.js');
+            const { duration } = await import('/static/js/web/duration.js');
             return JSON.stringify(values.flatMap((value) => kinds.flatMap((kind) => {
                 const { ticks, texts } = axisFor(kind, value, 1);
                 return [

@@ -12,7 +12,6 @@ from typing import Any, cast
 
 from brokers.rabbitmq.channels import ChannelInfo
 from dashboard.accounts.rights import Rights
-from dashboard.cells import Cell, Cells
 from dashboard.lists.columns import Column, Indices, StaticCell
 from dashboard.lists.connections.columns import COLUMNS as CONNECTION_COLUMNS
 from dashboard.lists.connections.columns import build_text_sort_function
@@ -24,6 +23,7 @@ from dashboard.queries.connections.urls import build_connection_url
 from dashboard.queries.metrics import cell_builders
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.on_demand import FIRST_PAINT_S, PATIENCE_S
+from dashboard.web.cells import Cell, Cells
 
 _NOT_REPORTED = "RabbitMQ has not reported statistics for this channel yet."
 

@@ -8,13 +8,13 @@ from dataclasses import replace
 from typing import Any
 
 from brokers.rabbitmq.clients import ClientState
-from dashboard import formats
-from dashboard.cells import Cell
 from dashboard.lists.columns import Column, Floats, StaticCell
 from dashboard.lists.connections.rows import ConnectionRowData, ConnectionRows
 from dashboard.lists.listing import build_broker_column
 from dashboard.lists.selection import compute_ranks
 from dashboard.queries.metrics import cell_builders
+from dashboard.web import formats
+from dashboard.web.cells import Cell
 
 _STATES = {3: ("critical", "blocked"), 2: ("warning", "in flow control"), 1: ("behind", "at prefetch limit")}
 

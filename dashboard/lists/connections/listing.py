@@ -11,9 +11,7 @@ import numpy as np
 from brokers.rabbitmq.clients import ClientConnection, ClientState
 from brokers.units.plurals import format_count_with_noun
 from brokers.usage.names import normalize_client_name
-from dashboard import formats
 from dashboard.accounts.rights import Rights
-from dashboard.cells import Cell, Cells
 from dashboard.lists.columns import Indices
 from dashboard.lists.connections.columns import COLUMNS, build_text_sort_function
 from dashboard.lists.connections.rows import ConnectionRowData, ConnectionRows, fetch_connection_rows, group_by_client
@@ -31,6 +29,8 @@ from dashboard.queries.connections.reading import CONNECTED
 from dashboard.queries.connections.urls import build_client_url, build_connection_url
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.on_demand import FIRST_PAINT_S
+from dashboard.web import formats
+from dashboard.web.cells import Cell, Cells
 
 
 class Group(StrEnum):

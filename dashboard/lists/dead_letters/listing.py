@@ -18,10 +18,7 @@ from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.registry.details import QueueDetail
 from brokers.series.metrics import Kind
 from brokers.series.read import find_history_start_ms
-from dashboard import formats
 from dashboard.accounts.rights import Power, Rights
-from dashboard.cells import Cell, Cells
-from dashboard.lag_accuracy import ABOUT, AT_LEAST
 from dashboard.lists.columns import Indices
 from dashboard.lists.dead_letters import descriptions, summary
 from dashboard.lists.dead_letters.descriptions import LabelWithTooltip
@@ -46,6 +43,9 @@ from dashboard.queries.metrics.metric_cells import describe_lag_calculation
 from dashboard.queries.queues.arrays import BrokerQueues, Flags, Floats, QueueRows
 from dashboard.queries.queues.urls import build_dead_letters_url, build_replay_form_url
 from dashboard.queries.queues.visible_queues import build_visible_queue_rows
+from dashboard.web import formats
+from dashboard.web.cells import Cell, Cells
+from dashboard.web.lag_accuracy import ABOUT, AT_LEAST
 
 OLD_S = 7 * 86_400
 

@@ -12,9 +12,9 @@ from brokers.messages.peek_planning import (
     compute_delivery_limit,
 )
 from brokers.registry.details import QueueDetail
-from dashboard import formats
-from dashboard.cells import Cell
 from dashboard.queries.queues.arrays import BrokerQueues
+from dashboard.web import formats
+from dashboard.web.cells import Cell
 
 # The number of messages that the peek is assumed to fetch.
 _WANTED = 500

@@ -6,11 +6,11 @@ from collections.abc import Mapping
 
 import numpy as np
 
-from dashboard import formats
-from dashboard.cells import Cell, Cells
 from dashboard.queries.queues.arrays import Flags, Floats, QueueRows
 from dashboard.queries.queues.urls import build_dead_letters_url
-from dashboard.queries.wording import format_quantity
+from dashboard.web import formats
+from dashboard.web.cells import Cell, Cells
+from dashboard.web.wording import format_quantity
 
 # Messages per minute. Growth that rounds to zero is ignored.
 GROWS = 0.5

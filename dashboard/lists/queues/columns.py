@@ -10,8 +10,6 @@ import numpy as np
 
 from brokers.health.queue_capacity import find_reached_length_limit
 from brokers.lag.consumer_evidence import ConsumerStateMetrics
-from dashboard.cells import Cell
-from dashboard.charts.sparkline import render_sparklines
 from dashboard.lists.cell_cache import CellCache
 from dashboard.lists.columns import StaticCell, Tag
 from dashboard.lists.queue_line import (
@@ -30,6 +28,8 @@ from dashboard.queries.queues.overflow import describe_full_queue
 from dashboard.queries.queues.owners import get_owner_column
 from dashboard.queries.queues.states import FAILURE_STATES, STATE_BADGES, WITH_EVIDENCE, State, explain_consumer_state
 from dashboard.queries.queues.urls import build_queue_list_url
+from dashboard.web.cells import Cell
+from dashboard.web.sparkline import render_sparklines
 
 _EVIDENCE = tuple(ConsumerStateMetrics.__dataclass_fields__)
 _FEATURES = {

@@ -11,7 +11,6 @@ from numpy.typing import NDArray
 from brokers.series.metrics import Kind
 from brokers.teams.document import NO_TEAM
 from dashboard.accounts.rights import Rights
-from dashboard.cells import Cell, Cells
 from dashboard.lists.columns import Floats, Indices, Tag
 from dashboard.lists.listing import Listing, Row
 from dashboard.lists.queue_line import QueueRowData, add_sparkline_values, build_queue_row_data
@@ -20,7 +19,6 @@ from dashboard.lists.queues.columns import COLUMNS
 from dashboard.lists.queues.query import QueuesQuery
 from dashboard.lists.queues.select import filter_and_sort_queues
 from dashboard.lists.selection import Selection
-from dashboard.queries.batch import run_query_once_per_batch
 from dashboard.queries.collector.broker_polling import build_polling_summary, load_poll_state
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.queues.arrays import BrokerQueues, QueueRows
@@ -28,7 +26,9 @@ from dashboard.queries.queues.owners import list_owner_names
 from dashboard.queries.queues.states import STATE_BADGES, State
 from dashboard.queries.queues.urls import build_queue_url
 from dashboard.queries.queues.visible_queues import build_visible_queue_rows
-from dashboard.queries.wording import format_truncated_list
+from dashboard.web.batch import run_query_once_per_batch
+from dashboard.web.cells import Cell, Cells
+from dashboard.web.wording import format_truncated_list
 
 # The maximum number of dead-letter sources named in a tooltip.
 _NAMED = 5

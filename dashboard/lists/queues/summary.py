@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import numpy as np
 
-from dashboard import formats
 from dashboard.lists.queues.query import QueuesQuery
 from dashboard.lists.selection import Selection
 from dashboard.queries.queues.arrays import QueueRows
-from dashboard.queries.wording import format_quantity
+from dashboard.web import formats
+from dashboard.web.wording import format_quantity
 
 
 def summarize_matching_queues(rows: QueueRows, selection: Selection, query: QueuesQuery, where: str) -> str:

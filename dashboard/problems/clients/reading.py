@@ -15,9 +15,9 @@ from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
 from dashboard.problems.checks import CheckResult
 from dashboard.queries.metrics.capabilities import load_capabilities
-from dashboard.queries.wording import format_truncated_list
 from dashboard.timeline.models import Baseline
 from dashboard.timeline.state import State, deserialize_state
+from dashboard.web.wording import format_truncated_list
 
 _MANY_QUEUES: Final = 5_000
 _NAMED: Final = 3

@@ -22,7 +22,6 @@ from brokers.series.metrics import Kind
 from brokers.series.read import read_series
 from brokers.usage.models import Observation
 from brokers.usage.operations import UsageOperation
-from dashboard import formats
 from dashboard.problems.checks import EVERY_MINUTE_MS, CheckResult, load_check_state
 from dashboard.problems.clients.reading import (
     get_api,
@@ -33,10 +32,11 @@ from dashboard.problems.clients.reading import (
     report_failed_request,
 )
 from dashboard.problems.clients.requeues import METRICS, RETURNED_SHARE, Requeue, find_requeue
-from dashboard.queries.wording import format_quantity
 from dashboard.timeline.compare import CONSUMER_EXITED, CONSUMER_TIMEOUT
 from dashboard.timeline.recorder import record_requeue
 from dashboard.timeline.state import State, Subscriber
+from dashboard.web import formats
+from dashboard.web.wording import format_quantity
 
 _DEFAULT_TIMEOUT_MS: Final = 30 * MINUTE_MS
 # From this release, only quorum queues enforce a timeout. They do so on time, and log nothing.

@@ -20,7 +20,6 @@ from brokers.rabbitmq.permissions.question import OPERATIONS, Question
 from brokers.registry.models import Broker
 from dashboard.accounts.principals import Principal, load_principals
 from dashboard.accounts.rights import Rights
-from dashboard.csv_format import escape_spreadsheet_formula, format_iso_timestamp
 from dashboard.queries.access.allowed_users import (
     find_vhosts_containing_named_objects,
     list_admins_who_can_self_grant,
@@ -36,6 +35,7 @@ from dashboard.queries.access.visible_permissions import (
     can_view_permissions,
     load_visible_permissions,
 )
+from dashboard.web.csv_format import escape_spreadsheet_formula, format_iso_timestamp
 
 # The maximum number of similar names and of result rows on the page. The CSV export has all rows.
 _SIMILAR: Final = 12

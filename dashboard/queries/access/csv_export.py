@@ -9,12 +9,12 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.rabbitmq.permissions.model import PermissionRow, TopicRow
-from dashboard.csv_format import escape_spreadsheet_formula, format_csv_line, format_iso_timestamp
 from dashboard.queries.access.findings import WHY
 from dashboard.queries.access.queue_or_exchange import WARREN_ACTIONS, ObjectAccess
 from dashboard.queries.access.through_warren import AllowedPrincipal, WarrenAccess
 from dashboard.queries.access.user_in_vhost import PermittedObjects
 from dashboard.queries.access.visible_permissions import VisibleAccess
+from dashboard.web.csv_format import escape_spreadsheet_formula, format_csv_line, format_iso_timestamp
 
 Table = tuple[Sequence[str], Iterable[Sequence[str]]]
 

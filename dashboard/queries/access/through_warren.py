@@ -23,7 +23,7 @@ from dashboard.accounts.rights import Power, Rights, Role
 from dashboard.queries.access.index import PermissionIndex
 from dashboard.queries.access.routing_keys import check_routing_key_restriction
 from dashboard.queries.access.visible_permissions import VisibleAccess
-from dashboard.queries.wording import join_as_english_list
+from dashboard.web.wording import join_as_english_list
 
 MEMBERS_HIDDEN: Final = (
     "Warren’s members, service accounts and API tokens may also have access, but aren’t listed. "

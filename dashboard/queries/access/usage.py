@@ -17,8 +17,8 @@ from brokers.usage.coverage import SourceCoverage, read_coverage
 from brokers.usage.evidence import PERIOD_MS, Usage, read_activity_per_user_and_vhost
 from brokers.usage.models import Observation, UsageState
 from brokers.usage.operations import FAILURES, UsageOperation, UsageSource
-from dashboard import formats
 from dashboard.queries.access.levels import PERMISSIONS
+from dashboard.web import formats
 
 _SOURCES: Final = {
     UsageSource.POLLING: ("Polling", "Long-lived connections and consumers"),

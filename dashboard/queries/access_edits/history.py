@@ -14,9 +14,9 @@ from brokers.access.models import AccessChange, AccessSeen
 from brokers.access.records import Change
 from brokers.nul_characters import remove_nul_characters
 from brokers.registry.models import Broker
-from dashboard import formats
-from dashboard.charts.period import Period
 from dashboard.queries.access_edits.descriptions import ChangeDescription, describe_change
+from dashboard.web import formats
+from dashboard.web.time_range.period import Period
 
 A_PAGE: Final = 100
 MOST_DIFFERENCES: Final = 500

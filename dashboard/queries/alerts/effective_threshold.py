@@ -12,8 +12,8 @@ from brokers.alerts.models import Rule
 from brokers.series.metrics import Kind
 from brokers.usual.method import NOISE_FLOORS
 from brokers.usual.read import get_usual_ranges_for_one_object, has_usual_range
-from dashboard import formats
 from dashboard.queries.alerts.words import format_metric_value
+from dashboard.web import formats
 
 
 def describe_noise_floor(rule: Rule) -> str:

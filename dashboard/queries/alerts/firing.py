@@ -8,8 +8,6 @@ from collections.abc import Sequence
 from brokers.alerts.models import Alert, Rule
 from brokers.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 from brokers.series.metrics import Kind
-from dashboard import formats
-from dashboard.cells import Cell, Cells
 from dashboard.queries.alerts import words
 from dashboard.queries.alerts.current_values import (
     build_last_hour_sparkline,
@@ -18,6 +16,8 @@ from dashboard.queries.alerts.current_values import (
 )
 from dashboard.queries.alerts.open_alerts import OpenAlert, OpenAlertStatus
 from dashboard.queries.alerts.rule_descriptions import has_boolean_metric
+from dashboard.web import formats
+from dashboard.web.cells import Cell, Cells
 
 # The number of objects per group that have a cell, and the number of groups that have a sparkline.
 _LISTED, _DRAWN = 100, 30

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from brokers.alerts.models import Alert, AlertPhase
 from dashboard.accounts.rights import Rights
-from dashboard.cells import View, hash_static_content
 from dashboard.queries.alerts.firing import format_current_alert_values
 from dashboard.queries.alerts.open_alerts import (
     MOST,
@@ -14,6 +13,7 @@ from dashboard.queries.alerts.open_alerts import (
     list_firing_alerts,
 )
 from dashboard.queries.alerts.visible_alerts import can_view_alert, get_visible_brokers
+from dashboard.web.cells import View, hash_static_content
 
 
 def build_live_update_for_alerts(rights: Rights, now_ms: int, *, pending: bool) -> View:

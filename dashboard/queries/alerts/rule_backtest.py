@@ -20,13 +20,13 @@ from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
 from brokers.series.metrics import Kind
 from brokers.series.read import find_history_start_ms
-from dashboard import formats
-from dashboard.formats import format_display_name
 from dashboard.queries.alerts.firing import format_alert_value
 from dashboard.queries.alerts.rule_chart import RuleChart
 from dashboard.queries.alerts.rule_descriptions import format_object_count
 from dashboard.queries.alerts.thresholds import format_axis_label, round_threshold
 from dashboard.queries.alerts.worst_object import build_object_chart, choose_object_for_backtest_chart
+from dashboard.web import formats
+from dashboard.web.formats import format_display_name
 
 SPANS = {
     "1d": ("24 h", "the last 24 hours", 1),

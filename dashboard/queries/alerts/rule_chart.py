@@ -11,12 +11,12 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.alerts.compiled_rule import STALENESS, CompiledRule
-from dashboard import formats
-from dashboard.cells import ChartPoints
 from dashboard.charts.chart_metrics import get_chartable_metrics
 from dashboard.charts.figures import Axis, ChartDefinition, Trace, get_series_color
 from dashboard.charts.standalone import StandaloneChart, Threshold
 from dashboard.queries.alerts.thresholds import format_axis_label, get_metric_label, round_threshold
+from dashboard.web import formats
+from dashboard.web.cells import ChartPoints
 
 _TICKS = 5
 # Peaks above this multiple of the threshold are clipped, so that the threshold stays visible.

@@ -10,10 +10,10 @@ from brokers.alerts.problems import PROBLEMS
 from brokers.alerts.selection import build_scope
 from brokers.metrics.registry import get_metric_definition
 from brokers.series.metrics import Kind
-from dashboard import formats
-from dashboard.formats import format_display_name
 from dashboard.queries.alerts import words
 from dashboard.queries.alerts.effective_threshold import describe_noise_floor
+from dashboard.web import formats
+from dashboard.web.formats import format_display_name
 
 PLURALS = {
     Kind.QUEUE: "queues",

@@ -13,7 +13,6 @@ from brokers.alerts.models import AlertSeverity, Rule
 from brokers.alerts.templates import NUMBERED_TEMPLATES, TEMPLATES
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
-from dashboard.formats import format_display_name
 from dashboard.queries.alerts.current_values import RuleMatches, ScopeCache, evaluate_rule_now
 from dashboard.queries.alerts.firing import format_alert_value
 from dashboard.queries.alerts.rule_descriptions import (
@@ -22,7 +21,8 @@ from dashboard.queries.alerts.rule_descriptions import (
     format_object_count,
     format_rule_condition,
 )
-from dashboard.queries.wording import format_truncated_list
+from dashboard.web.formats import format_display_name
+from dashboard.web.wording import format_truncated_list
 
 _NAMED = 3
 

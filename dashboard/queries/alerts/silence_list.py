@@ -13,9 +13,9 @@ from brokers.problems.faults import FINDING_PREFIX
 from brokers.registry.models import Broker
 from brokers.units.patterns import unescape_glob
 from dashboard.accounts.rights import Rights, Role
-from dashboard.formats import format_display_name
 from dashboard.queries.alerts.visible_alerts import can_view_alerts_in_vhost
-from dashboard.queries.wording import format_truncated_list
+from dashboard.web.formats import format_display_name
+from dashboard.web.wording import format_truncated_list
 
 _ENDED_SHOWN, _ENDED_READ = 20, 500
 

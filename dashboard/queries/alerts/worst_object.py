@@ -21,8 +21,8 @@ from brokers.series.metrics import Kind
 from brokers.series.top import By
 from brokers.usual.read import get_usual_range_for_objects
 from dashboard.charts.explore_url import build_explore_url
-from dashboard.formats import format_display_name
 from dashboard.queries.alerts.rule_chart import RuleChart, build_rule_chart
+from dashboard.web.formats import format_display_name
 
 _POINTS = 400
 

@@ -8,9 +8,9 @@ from django.urls import reverse
 
 from brokers.health.nodes import NodeHealth
 from brokers.health.problem import Code, Problem
-from dashboard import formats
 from dashboard.queries.attention.problem_notice import ProblemNotice, build_problem_notice
 from dashboard.queries.metrics.facts import VisibleBrokerState
+from dashboard.web import formats
 
 # The resource's name, and what happens at the limit.
 _LIMITS = {

@@ -9,12 +9,12 @@ from brokers.health.problem import Code
 from brokers.health.queues import TROUBLES, QueueGroup, narrow_group_to_queue
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
-from dashboard import formats
 from dashboard.queries.queues.evidence import describe_consumer_state
 from dashboard.queries.queues.failures import describe_queue_failure, format_names
 from dashboard.queries.queues.overflow import describe_full_queue, format_loss_rate
 from dashboard.queries.queues.work import describe_missed_pace
-from dashboard.queries.wording import format_quantity, format_truncated_list
+from dashboard.web import formats
+from dashboard.web.wording import format_quantity, format_truncated_list
 
 # Titles without numbers, which also fit a group of queues.
 TITLES = {

@@ -11,7 +11,6 @@ from django.urls import reverse
 
 from brokers.series.metrics import Kind
 from brokers.units.plurals import pluralize
-from dashboard.cells import ChartPoints
 from dashboard.charts.chart_url import ChartSeries
 from dashboard.charts.figures import ChartDefinition, get_broker_chart_definitions, list_metrics_in_charts
 from dashboard.queries.charts.cards import (
@@ -23,6 +22,7 @@ from dashboard.queries.charts.cards import (
 from dashboard.queries.charts.series import ChartTarget
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.timeline import Event
+from dashboard.web.cells import ChartPoints
 
 
 def _list_chart_specs(facts: VisibleBrokerState) -> tuple[ChartDefinition, ...]:

@@ -13,7 +13,6 @@ from numpy.typing import NDArray
 from brokers.metrics.current_values import get_metric_column
 from brokers.metrics.registry import get_metric_definition
 from brokers.series.metrics import Kind
-from dashboard.cells import Cell, Cells
 from dashboard.charts.chart_url import ChartSeries, ChartUrl, TopRanking
 from dashboard.queries.charts.page import build_chart_page_url
 from dashboard.queries.metrics import cell_builders
@@ -21,6 +20,7 @@ from dashboard.queries.metrics.cell_keys import build_exchange_key
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.metrics.metric_cells import explain_why_metric_is_unknown
 from dashboard.queries.metrics.read_time import add_read_time_to_tooltip, get_metric_last_read_time_ms
+from dashboard.web.cells import Cell, Cells
 
 # The page lists this many exchanges and shows a count of the rest.
 EXCHANGES_SHOWN = 20

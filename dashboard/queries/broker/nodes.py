@@ -9,10 +9,10 @@ from brokers.health.checks import get_severity_for_resource_usage
 from brokers.health.nodes import NodeHealth, detect_leader_imbalance
 from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.readiness.releases import is_out_of_support
-from dashboard import formats
-from dashboard.cells import Cell, Cells
 from dashboard.queries.metrics import cell_builders
 from dashboard.queries.metrics.facts import VisibleBrokerState
+from dashboard.web import formats
+from dashboard.web.cells import Cell, Cells
 
 
 @dataclass(frozen=True, slots=True)

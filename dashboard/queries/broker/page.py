@@ -11,9 +11,7 @@ from brokers.health.analysis import VhostHealth
 from brokers.health.checks import get_severity_rank
 from brokers.health.problem import Severity
 from brokers.series.metrics import Kind
-from dashboard import formats
 from dashboard.accounts.rights import Rights
-from dashboard.cells import Cell, Cells, View, hash_static_content
 from dashboard.queries.broker.exchanges import ExchangeTable, build_exchange_table
 from dashboard.queries.broker.nodes import HealthCheckRow, build_health_check_rows, build_node_table_cells
 from dashboard.queries.broker.own_unacked import count_messages_held_by_warren
@@ -33,7 +31,9 @@ from dashboard.queries.problems.rows import build_live_problem_values
 from dashboard.queries.problems.summary import format_silenced_count, summarize_in_few_words
 from dashboard.queries.queues.urls import build_queue_list_url
 from dashboard.queries.timeline import Category, Event, TimelineTarget, list_chart_markers, read_timeline
-from dashboard.queries.wording import describe_redelivery_percentage, format_quantity
+from dashboard.web import formats
+from dashboard.web.cells import Cell, Cells, View, hash_static_content
+from dashboard.web.wording import describe_redelivery_percentage, format_quantity
 
 # Limits on the number of events, problems and vhosts shown.
 _EVENTS = 12

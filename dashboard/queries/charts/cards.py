@@ -9,18 +9,18 @@ from urllib.parse import urlencode
 from django.urls import reverse
 
 from brokers.series.rates import compute_gap_limit_ms
-from dashboard import formats
-from dashboard.cells import ChartPoints
 from dashboard.charts.chart_url import ChartSeries, ChartUrl
 from dashboard.charts.figures import ChartDefinition
 from dashboard.charts.points import build_points_by_chart, describe_resolution
-from dashboard.charts.window import Window, parse_window
-from dashboard.queries.batch import run_query_once_per_batch
 from dashboard.queries.charts.latest_values import add_latest_values
 from dashboard.queries.charts.series import ChartTarget, is_series_cheap_to_read, read_series_with_rounded_timestamps
 from dashboard.queries.charts.usual import UsualRangeLegend, add_usual_range_bands, build_usual_range_legend
 from dashboard.queries.charts.window_start import get_earliest_chart_time_ms
 from dashboard.queries.timeline import Event
+from dashboard.web import formats
+from dashboard.web.batch import run_query_once_per_batch
+from dashboard.web.cells import ChartPoints
+from dashboard.web.time_range.window import Window, parse_window
 
 
 @dataclass(frozen=True, slots=True)

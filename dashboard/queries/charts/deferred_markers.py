@@ -5,8 +5,8 @@ Live updates carry the markers' version, and static/js/chart_marks.js fetches th
 
 from __future__ import annotations
 
-from dashboard.cells import Cell, Cells, hash_static_content
 from dashboard.queries.timeline import Event
+from dashboard.web.cells import Cell, Cells, hash_static_content
 
 
 def build_marker_version_cells(markers: tuple[Event, ...]) -> Cells:

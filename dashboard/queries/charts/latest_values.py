@@ -13,11 +13,11 @@ from brokers.metrics.current_values import PACE, compute_backlog_growth_rate, ge
 from brokers.metrics.registry import Form, MetricAggregation, get_metric_definition
 from brokers.series.gaps import has_gap_since
 from brokers.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
-from dashboard.cells import ChartPoints
 from dashboard.charts.figures import ChartDefinition
-from dashboard.charts.window import Window
-from dashboard.queries.batch import run_query_once_per_batch
 from dashboard.queries.charts.series import ChartTarget
+from dashboard.web.batch import run_query_once_per_batch
+from dashboard.web.cells import ChartPoints
+from dashboard.web.time_range.window import Window
 
 
 def add_latest_values(

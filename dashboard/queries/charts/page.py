@@ -13,9 +13,7 @@ import numpy as np
 from django.urls import reverse
 from numpy.typing import NDArray
 
-from dashboard import formats
 from dashboard.accounts.rights import Rights
-from dashboard.cells import Cell, ChartPoints, View, hash_static_content
 from dashboard.charts.chart_axes import KEY, ChartLine, build_chart_definition, describe_omitted_series
 from dashboard.charts.chart_metrics import NEVER
 from dashboard.charts.chart_url import COMPARES, MOST_SERIES, ChartSeries, ChartUrl
@@ -23,7 +21,6 @@ from dashboard.charts.figures import ChartDefinition
 from dashboard.charts.grid import align_to_grid, build_time_grid, get_length_without_trailing_nans, select_polled_times
 from dashboard.charts.points import describe_resolution, get_min_max_band
 from dashboard.charts.series_csv import Column
-from dashboard.charts.window import MAX_POINTS, Window, parse_window, shift_window
 from dashboard.queries.charts.cards import ChartCard, Charts, serialize_points
 from dashboard.queries.charts.chart_series import (
     ReadableSeries,
@@ -38,6 +35,9 @@ from dashboard.queries.charts.top_lists import ListMembers, find_list_members
 from dashboard.queries.charts.window_start import get_earliest_chart_time_ms
 from dashboard.queries.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.queries.timeline import Event, TimelineTarget, list_chart_markers
+from dashboard.web import formats
+from dashboard.web.cells import Cell, ChartPoints, View, hash_static_content
+from dashboard.web.time_range.window import MAX_POINTS, Window, parse_window, shift_window
 
 # The poll interval to assume for a chart without a broker.
 _CADENCE_MS = 5_000

@@ -5,8 +5,8 @@ from __future__ import annotations
 from django.http import HttpRequest
 
 from dashboard.charts.chart_url import parse_chart_url
-from dashboard.ids import parse_id
 from dashboard.shell.scope import LONGEST_VHOST, Scope, parse_scope_from_url
+from dashboard.web.ids import parse_id
 
 
 def parse_page_scope(request: HttpRequest) -> Scope:

@@ -11,11 +11,11 @@ import numpy as np
 from brokers.clock import DAY_MS, WEEK_MS
 from brokers.usual.method import UsualRange
 from brokers.usual.read import get_usual_ranges_for_one_object
-from dashboard import formats
-from dashboard.cells import ChartPoints
 from dashboard.charts.figures import ChartDefinition
-from dashboard.charts.window import Window
 from dashboard.queries.charts.series import ChartTarget
+from dashboard.web import formats
+from dashboard.web.cells import ChartPoints
+from dashboard.web.time_range.window import Window
 
 # A longer chart shows the weekly pattern by itself.
 _MAX_BAND_MS = WEEK_MS + DAY_MS

@@ -10,12 +10,12 @@ from brokers.collect.models import PollState
 from brokers.collect.state import BrokerState, Condition, get_broker_state
 from brokers.registry.models import Broker
 from brokers.series.latest_snapshot import get_latest_snapshot
-from dashboard import formats
 from dashboard.accounts.rights import Rights
-from dashboard.cells import Cell, Cells, View, hash_static_content
 from dashboard.config.data_folder import COMMAND
 from dashboard.install.redis_status import UNAVAILABLE, add_redis_cause, find_redis_cause, get_redis_outage
 from dashboard.queries.collector.broker_polling import PollingSummary, build_polling_summary
+from dashboard.web import formats
+from dashboard.web.cells import Cell, Cells, View, hash_static_content
 
 STATES = {
     Condition.NEW: ("Waiting for data", "unknown"),

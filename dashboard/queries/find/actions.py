@@ -16,9 +16,9 @@ from dashboard.accounts.rights import Power, Rights, Role
 from dashboard.queries.alerts.rule_access import may_create_rules
 from dashboard.queries.find.catalog import EXCHANGES, QUEUES, Category, SearchItem, build_broker_page_url
 from dashboard.queries.find.entry import PaletteEntry
-from dashboard.queries.find.name_match import MatchQuality
 from dashboard.queries.find.objects import SearchHit
 from dashboard.queries.metrics.facts import VisibleBrokerState
+from dashboard.web.name_match import MatchQuality
 
 # "pur" is enough for "purge".
 _SHORTEST_VERB = 3

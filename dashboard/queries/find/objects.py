@@ -8,11 +8,11 @@ from heapq import nsmallest
 from typing import NamedTuple
 
 from dashboard.accounts.rights import Rights
-from dashboard.formats import format_display_name
 from dashboard.queries.find.catalog import BROKERS, CATEGORIES, QUEUES, Category, SearchItem
-from dashboard.queries.find.name_match import MatchQuality, compute_match_quality_with_location, sanitize_search_text
 from dashboard.queries.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.queries.queues.urls import build_queue_list_url
+from dashboard.web.formats import format_display_name
+from dashboard.web.name_match import MatchQuality, compute_match_quality_with_location, sanitize_search_text
 
 SHOWN = 10
 

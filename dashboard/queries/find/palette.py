@@ -13,7 +13,6 @@ from django.urls import reverse
 from brokers.health.details import decode_object_detail
 from brokers.registry.details import ExchangeDetail
 from brokers.series.metrics import Kind
-from dashboard import formats
 from dashboard.accounts.models import Pin
 from dashboard.accounts.pins import list_favorites_and_saved_views
 from dashboard.accounts.rights import Power, Rights
@@ -25,10 +24,11 @@ from dashboard.queries.find.actions import (
 )
 from dashboard.queries.find.catalog import CATEGORIES, EXCHANGES, QUEUES
 from dashboard.queries.find.entry import PaletteEntry
-from dashboard.queries.find.name_match import MatchQuality, compute_match_quality_with_location, sanitize_search_text
 from dashboard.queries.find.objects import SearchHit, find_matching_objects
 from dashboard.queries.find.pins import get_pin_label, get_pin_url
 from dashboard.queries.metrics.facts import list_broker_states
+from dashboard.web import formats
+from dashboard.web.name_match import MatchQuality, compute_match_quality_with_location, sanitize_search_text
 
 OBJECTS_SHOWN = 7
 OTHERS_SHOWN = 6

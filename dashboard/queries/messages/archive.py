@@ -11,9 +11,9 @@ from django.urls import reverse
 
 from brokers.messages.models import InboxLetter, Place
 from brokers.registry.models import Broker
-from dashboard import formats
 from dashboard.accounts.rights import Power, Rights
 from dashboard.queries.messages.message_view import parse_header_timestamp
+from dashboard.web import formats
 
 
 @dataclass(frozen=True, slots=True)

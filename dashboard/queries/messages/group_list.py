@@ -13,10 +13,10 @@ from brokers.messages.models import GroupEvent, GroupState, Scan, ScanGroup
 from brokers.messages.scans.index import GroupSummary, load_summary
 from brokers.teams.models import Team
 from brokers.teams.ownership import Owners, Ownership, load_owners
-from dashboard.cells import SparklinePaths
-from dashboard.charts.sparkline import render_sparkline
 from dashboard.queries.messages.scan_status import datetime_from_ms
 from dashboard.queries.messages.selected import get_failure_group_url, get_scan_url
+from dashboard.web.cells import SparklinePaths
+from dashboard.web.sparkline import render_sparkline
 
 Sort = Literal["count", "last_seen", "first_seen"]
 _SORT_KEYS: Final[dict[str, Callable[[ScanGroup], int | None]]] = {

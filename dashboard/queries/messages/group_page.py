@@ -29,7 +29,6 @@ from brokers.messages.scans.index import GroupSummary, Mask, Rows, load_summary
 from brokers.messages.scans.segments import iter_messages
 from brokers.messages.scans.selection import SelectedMessages, Selection, select_messages
 from brokers.registry.models import Broker
-from dashboard import formats
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Power, Rights
 from dashboard.annotations.models import Annotation
@@ -38,6 +37,7 @@ from dashboard.queries.messages.group_history import DEPLOY_WINDOW_MS, HistoryEn
 from dashboard.queries.messages.histogram import EventMarker, Histogram, build_histogram
 from dashboard.queries.messages.scan_status import datetime_from_ms
 from dashboard.queries.messages.selected import get_scan_messages_url
+from dashboard.web import formats
 
 SAMPLES: Final = 9
 _MAX_NOTES: Final = 200

@@ -19,12 +19,12 @@ from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan,
 from brokers.messages.scans.variants import count_variants
 from brokers.nul_characters import remove_nul_characters, replace_nul_characters
 from brokers.registry.models import Broker
-from dashboard import formats
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Power, Rights
-from dashboard.ids import parse_whole_number
 from dashboard.queries.messages.archive import get_archive_url
 from dashboard.queries.queues.urls import build_dead_letters_url
+from dashboard.web import formats
+from dashboard.web.ids import parse_whole_number
 
 MAX_SEARCH: Final = 1000
 _LISTED: Final = 4

@@ -9,12 +9,12 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.collect.state import Condition
-from dashboard import formats
-from dashboard.cells import Cell
-from dashboard.charts.sparkline import render_sparkline, render_sparklines, resample_to_minutes
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.metrics.metric_cells import explain_why_metric_is_unknown
 from dashboard.queries.metrics.read_time import add_read_time_to_tooltip, get_metric_last_read_time_ms
+from dashboard.web import formats
+from dashboard.web.cells import Cell
+from dashboard.web.sparkline import render_sparkline, render_sparklines, resample_to_minutes
 
 
 def build_count_cell(value: float, why: str) -> Cell:

@@ -16,8 +16,8 @@ from brokers.collect.state import BrokerState, Condition, get_broker_state
 from brokers.rabbitmq.errors import ErrorKind
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights, Role
-from dashboard.cells import Cell, Cells, View, hash_static_content
 from dashboard.install.redis_status import UNAVAILABLE, add_redis_cause, find_redis_cause, get_redis_outage
+from dashboard.web.cells import Cell, Cells, View, hash_static_content
 
 # A page that covers all brokers names at most this many.
 _NAMED = 3

@@ -7,14 +7,14 @@ from dataclasses import dataclass
 
 from brokers.collect.state import Condition
 from brokers.health.problem import Severity
-from dashboard import formats
-from dashboard.cells import Cell, Cells
 from dashboard.queries.metrics import cell_builders
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.probe.fleet_cell import build_probe_cell
 from dashboard.queries.problems.open_problems import OpenProblems
 from dashboard.queries.problems.problem import Problem
 from dashboard.queries.problems.summary import format_silenced_count, summarize_in_few_words
+from dashboard.web import formats
+from dashboard.web.cells import Cell, Cells
 
 
 @dataclass(frozen=True, slots=True)

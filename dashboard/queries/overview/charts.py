@@ -12,12 +12,10 @@ from numpy.typing import NDArray
 
 from brokers.metrics.read import Series
 from brokers.series.metrics import Kind
-from dashboard.cells import ChartPoints
 from dashboard.charts.chart_url import ChartUrl, TopRanking
 from dashboard.charts.figures import Axis, ChartDefinition, Trace, get_series_color
 from dashboard.charts.grid import align_to_grid, build_time_grid, get_length_without_trailing_nans, select_polled_times
 from dashboard.charts.points import describe_resolution
-from dashboard.charts.window import Window, parse_window
 from dashboard.queries.charts.cards import ChartCard, Charts, append_query_params, serialize_points
 from dashboard.queries.charts.latest_values import add_latest_line_values, sum_over_brokers
 from dashboard.queries.charts.series import ChartTarget, read_many_series
@@ -31,6 +29,8 @@ from dashboard.queries.overview.confirms import (
 )
 from dashboard.queries.overview.page import Overview
 from dashboard.queries.overview.top_queues import CHARTED, DEPTH, LAG, TopQueues
+from dashboard.web.cells import ChartPoints
+from dashboard.web.time_range.window import Window, parse_window
 
 _RANKED = {
     DEPTH: ChartDefinition("depth", "Queue depth", "ready messages", Axis.STOCK, (), floor=10),

@@ -12,13 +12,13 @@ import numpy as np
 
 from brokers.rabbitmq.publish_outcomes import are_confirms_delayed
 from brokers.series.metrics import Kind
-from dashboard import formats
-from dashboard.cells import Cell, Cells
 from dashboard.queries.metrics import cell_builders
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.metrics.metric_cells import build_lag_cell
 from dashboard.queries.overview.top_queues import DEPTH, LAG, RankingCandidates, TopQueue, TopQueues
 from dashboard.queries.queues.urls import build_queue_url
+from dashboard.web import formats
+from dashboard.web.cells import Cell, Cells
 
 _NOTABLE_SHARE = 0.01
 _FAILURES = {"nack_rate": "{} nacked (est.)", "return_rate": "{} returned", "drop_rate": "{} dropped"}

@@ -10,8 +10,6 @@ from django.utils import timezone
 from brokers import clock
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
-from dashboard.cells import Cell, Cells, ChartPoints, View, hash_static_content
-from dashboard.queries.batch import run_query_or_reuse_stale_result
 from dashboard.queries.charts.deferred_markers import build_marker_version_cells
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.overview.broker_rows import BrokerRow, build_broker_row, build_broker_row_cells
@@ -26,6 +24,8 @@ from dashboard.queries.problems.summary import (
     format_problem_headline,
 )
 from dashboard.queries.timeline import Event, TimelineTarget, list_chart_markers, read_timeline
+from dashboard.web.batch import run_query_or_reuse_stale_result
+from dashboard.web.cells import Cell, Cells, ChartPoints, View, hash_static_content
 
 TOP_PROBLEMS = 5
 RECENT_EVENTS = 5

@@ -15,14 +15,14 @@ from numpy.typing import NDArray
 from brokers.clock import MINUTE_MS
 from brokers.health.dead_letters import DeadLetters
 from brokers.metrics.current_values import get_metric_column
-from dashboard import formats
-from dashboard.cells import Cell, Cells
 from dashboard.queries.metrics import cell_builders
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.overview.broker_rows import count_dead_letters
 from dashboard.queries.overview.headline_values import sum_broker_totals
 from dashboard.queries.overview.page import Overview
-from dashboard.queries.wording import format_quantity
+from dashboard.web import formats
+from dashboard.web.cells import Cell, Cells
+from dashboard.web.wording import format_quantity
 
 
 def build_live_overview_values(page: Overview, zone: dt.tzinfo) -> Cells:

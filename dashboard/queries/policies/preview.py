@@ -10,7 +10,7 @@ from brokers.rabbitmq.structs import Policy
 from dashboard.queries.policies.reading import Policies
 from dashboard.queries.policies.rows import format_target_counts
 from dashboard.queries.queue_page.definition import format_setting_value
-from dashboard.queries.wording import format_truncated_list
+from dashboard.web.wording import format_truncated_list
 
 _NAMED = 3
 

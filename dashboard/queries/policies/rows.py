@@ -8,12 +8,12 @@ from dataclasses import dataclass
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.policy_change import PolicyCoverage, PolicyTarget, find_objects_matched_by_policies
 from brokers.units.plurals import format_count_with_noun
-from dashboard import formats
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Rights
 from dashboard.queries.policies.reading import Policies
 from dashboard.queries.queue_page.definition import format_arguments
-from dashboard.queries.tiles import Tile
+from dashboard.web import formats
+from dashboard.web.tiles import Tile
 
 APPLIES_TO = {
     "queues": "Queues",

@@ -7,9 +7,9 @@ import math
 from django.urls import reverse
 
 from brokers.probe.last_round import get_latest_probe_results
-from dashboard.cells import Cell
 from dashboard.queries.metrics.facts import VisibleBrokerState
-from dashboard.queries.wording import format_milliseconds
+from dashboard.web.cells import Cell
+from dashboard.web.wording import format_milliseconds
 
 
 def build_probe_cell(facts: VisibleBrokerState) -> Cell:

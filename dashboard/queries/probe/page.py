@@ -15,13 +15,13 @@ from brokers.probe.models import ProbeRound
 from brokers.probe.step_statistics import compute_percentile, compute_step_medians, is_slow
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
-from dashboard import formats
 from dashboard.accounts.rights import Rights
-from dashboard.cells import ChartPoints
 from dashboard.charts.explore_url import build_explore_url
 from dashboard.charts.figures import Axis, ChartDefinition, Trace, get_series_color
 from dashboard.charts.standalone import StandaloneChart
-from dashboard.queries.wording import format_milliseconds
+from dashboard.web import formats
+from dashboard.web.cells import ChartPoints
+from dashboard.web.wording import format_milliseconds
 
 # The SVG arrows of each step in the sequence diagram, with their style: `go` for a request or message, `back` for a
 # response.

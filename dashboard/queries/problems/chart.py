@@ -15,14 +15,11 @@ from brokers.metrics.registry import get_metric_definition
 from brokers.problems.faults import BACKLOG
 from brokers.registry.models import BrokerObject
 from brokers.series.metrics import Kind
-from dashboard import formats
-from dashboard.cells import ChartPoints
 from dashboard.charts.chart_axes import get_axis_floor
 from dashboard.charts.chart_metrics import get_chartable_metrics
 from dashboard.charts.explore_url import build_explore_url
 from dashboard.charts.figures import Axis, ChartDefinition, Trace, get_series_color
 from dashboard.charts.standalone import StandaloneChart, Threshold
-from dashboard.charts.window import Window
 from dashboard.queries.alerts import words
 from dashboard.queries.alerts.current_values import get_metric_name_to_display
 from dashboard.queries.alerts.rule_descriptions import has_boolean_metric
@@ -30,6 +27,9 @@ from dashboard.queries.charts.latest_values import add_latest_line_values
 from dashboard.queries.charts.series import ChartTarget
 from dashboard.queries.problems.problem import Problem
 from dashboard.queries.timeline import Event
+from dashboard.web import formats
+from dashboard.web.cells import ChartPoints
+from dashboard.web.time_range.window import Window
 
 _POINTS = 360
 # The metric to plot for each fault code, if the problem has no alert rule with a plottable metric.

@@ -6,12 +6,12 @@ from collections.abc import Iterator
 
 from brokers import clock
 from brokers.problems.models import ROUTINE_CHECKS, URGENT_CHECKS, Check, CheckType
-from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.queries.access.visible_permissions import can_view_permissions
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.problems.open_problems import OpenProblems
-from dashboard.queries.wording import format_quantity, format_truncated_list
+from dashboard.web import formats
+from dashboard.web.wording import format_quantity, format_truncated_list
 
 _LATE_MS = dict.fromkeys(ROUTINE_CHECKS, 600_000) | dict.fromkeys(URGENT_CHECKS, 120_000)
 _ABOUT_PERMISSIONS = (CheckType.PERMISSIONS, CheckType.NARROWING)

@@ -12,11 +12,11 @@ from django.urls import reverse
 
 from brokers.health.problem import Severity
 from brokers.teams.models import Team
-from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.queries.problems.filters import compute_group_id, is_incident_cause
 from dashboard.queries.problems.problem import RANKS, Problem, ProblemStatus
-from dashboard.queries.wording import format_truncated_list
+from dashboard.web import formats
+from dashboard.web.wording import format_truncated_list
 
 _NAMED_EFFECTS = 3
 

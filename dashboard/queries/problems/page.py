@@ -9,9 +9,7 @@ from dataclasses import dataclass
 from django.core.paginator import Page, Paginator
 
 from brokers.teams.ownership import get_user_team_ids
-from dashboard import formats
 from dashboard.accounts.rights import Rights
-from dashboard.cells import Cell, Cells, View, hash_static_content
 from dashboard.queries.metrics.facts import list_broker_states
 from dashboard.queries.problems.filters import (
     MY_TEAMS,
@@ -30,6 +28,8 @@ from dashboard.queries.problems.summary import (
     format_problem_headline,
     format_recommendation_headline,
 )
+from dashboard.web import formats
+from dashboard.web.cells import Cell, Cells, View, hash_static_content
 
 PER_PAGE = 25
 # An expanded group shows this many problems, and links to the rest.

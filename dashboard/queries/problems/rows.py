@@ -18,18 +18,18 @@ from brokers.problems.models import Occurrence, Source
 from brokers.series.metrics import Kind
 from brokers.teams.models import Team
 from brokers.teams.ownership import Owners, load_owners
-from dashboard import formats
 from dashboard.accounts.rights import Power, Rights, Role
-from dashboard.cells import Cell, Cells
 from dashboard.queries.alerts.problem_urls import get_problem_url
 from dashboard.queries.alerts.silence_list import can_view_silence
 from dashboard.queries.attention.state_start import find_when_queues_entered_states
-from dashboard.queries.batch import run_query_once_per_batch
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.problems.filters import is_incident_cause
 from dashboard.queries.problems.groups import ProblemGroup, describe_incident, select_operable_problems, summarize_group
 from dashboard.queries.problems.problem import Problem, ProblemStatus
 from dashboard.queries.problems.wording import describe_problem, get_problem_object_name, get_problem_object_url
+from dashboard.web import formats
+from dashboard.web.batch import run_query_once_per_batch
+from dashboard.web.cells import Cell, Cells
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,12 +8,12 @@ from collections.abc import Iterable, Sequence
 from brokers.collect.state import Condition
 from brokers.health.problem import Severity
 from brokers.units.plurals import pluralize
-from dashboard import formats
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.problems.filters import collapse_incidents
 from dashboard.queries.problems.open_problems import OpenProblems
 from dashboard.queries.problems.problem import Problem, ProblemStatus
-from dashboard.queries.wording import format_quantity
+from dashboard.web import formats
+from dashboard.web.wording import format_quantity
 
 # Singular and plural, worst first.
 _SEVERITIES = {

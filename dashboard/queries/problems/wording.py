@@ -10,7 +10,6 @@ from brokers.health.nodes import build_node_name_shortener
 from brokers.health.problem import Code
 from brokers.problems.models import Occurrence
 from brokers.series.metrics import Kind
-from dashboard import formats
 from dashboard.queries.alerts.current_values import get_current_value, get_metric_name_to_display
 from dashboard.queries.alerts.effective_threshold import describe_effective_threshold
 from dashboard.queries.alerts.firing import format_current_metric_value
@@ -20,7 +19,8 @@ from dashboard.queries.attention.queues import describe_queue_problem
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.problems.problem import AlertReport, Problem, ProblemStatus
 from dashboard.queries.queues.urls import build_dead_letters_url, build_exchange_url, build_queue_url
-from dashboard.queries.wording import format_quantity
+from dashboard.web import formats
+from dashboard.web.wording import format_quantity
 
 # A health check's text doesn't say which threshold an alert on these metrics has crossed.
 _THRESHOLD_METRICS = frozenset({"ready", "total", "growth", "time_lag", "drain_time", "failure_ratio"})

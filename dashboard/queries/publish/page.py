@@ -12,9 +12,9 @@ from brokers.rabbitmq.amqp.fields import Table
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 from brokers.topology.reading import get_recent_topology
-from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.queries.queue_page.visible_queue import find_queue
+from dashboard.web import formats
 
 _TITLES: Final = {
     PublishStatus.ROUTED: ("ok", "Published and routed."),

@@ -11,8 +11,8 @@ from dashboard.accounts.rights import Rights
 from dashboard.queries.alerts.effective_threshold import describe_effective_threshold
 from dashboard.queries.alerts.rule_access import RuleAccess
 from dashboard.queries.alerts.rule_descriptions import ConditionText, format_rule_condition, has_boolean_metric
-from dashboard.queries.batch import run_query_once_per_batch
 from dashboard.queries.queue_page.visible_queue import VisibleQueue
+from dashboard.web.batch import run_query_once_per_batch
 
 
 @dataclass(frozen=True, slots=True)

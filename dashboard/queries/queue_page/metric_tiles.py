@@ -10,13 +10,13 @@ import numpy as np
 
 from brokers.clock import HOUR_MS
 from brokers.series.read import Series
-from dashboard import formats
-from dashboard.cells import Cell, Cells
-from dashboard.charts.sparkline import render_sparklines, resample_to_minutes
 from dashboard.queries.metrics import cell_builders
 from dashboard.queries.metrics.metric_cells import build_drain_time_cell, build_growth_cell, build_lag_cell
 from dashboard.queries.queue_page.current_metrics import CurrentMetrics
-from dashboard.queries.wording import describe_redelivery_percentage, format_quantity
+from dashboard.web import formats
+from dashboard.web.cells import Cell, Cells
+from dashboard.web.sparkline import render_sparklines, resample_to_minutes
+from dashboard.web.wording import describe_redelivery_percentage, format_quantity
 
 # The metrics shown in tiles, keyed by the suffix of their cell key.
 STOCKS = {"ready": "ready", "unacked": "unacked", "consumers": "consumers"}

@@ -13,10 +13,7 @@ from brokers.lag.consumer_evidence import ConsumerStateMetrics
 from brokers.metrics.current_values import get_metric_value
 from brokers.rabbitmq.errors import build_grant_command
 from brokers.series.metrics import Kind
-from dashboard import formats
 from dashboard.accounts.rights import Rights
-from dashboard.cells import Cell, Cells, ChartPoints, View, hash_static_content
-from dashboard.charts.window import Window
 from dashboard.queries.attention.state_start import find_when_queues_entered_states
 from dashboard.queries.charts.deferred_markers import build_marker_version_cells
 from dashboard.queries.charts.series import ChartTarget, read_chart_series
@@ -37,6 +34,9 @@ from dashboard.queries.queues.failures import describe_queue_failure
 from dashboard.queries.queues.overflow import describe_full_queue
 from dashboard.queries.queues.states import determine_queue_state
 from dashboard.queries.timeline import Event
+from dashboard.web import formats
+from dashboard.web.cells import Cell, Cells, ChartPoints, View, hash_static_content
+from dashboard.web.time_range.window import Window
 
 
 @dataclass(frozen=True, slots=True)

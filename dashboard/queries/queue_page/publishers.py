@@ -6,9 +6,9 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 from brokers.registry.models import Broker
-from dashboard import formats
 from dashboard.queries.queue_page.visible_queue import VisibleQueue
 from dashboard.queries.topology.clients import get_vhost_clients
+from dashboard.web import formats
 
 _SHOWN = 50
 _PATIENCE_S = 2.0

@@ -27,7 +27,6 @@ from brokers.registry.connections import get_http_clients as clients_of
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
-from dashboard.queries.batch import run_query_once_per_batch
 from dashboard.queries.connections.handles import hash_connection_name
 from dashboard.queries.queue_page.consumer_rows import (
     ConsumerRow,
@@ -40,6 +39,7 @@ from dashboard.queries.queue_page.consumer_rows import (
 from dashboard.queries.queue_page.definition import SettingRow, build_setting_rows, format_arguments
 from dashboard.queries.queue_page.visible_queue import VisibleQueue
 from dashboard.queries.queues.work import get_queue_work
+from dashboard.web.batch import run_query_once_per_batch
 
 T = TypeVar("T")
 CONSUMERS_SHOWN = 100

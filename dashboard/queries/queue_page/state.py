@@ -18,9 +18,9 @@ from brokers.lag.state import ConsumerState
 from brokers.rabbitmq.policy import get_effective_value
 from brokers.registry.details import DOWN, QueueDetail
 from brokers.series.read import Series
-from dashboard import formats
 from dashboard.queries.queues.states import FAILURE_STATES, STATE_BADGES, State, explain_consumer_state
-from dashboard.queries.wording import format_quantity
+from dashboard.web import formats
+from dashboard.web.wording import format_quantity
 
 # The period and metrics from which the evidence is drawn.
 EVIDENCE_MS = 300_000

@@ -11,10 +11,7 @@ import numpy as np
 from brokers.health.analysis import analyze_snapshot
 from brokers.health.problem import Code
 from brokers.messages.unacked import HOW_TO_FREE
-from dashboard import formats
 from dashboard.accounts.rights import Rights
-from dashboard.cells import Cell, Cells
-from dashboard.queries.batch import can_share_results_with_many_pages, run_query_once_per_batch
 from dashboard.queries.problems.open_problems import list_problems_for_object
 from dashboard.queries.problems.problem import ProblemStatus
 from dashboard.queries.problems.rows import ProblemRow, build_problem_rows
@@ -35,7 +32,10 @@ from dashboard.queries.queues.badges import (
     select_badges,
 )
 from dashboard.queries.queues.states import Badge, State
-from dashboard.queries.wording import format_quantity
+from dashboard.web import formats
+from dashboard.web.batch import can_share_results_with_many_pages, run_query_once_per_batch
+from dashboard.web.cells import Cell, Cells
+from dashboard.web.wording import format_quantity
 
 # The table of consumers lists the others.
 _STUCK_SHOWN = 2

@@ -19,12 +19,12 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.audit_queries import NO_CHANGE
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights
-from dashboard.queries.batch import can_share_results_with_many_pages, run_query_once_per_batch
 from dashboard.queries.metrics.cell_keys import build_queue_key
 from dashboard.queries.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.queries.queue_page.fetch_queue import FetchedQueue, fetch_queue, merge_fetched_queue_definition
 from dashboard.queries.queues.arrays import decode_queue_detail
 from dashboard.queries.queues.recent_steps import CATCH_UP_MS, find_recent_actions
+from dashboard.web.batch import can_share_results_with_many_pages, run_query_once_per_batch
 
 # The slot of a queue that has not been polled yet. No snapshot has a row for it.
 _NO_SLOT = 2**31 - 1

@@ -19,9 +19,9 @@ from brokers.lag.exits.failure_state import FailureState
 from brokers.lag.state import ConsumerState
 from brokers.lag.uncounted import MissedTraffic
 from brokers.registry.details import DOWN, QueueDetail
-from dashboard.cell_markup import TONES
 from dashboard.queries.queues.arrays import Flags, Floats, QueueRows
 from dashboard.queries.queues.evidence import describe_consumer_state
+from dashboard.web.cell_markup import TONES
 
 
 class State(StrEnum):

@@ -16,10 +16,10 @@ from brokers.messages.replay.sources import SourceFinder
 from brokers.metrics.current_values import get_metric_value
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
-from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.queries.metrics.facts import list_broker_states
-from dashboard.queries.wording import format_quantity
+from dashboard.web import formats
+from dashboard.web.wording import format_quantity
 
 # Failures count as stopped if there was none for this long before the scan.
 _QUIET_MS: Final = 120_000

@@ -17,9 +17,7 @@ from brokers.messages.memory_budget import ARCHIVE_ADVICE
 from brokers.messages.models import LedgerPage
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.watch.state import load_watch
-from dashboard import formats
 from dashboard.accounts.rights import Rights
-from dashboard.cells import Cell, Cells, View, hash_static_content
 from dashboard.charts.standalone import StandaloneChart
 from dashboard.queries.messages.archive import get_archive_url
 from dashboard.queries.messages.replay_outcome import Outcome, ReplayResult
@@ -44,7 +42,9 @@ from dashboard.queries.replays.words import (
     describe_replay,
     get_state_badge,
 )
-from dashboard.queries.wording import format_quantity
+from dashboard.web import formats
+from dashboard.web.cells import Cell, Cells, View, hash_static_content
+from dashboard.web.wording import format_quantity
 
 PAGE_SIZE = 25
 # Workers poll for jobs twice a second while one is queued.

@@ -8,12 +8,12 @@ from dataclasses import dataclass
 from django.db.models import Q
 
 from brokers.jobs.models import LIVE, JobState
-from dashboard import formats
 from dashboard.accounts.rights import Rights
-from dashboard.cells import Cell, Cells, View, hash_static_content
 from dashboard.queries.replays.params import Show
 from dashboard.queries.replays.visible_replays import Replay, list_visible_replay_ids, load_replays
 from dashboard.queries.replays.words import get_state_badge
+from dashboard.web import formats
+from dashboard.web.cells import Cell, Cells, View, hash_static_content
 
 PAGE_SIZE = 50
 

@@ -13,7 +13,7 @@ from brokers.reviews.snapshot import Coverage
 from brokers.suggestions.limits import RECOMMENDED_AFTER_DAYS, UNUSED_AFTER_DAYS
 from dashboard.queries.access.through_warren import WarrenAccess
 from dashboard.queries.reviews.report import Report, ReportFinding
-from dashboard.queries.wording import format_quantity, format_truncated_list, join_as_english_list
+from dashboard.web.wording import format_quantity, format_truncated_list, join_as_english_list
 
 _NAMES: Final = 5
 _DECISIONS: Final = {"narrow": "Narrow", "remove": "Remove", "keep": "Keep", "": "Undecided"}

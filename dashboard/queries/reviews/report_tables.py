@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
-from dashboard.csv_format import escape_spreadsheet_formula, format_csv_line, format_iso_timestamp
 from dashboard.queries.access.levels import PERMISSIONS
 from dashboard.queries.access.through_warren import WarrenAccess
 from dashboard.queries.reviews.report import Report
 from dashboard.queries.reviews.rows import build_permission_rows, describe_usage_data_limitations
+from dashboard.web.csv_format import escape_spreadsheet_formula, format_csv_line, format_iso_timestamp
 
 Rows = Iterator[Sequence[str]]
 

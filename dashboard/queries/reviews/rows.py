@@ -10,9 +10,9 @@ from typing import Final
 from brokers.rabbitmq.permissions.expression import Engine
 from brokers.reviews.snapshot import AccessSnapshot, Coverage, OperationUsage
 from brokers.suggestions.limits import LIMITS, RECOMMENDED_AFTER_DAYS, RISKS, TENTATIVE
-from dashboard import formats
 from dashboard.queries.access.levels import PERMISSIONS, MatchLevel, classify_permission_regex
-from dashboard.queries.wording import format_quantity, format_truncated_list
+from dashboard.web import formats
+from dashboard.web.wording import format_quantity, format_truncated_list
 
 _VERBS: Final = {
     "declare": "Declared",

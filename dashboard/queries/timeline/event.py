@@ -9,7 +9,7 @@ from typing import NamedTuple
 from django.db.models import TextChoices
 from django.utils import timezone
 
-from dashboard import formats
+from dashboard.web import formats
 
 
 class Category(TextChoices):

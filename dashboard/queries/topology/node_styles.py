@@ -17,7 +17,6 @@ from brokers.topology.existing_retries import find_existing_retry_setups
 from brokers.topology.graph import Kind, Node
 from brokers.topology.reading import Topology
 from brokers.units.plurals import pluralize
-from dashboard import formats
 from dashboard.accounts.rights import Rights
 from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.queues.badges import list_row_badges
@@ -25,7 +24,8 @@ from dashboard.queries.queues.states import STATE_BADGES, get_state_by_rank, get
 from dashboard.queries.queues.urls import build_exchange_url, build_queue_list_url, build_queue_url
 from dashboard.queries.queues.visible_queues import build_visible_queue_rows
 from dashboard.queries.topology.diagram import NodeStyle
-from dashboard.queries.wording import format_quantity
+from dashboard.web import formats
+from dashboard.web.wording import format_quantity
 
 # A group takes the color of its worst queue state.
 _TONES = {"critical": 2, "warning": 1, "": 0}

@@ -1,0 +1,8 @@
+"""REST API v1, with an OpenAPI document, bearer tokens and problem details for errors."""
+
+from ninja import Schema
+from ninja.params.models import ParamModel
+
+# Build an endpoint's validators when it is first called. Together they take 10 MB, and few are ever used.
+for _base in (Schema, ParamModel):
+    _base.model_config["defer_build"] = True
