@@ -74,7 +74,7 @@ release-check: $(STAGE_NEEDS) ## Run the tests that .ci/run leaves out; STAGES=-
 test-needs:
 	@[ -n "$${WARREN_TEST_CHROMIUM:-}" ] || command -v chromium-headless-shell >/dev/null || $(INSTALL) --optional chromium-headless-shell
 	@[ -n "$${WARREN_TEST_CHROMIUM:-}" ] || command -v chromium-headless-shell chromium google-chrome >/dev/null || $(INSTALL) chromium
-	@# The OpenID provider of tests/sso, which installs its own npm packages.
+	@# The OpenID provider of tests/accounts/sso, which installs its own npm packages.
 	@command -v npm >/dev/null || $(INSTALL) nodejs npm
 	@# Needed even with external brokers, because some tests start their own to kill it. The same goes for PostgreSQL.
 	@$(INSTALL) --optional rabbitmq-server

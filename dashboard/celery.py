@@ -123,13 +123,13 @@ app.conf.imports = [
     "dashboard.accounts.audit",
     "dashboard.accounts.sessions",
     "dashboard.accounts.undo_log",
-    "dashboard.audit_log.forwarding",
+    "dashboard.accounts.audit_log.forwarding",
     "dashboard.install.tasks",
     "dashboard.notifying.tasks",
     "dashboard.problems.tasks",
     "dashboard.notifying.heartbeat",
     "dashboard.timeline.tasks",
-    "dashboard.sso.tasks",
+    "dashboard.accounts.sso.tasks",
 ]
 app.autodiscover_tasks(
     [

@@ -148,14 +148,14 @@ INSTALLED_APPS = [
     "dashboard",
     "dashboard.accounts",
     "dashboard.annotations",
-    "dashboard.audit_log",
+    "dashboard.accounts.audit_log",
     "dashboard.backup",
     "dashboard.confirmations",
     "dashboard.dashboards",
     "dashboard.config.keys",
-    "dashboard.second_factor",
+    "dashboard.accounts.second_factor",
     "dashboard.timeline",
-    "dashboard.sso",
+    "dashboard.accounts.sso",
 ]
 
 MIDDLEWARE = [
@@ -170,7 +170,7 @@ MIDDLEWARE = [
     "django.middleware.csrf.CsrfViewMiddleware",
     "dashboard.accounts.middleware.SessionPolicyMiddleware",
     "allauth.account.middleware.AccountMiddleware",
-    "dashboard.sso.proxy.ProxyAuthMiddleware",
+    "dashboard.accounts.sso.proxy.ProxyAuthMiddleware",
     "dashboard.accounts.middleware.SignedInMiddleware",
     "django.contrib.messages.middleware.MessageMiddleware",
     "django.middleware.clickjacking.XFrameOptionsMiddleware",
@@ -214,7 +214,7 @@ TEMPLATES = [
                 "permission_levels": "dashboard.templatetags.permission_levels",
                 "problems": "dashboard.templatetags.problems",
                 "rows": "dashboard.templatetags.rows",
-                "sso": "dashboard.templatetags.sso",
+                "sso": "dashboard.accounts.sso.tags",
                 "times": "dashboard.web.tags.times",
             },
             "loaders": _loaders if DEBUG else [("django.template.loaders.cached.Loader", _loaders)],
@@ -272,10 +272,10 @@ LOGOUT_REDIRECT_URL = "accounts:sign_in"
 AUTHENTICATION_BACKENDS = [
     "axes.backends.AxesStandaloneBackend",
     "django.contrib.auth.backends.ModelBackend",
-    "dashboard.sso.backend.SsoBackend",
+    "dashboard.accounts.sso.backend.SsoBackend",
 ]
 WARREN_SSO = load_sso_settings(env.get_settings_by_prefix("WARREN_OIDC_", "WARREN_PROXY_AUTH_", "WARREN_SSO_"))
-SOCIALACCOUNT_ADAPTER = "dashboard.sso.http.SocialAccountAdapter"
+SOCIALACCOUNT_ADAPTER = "dashboard.accounts.sso.http.SocialAccountAdapter"
 # If disabled, only administrators of all brokers can sign in with a password.
 WARREN_PASSWORD_SIGN_IN = env.get_bool("WARREN_PASSWORD_SIGN_IN", True)
 ACCOUNT_ADAPTER = "dashboard.accounts.adapter.AccountAdapter"
@@ -301,7 +301,7 @@ AXES_ENABLE_ADMIN = False
 AXES_VERBOSE = False
 # allauth counts in a per-process cache. Axes and dashboard.second_factor.forms count in the database instead.
 ACCOUNT_RATE_LIMITS = False
-MFA_ADAPTER = "dashboard.second_factor.adapter.SecondFactorAdapter"
+MFA_ADAPTER = "dashboard.accounts.second_factor.adapter.SecondFactorAdapter"
 MFA_SUPPORTED_TYPES = ["totp", "webauthn", "recovery_codes"]
 MFA_TOTP_ISSUER = "Warren"
 MFA_TOTP_TOLERANCE = 1  # also accept the previous and the next code
@@ -319,6 +319,7 @@ if not 1 <= WARREN_SESSION_MAX_HOURS <= 365 * 24:
 WARREN_SESSION_IDLE_MINUTES = env.get_int("WARREN_SESSION_IDLE_MINUTES", 0)
 if WARREN_SESSION_IDLE_MINUTES and WARREN_SESSION_IDLE_MINUTES < 5:
     raise ImproperlyConfigured("WARREN_SESSION_IDLE_MINUTES must be at least 5, or 0 for no idle timeout.")
+SESSION_ENGINE = "dashboard.accounts.session_store"
 SESSION_COOKIE_AGE = WARREN_SESSION_MAX_HOURS * 3600
 if WARREN_BASE_PATH:
     # Other applications on this host must not receive Warren's cookies, and may use Django's default names themselves.

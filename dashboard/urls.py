@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from django.urls import URLPattern, URLResolver, include, path
 
-from dashboard.accounts.views import sign_in
+from dashboard.accounts.views.own_account import sign_in
 from dashboard.config.base_path import BASE_PATH
 
 _routes: list[URLPattern | URLResolver] = [
@@ -12,8 +12,8 @@ _routes: list[URLPattern | URLResolver] = [
     path("account/", include("dashboard.accounts.urls")),
     # allauth reverses this name when a login stage is canceled or times out.
     path("account/sign-in", sign_in, name="account_login"),
-    path("account/second-factor/", include("dashboard.second_factor.urls")),
-    path("account/sso/", include("dashboard.sso.views")),
+    path("account/second-factor/", include("dashboard.accounts.second_factor.urls")),
+    path("account/sso/", include("dashboard.accounts.sso.views")),
     path("api/v1/", include("dashboard.api.urls")),
     path("", include("dashboard.gateway.views")),
 ]

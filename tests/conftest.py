@@ -17,7 +17,7 @@ from django.db.models.signals import post_migrate
 
 from brokers import by_broker
 from brokers.series import snapshots
-from dashboard.api import streaming
+from dashboard.accounts.api import streaming
 from dashboard.queries.charts import series as chart_series
 from tests.support import brokers, only_here
 from tests.support.brokers import TestBroker

@@ -17,7 +17,7 @@ from django.utils.functional import SimpleLazyObject
 
 from dashboard.accounts import sessions
 from dashboard.accounts.models import User
-from dashboard.second_factor.policy import must_set_up_second_factor
+from dashboard.accounts.second_factor.policy import must_set_up_second_factor
 
 View = Callable[..., HttpResponseBase]
 

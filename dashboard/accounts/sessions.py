@@ -11,7 +11,6 @@ import hashlib
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from importlib import import_module
 from typing import Any, TypedDict
 
 from celery import shared_task
@@ -26,8 +25,9 @@ from brokers import clock
 from dashboard.accounts.models import User
 from dashboard.accounts.request_info import get_client_ip_address
 from dashboard.accounts.rights import increment_epoch
+from dashboard.accounts.second_factor.policy import must_set_up_second_factor
+from dashboard.accounts.session_store import SessionStore
 from dashboard.accounts.user_agent import describe_user_agent
-from dashboard.second_factor.policy import must_set_up_second_factor
 
 DETAILS_KEY = "warren_details"
 # Activity is written at most this often, so that a page view is usually read-only.
@@ -128,7 +128,7 @@ def get_session_user(session_key: str | None) -> User | None:
     """
     if not session_key:
         return None
-    session = import_module(settings.SESSION_ENGINE).SessionStore(session_key)
+    session = SessionStore(session_key)
     if SESSION_KEY not in session or has_expired(session):
         return None
     user = User.objects.filter(pk=session[SESSION_KEY], is_active=True, must_change_password=False).first()
@@ -142,12 +142,12 @@ def get_session_user(session_key: str | None) -> User | None:
 @shared_task(name="dashboard.accounts.sessions.delete_expired", ignore_result=True)
 def delete_expired() -> None:
     """Delete expired sessions, including sign-ins that were never completed."""
-    import_module(settings.SESSION_ENGINE).SessionStore.clear_expired()
+    SessionStore.clear_expired()
 
 
 def _iter_signed_in_sessions(user: User | None) -> Iterator[tuple[Session, dict[str, Any]]]:
     for row in Session.objects.filter(expire_date__gt=clock.now()).iterator():
-        data = row.get_decoded()
+        data = SessionStore().decode(row.session_data)
         if SESSION_KEY in data and (user is None or data[SESSION_KEY] == str(user.pk)):
             yield row, data
 

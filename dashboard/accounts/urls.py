@@ -5,7 +5,7 @@ from __future__ import annotations
 from django.urls import path
 from django.urls.resolvers import URLPattern
 
-from dashboard.accounts import views
+from dashboard.accounts.views import own_account as views
 
 app_name = "accounts"
 urlpatterns: list[URLPattern] = [

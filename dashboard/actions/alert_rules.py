@@ -20,7 +20,7 @@ from brokers.units.patterns import unescape_glob
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Role
-from dashboard.queries.alerts.rule_access import RuleAccess, list_selectable_channels
+from dashboard.accounts.rule_access import RuleAccess, list_selectable_channels
 
 
 class _ForbiddenError(ActionRefusedError):

@@ -20,7 +20,7 @@ from dashboard.accounts import members
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import Rights, Role
-from dashboard.queries.alerts.rule_access import RuleAccess, is_rule_applicable
+from dashboard.accounts.rule_access import RuleAccess, is_rule_applicable
 from dashboard.queries.alerts.visible_alerts import can_view_alert, get_alert_vhost
 
 

@@ -29,8 +29,8 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
 from brokers.units.plurals import format_count_with_noun
-from dashboard.accounts import audit_queries
 from dashboard.accounts.audit import ActionOutcome, ActionRefusedError, Actor, redact_secrets
+from dashboard.accounts.audit_log.queries import search as audit_queries
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.undo_log import RETENTION, UndoStep, decrypt_undo_steps
 from dashboard.actions import failures, step_report

@@ -9,12 +9,12 @@ from ninja import Router, Status
 
 from brokers.access.models import Plan
 from brokers.access.plans.edits import EditError, parse_edits
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_and_require_role, get_plan_or_404
 from dashboard.accounts.rights import Role
 from dashboard.actions import access as acting
 from dashboard.actions.access_confirmation import get_name_required_to_confirm
 from dashboard.api.access_schemas import Confirmation, PlanGiven, PlanItem, serialize_plan
-from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.confirmation import PreviewOut
 from dashboard.api.message_schemas import Previewed
 from dashboard.config.base_path import API_ROOT

@@ -13,8 +13,8 @@ from pydantic import Field
 from brokers import clock
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.rabbitmq.permissions.question import OPERATIONS, QuestionError, parse_access_question
+from dashboard.accounts.api.auth import get_api_rights
 from dashboard.accounts.guards import get_broker_or_404
-from dashboard.api.auth import get_api_rights
 from dashboard.queries.access.findings import filter_findings, split_open_and_accepted_findings
 from dashboard.queries.access.findings_cache import wait_for_findings
 from dashboard.queries.access.permission_check import decide_access_with_external_auth, run_permission_check

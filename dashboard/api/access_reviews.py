@@ -13,6 +13,7 @@ from ninja import Query, Router, Status
 from brokers.reviews.decisions import DecisionInput
 from brokers.reviews.lifecycle import NewReview
 from brokers.reviews.models import Decision, Review
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.actions import reviews as acting
 from dashboard.api.access_review_schemas import (
@@ -27,7 +28,6 @@ from dashboard.api.access_review_schemas import (
     serialize_suggestion,
 )
 from dashboard.api.access_schemas import PlanItem, serialize_plan
-from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.config.base_path import API_ROOT
 from dashboard.queries.access.levels import PERMISSIONS
 from dashboard.queries.reviews.current_report import export_review_members, read_report

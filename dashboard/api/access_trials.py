@@ -10,11 +10,11 @@ from ninja import Query, Router, Status
 
 from brokers.access.models import Trial
 from brokers.access.trials.lifecycle import select_running_trials
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_and_require_role, get_plan_or_404
 from dashboard.accounts.rights import Role
 from dashboard.actions import access_trials as acting
 from dashboard.api.access_trial_schemas import AccessTrial, AllowedOperation, serialize_trial
-from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.config.base_path import API_ROOT
 from dashboard.queries.access_edits.trial import get_running_trial_or_404
 from dashboard.web.api.schemas import Page, PageQuery, build_page

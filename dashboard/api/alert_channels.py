@@ -16,11 +16,11 @@ from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.form import FormError
 from brokers.alerts.channels.services import get_redacted_settings
 from brokers.alerts.models import Channel
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role
 from dashboard.actions import alert_channels as acting
 from dashboard.api.alert_schemas import ChannelChange, ChannelItem, ChannelTest, NewChannel, serialize_channel
-from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.config.base_path import API_ROOT
 from dashboard.web.api.errors import ProblemError
 from dashboard.web.api.schemas import Page, PageQuery, build_page

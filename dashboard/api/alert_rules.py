@@ -18,13 +18,13 @@ from brokers.clock import DAY_MS
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
 from brokers.series.metrics import Kind
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Role
+from dashboard.accounts.rule_access import RuleAccess, get_visible_rule_or_404
 from dashboard.actions import alert_rules as acting
 from dashboard.api.alert_schemas import Backtest, BacktestQuery, RuleItem, SavedRule, serialize_rule
-from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.config.base_path import API_ROOT
-from dashboard.queries.alerts.rule_access import RuleAccess, get_visible_rule_or_404
 from dashboard.web.api import timestamps
 from dashboard.web.api.errors import ProblemError
 from dashboard.web.api.schemas import Page, PageQuery, build_page, format_timestamp, serialize_number_or_infinity

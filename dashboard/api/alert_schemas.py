@@ -12,7 +12,7 @@ from brokers.alerts.document import RuleDocument, rule_to_document
 from brokers.alerts.models import Alert, AlertPhase, AlertSeverity, Channel, Rule, Silence
 from brokers.series.metrics import Kind
 from brokers.units.patterns import unescape_glob
-from dashboard.api.broker_names import BrokerId
+from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.queries.alerts import words
 from dashboard.web.api.schemas import (
     Id,

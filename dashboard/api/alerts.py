@@ -12,6 +12,7 @@ from brokers import clock
 from brokers.alerts.models import OPEN, Alert, Silence
 from brokers.alerts.silences import SilenceError
 from brokers.registry.models import Broker
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.actions import alerts as acting
 from dashboard.api.alert_schemas import (
     Acknowledgement,
@@ -22,7 +23,6 @@ from dashboard.api.alert_schemas import (
     serialize_alert,
     serialize_silence,
 )
-from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.config.base_path import API_ROOT
 from dashboard.queries.alerts.current_values import refresh_alert_values
 from dashboard.queries.alerts.silence_list import can_view_silence

@@ -11,12 +11,12 @@ from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
 from brokers import clock
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
+from dashboard.accounts.api.broker_names import BrokerId, SentBrokerId
 from dashboard.actions import annotations as acting
 from dashboard.annotations.document import NoteDocument, validate_note
 from dashboard.annotations.models import LONGEST, Annotation
 from dashboard.annotations.visible_notes import get_note_or_404, list_visible_note_ids
-from dashboard.api.auth import get_api_actor, get_api_rights
-from dashboard.api.broker_names import BrokerId, SentBrokerId
 from dashboard.config.base_path import API_ROOT
 from dashboard.web.api import timestamps
 from dashboard.web.api.errors import ProblemError

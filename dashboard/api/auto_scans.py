@@ -12,10 +12,10 @@ from pydantic import Field
 
 from brokers.auto_scans.models import AutoScanRule
 from brokers.auto_scans.safety import DELIVERY_COUNT_RISK
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role
 from dashboard.actions import auto_scans as acting
-from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.queries.messages.auto_scans import list_covered_queues
 from dashboard.web.api.schemas import Id, Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
 

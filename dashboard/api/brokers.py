@@ -13,11 +13,11 @@ from pydantic import Field
 from brokers import clock
 from brokers.registry.models import Broker
 from brokers.registry.settings import BrokerInput
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_and_require_role, get_broker_or_404, require_role
 from dashboard.accounts.rights import Role
 from dashboard.actions import broker_form as form
 from dashboard.actions import brokers as acting
-from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.broker_schemas import (
     BrokerChange,
     BrokerFull,

@@ -15,10 +15,10 @@ from pydantic import Field
 from brokers.content.masking.detectors import DETECTORS
 from brokers.content.models import BodySchema, DecodingRule, MaskingRule
 from brokers.rabbitmq.amqp.json_fields import InvalidMessageError, text_from_json
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role
 from dashboard.actions import content as acting
-from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.web.api.errors import ProblemError
 from dashboard.web.api.schemas import Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
 

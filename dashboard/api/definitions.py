@@ -16,12 +16,12 @@ from brokers.rabbitmq.definitions.comparison import Comparison
 from brokers.rabbitmq.definitions.document import DefinitionsError, VhostChoiceError
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.registry.models import Broker
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role
 from dashboard.actions import definitions as acting
 from dashboard.actions import definitions_import as importing
-from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.confirmation import PreviewOut
 from dashboard.api.definitions_schemas import (
     DefinitionsDiff,

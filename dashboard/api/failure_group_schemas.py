@@ -10,7 +10,7 @@ from pydantic import Field
 from brokers.messages.models import MAX_NOTE, GroupState, Scan
 from brokers.messages.scans.selection import Selection
 from brokers.messages.scans.store import MAX_MESSAGES, get_scan_id
-from dashboard.api.broker_names import BrokerId
+from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.api.message_schemas import ContentDetails, Message
 from dashboard.queries.messages.group_history import HistoryEntry
 from dashboard.queries.messages.group_list import DeadLetterGroupRow, Sort

@@ -29,11 +29,11 @@ from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
 from brokers.teams.ownership import load_owners
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_or_404, require_permission
 from dashboard.accounts.rights import Power
 from dashboard.actions import scans as acting
 from dashboard.api import failure_group_schemas as shapes
-from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.message_export import MEDIA_TYPES, stream_messages
 from dashboard.api.message_schemas import serialize_content
 from dashboard.queries.messages.group_history import HistoryEntry, build_group_history

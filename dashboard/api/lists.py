@@ -13,8 +13,8 @@ from ninja.params.functions import Query
 from pydantic import Field, create_model
 
 from brokers import clock
+from dashboard.accounts.api.auth import get_api_rights
 from dashboard.accounts.guards import build_broker_not_found_error
-from dashboard.api.auth import get_api_rights
 from dashboard.lists.listing import Listing, RowData
 from dashboard.lists.query import get_filters
 from dashboard.queries.metrics.facts import list_broker_states

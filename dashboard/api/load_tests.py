@@ -12,10 +12,10 @@ from pydantic import ConfigDict, Field
 from brokers.probe.load.runs import BrokerSample, LoadTestRun, list_load_test_jobs
 from brokers.probe.load.settings import NUMBERS, LoadTestSettings
 from brokers.probe.load.tally import LoadFigures
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_and_require_role, get_broker_or_404
 from dashboard.accounts.rights import Role
 from dashboard.actions import load_tests as acting
-from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.queries.probe.load_formatting import list_load_test_warnings
 from dashboard.queries.probe.load_runs import get_load_test_or_404
 from dashboard.web.api.quantities import Count, accept_text

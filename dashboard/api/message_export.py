@@ -9,9 +9,9 @@ from django.http import HttpRequest, StreamingHttpResponse
 
 from brokers.messages.scans.export import ScanExport
 from brokers.messages.scans.store import ScanUnavailableError
+from dashboard.accounts.api.streaming import BrokenOffError, build_abort_checker, build_download_response
 from dashboard.accounts.audit import Actor
 from dashboard.actions.scans import record_export_in_audit_log
-from dashboard.api.streaming import BrokenOffError, build_abort_checker, build_download_response
 
 # Client generators don't support application/x-ndjson.
 MEDIA_TYPES = {"application/x-ndjson": "One JSON object per line.", "text/plain": "The same lines."}

@@ -9,9 +9,9 @@ from ninja import Query, Router, Schema
 from pydantic import Field
 
 from brokers.messages.scans.store import get_scan_id, retry_if_rescanned
+from dashboard.accounts.api.auth import get_api_actor
+from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.actions.message_search import search_messages
-from dashboard.api.auth import get_api_actor
-from dashboard.api.broker_names import BrokerId
 from dashboard.lists.dead_letters.unscanned_queues import Gap, QueueCoverage, measure_coverage
 from dashboard.queries.messages.search import SearchResult
 from dashboard.queries.messages.selected import MAX_SEARCH

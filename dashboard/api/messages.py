@@ -22,6 +22,7 @@ from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage, m
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
 from dashboard.accounts.rights import Power
@@ -29,7 +30,6 @@ from dashboard.actions import archive, operations
 from dashboard.actions import messages as acting
 from dashboard.actions.reveal import get_masked_or_unmasked_content_reader
 from dashboard.api import message_schemas as shapes
-from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.confirmation import PreviewOut
 from dashboard.web.api.errors import ProblemError
 from dashboard.web.api.raw_path import decode_path_segment

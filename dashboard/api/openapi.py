@@ -9,7 +9,7 @@ from typing import Any
 from django.http import HttpRequest, JsonResponse
 from ninja import NinjaAPI, Router
 
-from dashboard.api.broker_names import ID_OR_NAME
+from dashboard.accounts.api.broker_names import ID_OR_NAME
 from dashboard.config.base_path import BASE_PATH
 from dashboard.web.api.errors import Problem
 from dashboard.web.api.openapi import build_openapi_error_response, remove_field_default

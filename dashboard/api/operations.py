@@ -12,12 +12,12 @@ from pydantic import Field, create_model
 from brokers.rabbitmq.operations import operation as described
 from brokers.rabbitmq.operations.operation import FieldKind, InvalidValuesError, Operation
 from brokers.rabbitmq.operations.table import OPERATIONS
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.audit import Actor
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.actions import operations as acting
 from dashboard.actions import undo as undoing
 from dashboard.actions.outcome_checks import OutcomePendingError
-from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.confirmation import CONFIRMATION_FIELDS, PreviewOut
 from dashboard.api.extra_fields import OperationBody, check_extra_fields
 from dashboard.confirmations.preview import Preview

@@ -10,9 +10,9 @@ from pydantic import Field
 
 from brokers.probe.models import ProbeRound
 from brokers.probe.services import ProbeSettings
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.actions import probes as acting
-from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.queries.probe.page import redact_probe_run
 from dashboard.web.api.schemas import Id, Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
 

@@ -13,9 +13,9 @@ from brokers.health.outcomes import get_queue_outcomes
 from brokers.metrics.registry import list_metrics
 from brokers.registry.slots import KnownObject
 from brokers.series.metrics import Kind
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404
 from dashboard.actions.dead_letter_override import override_dead_letter_queue_detection
-from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.lists import build_item_schema, get_exported_metric_names, serialize_list_item, serialize_row_metrics
 from dashboard.api.queue_outcomes import MessageOutcomes, serialize_outcomes
 from dashboard.api.queue_work import QueueWorkItem, serialize_queue_work

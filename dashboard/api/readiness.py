@@ -13,8 +13,8 @@ from pydantic import Field
 from brokers.readiness.changes import UpgradeEffect
 from brokers.readiness.checks import AffectedKind
 from brokers.readiness.releases import format_release
+from dashboard.accounts.api.auth import get_api_rights
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
-from dashboard.api.auth import get_api_rights
 from dashboard.api.series_rows import encode_csv, escape_spreadsheet_formula
 from dashboard.queries.readiness.report import (
     BrokerUnreadableError,

@@ -19,13 +19,14 @@ from brokers.messages.scans.job import refresh_scan
 from brokers.messages.scans.selection import Selection, select_messages
 from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
 from brokers.registry.models import Broker
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
+from dashboard.accounts.api.streaming import BrokenOffError, build_abort_checker, build_download_response
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
 from dashboard.accounts.rights import Power, Rights
 from dashboard.actions import replays as acting
 from dashboard.actions.replay_confirmation import preview_replay
 from dashboard.actions.replay_request import ReplayRequest, UnavailableSourceOrTargetError
 from dashboard.actions.scan_selections import limit_to_selection
-from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.api.confirmation import PreviewOut
 from dashboard.api.message_schemas import Previewed
 from dashboard.api.replay_schemas import (
@@ -43,7 +44,6 @@ from dashboard.api.replay_schemas import (
     serialize_replay,
 )
 from dashboard.api.series_rows import encode_csv, escape_spreadsheet_formula
-from dashboard.api.streaming import BrokenOffError, build_abort_checker, build_download_response
 from dashboard.config.base_path import API_ROOT
 from dashboard.confirmations.contract import issue_confirmation_token
 from dashboard.queries.replays import ledger, visible_replays

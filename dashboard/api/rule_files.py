@@ -14,11 +14,11 @@ from brokers.alerts.document import RuleDocument
 from brokers.alerts.import_file import prepare_import, read_import_file
 from brokers.alerts.models import Rule
 from brokers.alerts.rules_file import dump_rules
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role
+from dashboard.accounts.rule_access import RuleAccess
 from dashboard.actions import alert_rules as acting
-from dashboard.api.auth import get_api_actor, get_api_rights
-from dashboard.queries.alerts.rule_access import RuleAccess
 from dashboard.web.api.errors import ProblemError
 from dashboard.web.api.openapi import build_openapi_media_types
 from dashboard.web.api.yaml_files import FILE_BODY, parse_file_body

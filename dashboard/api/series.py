@@ -17,9 +17,10 @@ from brokers.metrics.read import Series, read_metrics
 from brokers.metrics.registry import list_metric_names
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
+from dashboard.accounts.api.auth import get_api_rights
+from dashboard.accounts.api.streaming import build_abort_checker, build_download_response
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import Rights
-from dashboard.api.auth import get_api_rights
 from dashboard.api.metric_names import get_metric_unit
 from dashboard.api.series_objects import SeriesObjects, resolve_series_objects
 from dashboard.api.series_request import (
@@ -31,7 +32,6 @@ from dashboard.api.series_request import (
     parse_series_query,
 )
 from dashboard.api.series_rows import SeriesExport, generate_export, get_content_type
-from dashboard.api.streaming import build_abort_checker, build_download_response
 from dashboard.web.api.openapi import build_openapi_error_response, build_openapi_media_types
 from dashboard.web.api.schemas import (
     Moment,

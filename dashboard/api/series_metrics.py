@@ -14,9 +14,9 @@ from brokers.metrics.read import rank_objects_by_metric
 from brokers.metrics.registry import Form, MetricDefinition, list_metrics
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
+from dashboard.accounts.api.auth import get_api_rights
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import Rights
-from dashboard.api.auth import get_api_rights
 from dashboard.api.metric_names import get_metric_unit
 from dashboard.api.series_objects import resolve_series_objects
 from dashboard.api.series_request import describe_invalid_metric_names, parse_time_range

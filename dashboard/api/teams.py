@@ -23,10 +23,10 @@ from brokers.teams.document import (
 from brokers.teams.models import Team
 from brokers.teams.ownership import OwnedBy, Owners, load_owners
 from brokers.teams.pattern_warnings import list_pattern_warnings
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role
 from dashboard.actions import teams as acting
-from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.config.base_path import API_ROOT
 from dashboard.queries.metrics.facts import list_broker_states
 from dashboard.queries.queue_page.visible_queue import find_queue

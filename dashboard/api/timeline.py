@@ -8,9 +8,9 @@ from django.http import HttpRequest
 from ninja import Query, Router, Schema
 from pydantic import Field
 
+from dashboard.accounts.api.auth import get_api_rights
+from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.accounts.guards import get_broker_or_404
-from dashboard.api.auth import get_api_rights
-from dashboard.api.broker_names import BrokerId
 from dashboard.queries.timeline import Category, Event, TimelineTarget, read_timeline
 from dashboard.queries.timeline.event import Position
 from dashboard.queries.timeline.read import ALL, OF_OBJECTS

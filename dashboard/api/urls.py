@@ -10,6 +10,10 @@ from django.views.decorators.csrf import csrf_exempt
 from ninja import NinjaAPI
 from ninja.router import Router
 
+from dashboard.accounts.api import members, sessions, sso, tokens
+from dashboard.accounts.api.auth import Person
+from dashboard.accounts.api.broker_names import allow_broker_name_in_url
+from dashboard.accounts.audit_log import api as audit
 from dashboard.api import (
     access,
     access_checks,
@@ -18,7 +22,6 @@ from dashboard.api import (
     alert_channels,
     alert_rules,
     alerts,
-    audit,
     auto_scans,
     brokers,
     content,
@@ -27,7 +30,6 @@ from dashboard.api import (
     group_resolution,
     lists,
     load_tests,
-    members,
     message_search,
     messages,
     openapi,
@@ -42,18 +44,13 @@ from dashboard.api import (
     rule_files,
     series,
     series_metrics,
-    sessions,
-    sso,
     team_files,
     teams,
     timeline,
-    tokens,
     topology,
     usage,
 )
 from dashboard.api.annotations import router as annotations_router
-from dashboard.api.auth import Person
-from dashboard.api.broker_names import allow_broker_name_in_url
 from dashboard.api.error_handlers import install_error_handlers
 from dashboard.config.base_path import API_ROOT
 from dashboard.dashboards.api import router as dashboards_router

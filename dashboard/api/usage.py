@@ -13,10 +13,10 @@ from brokers.clock import DAY_MS
 from brokers.registry.models import Broker
 from brokers.usage.coverage import read_coverage
 from brokers.usage.evidence import PERIOD_MS, read_user_activity
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_and_require_role, get_broker_or_404, require_role
 from dashboard.accounts.rights import Role
 from dashboard.actions import usage as acting
-from dashboard.api.auth import get_api_actor, get_api_rights
 from dashboard.queries.access.usage import load_usage_status
 from dashboard.web.api.quantities import Days
 from dashboard.web.api.schemas import Moment, StrictSchema, Text, format_timestamp

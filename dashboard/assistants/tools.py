@@ -28,8 +28,8 @@ from brokers.messages.scan import PeekFilter
 from brokers.metrics.registry import get_metric_definition
 from brokers.series.metrics import Kind
 from brokers.units.plurals import pluralize
-from dashboard.accounts import audit_queries
 from dashboard.accounts.audit import ActionOutcome, ActionRefusedError
+from dashboard.accounts.audit_log.queries import search as audit_queries
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Rights, Role
 from dashboard.actions import messages

@@ -13,9 +13,9 @@ from brokers.teams.models import Membership, Team
 from dashboard.accounts.grant_labels import describe_grant
 from dashboard.accounts.invitations import LIFETIME
 from dashboard.accounts.models import ApiToken, Grant, Invitation, Power, User
+from dashboard.accounts.sso.mappings import describe_mapping
+from dashboard.accounts.sso.models import GroupMapping
 from dashboard.backup.sign_in_merge import SignInState, load_sign_in_state
-from dashboard.sso.mappings import describe_mapping
-from dashboard.sso.models import GroupMapping
 
 MODELS: dict[str, Any] = {
     "user": User,

@@ -27,6 +27,8 @@ from brokers.messages.models import InboxLetter
 from brokers.registry.models import Broker
 from brokers.teams.models import Team
 from dashboard.accounts.models import AuditEntry
+from dashboard.accounts.second_factor.models import CodeAttempts
+from dashboard.accounts.sso.models import Identity
 from dashboard.backup import access_items, rows
 from dashboard.backup.audit_merge import ENTRY_DETAILS
 from dashboard.backup.backup_writer import create_temp_file_in_data_folder, create_temp_file_next_to
@@ -41,8 +43,6 @@ from dashboard.backup.databases import (
 )
 from dashboard.backup.models import RolledBackAccess
 from dashboard.install.preparation import list_unapplied_migrations
-from dashboard.second_factor.models import CodeAttempts
-from dashboard.sso.models import Identity
 
 _ALIAS = "salvage"
 # Each model comes after the models that it refers to.

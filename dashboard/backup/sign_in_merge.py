@@ -9,12 +9,12 @@ import msgspec
 from allauth.mfa.models import Authenticator
 
 from dashboard.accounts.models import User
+from dashboard.accounts.second_factor.models import CodeAttempts
+from dashboard.accounts.sso.models import Identity
 from dashboard.backup import rows
 from dashboard.backup.history import History
 from dashboard.config.keys.fingerprints import identify_key
 from dashboard.config.keys.registry import SECOND_FACTORS
-from dashboard.second_factor.models import CodeAttempts
-from dashboard.sso.models import Identity
 
 Row = dict[str, Any]
 _PASSWORD_FIELDS = ("kind", "password", "must_change_password", "should_change_password")

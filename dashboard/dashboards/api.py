@@ -9,7 +9,7 @@ from ninja import Query, Router, Schema
 from pydantic import Field
 
 from brokers.alerts.rule_import import summarize_difference
-from dashboard.api.auth import get_api_actor, get_api_rights
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.dashboards.actions import apply_dashboards
 from dashboard.dashboards.files import dump_all_dashboards, read_dashboards
 from dashboard.dashboards.queries import Viewer

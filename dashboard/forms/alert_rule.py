@@ -27,8 +27,8 @@ from brokers.units.durations import format_rule_duration
 from brokers.units.quantities import parse_quantity
 from brokers.usual.read import has_usual_range
 from dashboard.accounts.rights import Role
+from dashboard.accounts.rule_access import IN_VHOSTS, RuleAccess
 from dashboard.queries.alerts import words
-from dashboard.queries.alerts.rule_access import IN_VHOSTS, RuleAccess
 from dashboard.queries.alerts.rule_descriptions import describe_condition
 from dashboard.queries.alerts.thresholds import (
     KINDS,

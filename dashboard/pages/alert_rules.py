@@ -23,15 +23,15 @@ from brokers.units.patterns import escape_glob
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Rights, Role, get_request_rights
-from dashboard.actions import alert_rules as acting
-from dashboard.forms.alert_rule import RuleForm, clear_dependent_fields
-from dashboard.pages.alert_rule_scope import EditorScope
-from dashboard.queries.alerts.rule_access import (
+from dashboard.accounts.rule_access import (
     RuleAccess,
     get_visible_rule_or_404,
     list_selectable_channels,
     may_create_rules,
 )
+from dashboard.actions import alert_rules as acting
+from dashboard.forms.alert_rule import RuleForm, clear_dependent_fields
+from dashboard.pages.alert_rule_scope import EditorScope
 from dashboard.queries.alerts.rule_backtest import SPANS, compute_backtest_summary
 from dashboard.queries.alerts.rule_chart import RuleChart
 from dashboard.queries.alerts.rule_descriptions import (

@@ -16,6 +16,7 @@ from brokers import clock
 from brokers.series.metrics import Kind
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.rights import get_request_rights
+from dashboard.accounts.rule_access import may_create_rules
 from dashboard.charts.chart_axes import KEY
 from dashboard.charts.chart_metrics import group_metrics_by_kind
 from dashboard.charts.chart_url import (
@@ -29,7 +30,6 @@ from dashboard.charts.series_csv import generate_series_csv
 from dashboard.forms.chart_list import ListForm
 from dashboard.forms.chart_note import NoteForm
 from dashboard.pages import chart_notes
-from dashboard.queries.alerts.rule_access import may_create_rules
 from dashboard.queries.charts.cards import append_query_params
 from dashboard.queries.charts.object_picker import (
     PickerResult,

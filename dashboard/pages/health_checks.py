@@ -14,9 +14,9 @@ from django.views.decorators.http import require_safe
 from prometheus_client.exposition import choose_encoder
 
 from brokers import clock
+from dashboard.accounts.api.auth import Person
 from dashboard.accounts.guards import RefusedError, require_role
 from dashboard.accounts.rights import Role, get_request_rights
-from dashboard.api.auth import Person
 from dashboard.install.registry import Stage, run_checks
 from dashboard.pages.queue_selection import QueueSelection
 from dashboard.pages.warren_metrics import build_prometheus_registry

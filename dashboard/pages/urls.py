@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from dashboard.accounts.audit_log import views as audit
+from dashboard.accounts.views import member_credentials, security, sso
+from dashboard.accounts.views import members as users
 from dashboard.dashboards import urls as dashboards
 from dashboard.pages import (
     access,
@@ -22,7 +25,6 @@ from dashboard.pages import (
     alert_rules,
     alerts,
     archive,
-    audit,
     auto_scans,
     broker_settings,
     chart_notes,
@@ -45,7 +47,6 @@ from dashboard.pages import (
     lists,
     load_tests,
     manual,
-    member_credentials,
     message_export,
     message_search,
     new_queue,
@@ -72,13 +73,10 @@ from dashboard.pages import (
     scans,
     scope,
     search,
-    security,
     selection_actions,
-    sso,
     teams,
     timeline,
     topology,
-    users,
 )
 from dashboard.web.time_range import views as time_range
 

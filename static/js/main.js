@@ -1,5 +1,5 @@
 // The entry point for every page.
-import "./activity.js";
+import "./accounts/activity.js";
 import "./chosen.js";
 import "./web/confirm.js";
 import "./web/copy.js";

@@ -12,7 +12,7 @@ from dashboard.accounts import tokens
 from dashboard.accounts.grant_labels import describe_grant
 from dashboard.accounts.models import ApiToken, AuditEntry, Grant, Power, Role, User
 from dashboard.accounts.rights import load_rights
-from dashboard.pages import users
+from dashboard.accounts.views import members as users
 from tests.support.builders import PASSWORD, make_broker, make_user
 from tests.support.cases import all_cases
 from tests.support.pages import read_html

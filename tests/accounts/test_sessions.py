@@ -10,8 +10,8 @@ from django.test import Client
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.accounts.rights import get_rights_epoch
 from dashboard.accounts.sessions import DETAILS_KEY, get_session_user, list_active_sessions
+from tests.accounts.second_factor.helpers import enter_password, is_signed_in
 from tests.api.conftest import make_api_client
-from tests.second_factor.helpers import enter_password, is_signed_in
 from tests.support.builders import make_broker, make_user
 
 pytestmark = pytest.mark.django_db

@@ -22,11 +22,11 @@ from brokers.rabbitmq import deadline_sockets
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.http import Client, get_token_cache
 from brokers.rabbitmq.oauth import OAuthClient, TokenError
-from dashboard.audit_log.transports import SerializedEntry, send_lines
+from dashboard.accounts.audit_log.transports import SerializedEntry, send_lines
+from dashboard.accounts.sso.claims import SsoError
+from dashboard.accounts.sso.http import ProviderSession
 from dashboard.config.audit_destination import parse_destination
 from dashboard.notifying.heartbeat import beat
-from dashboard.sso.claims import SsoError
-from dashboard.sso.http import ProviderSession
 from tests.alerts.receivers import http_receiver, status
 from tests.support.certificates import make_certificate, make_server_context
 from tests.support.network_servers import tinyproxy

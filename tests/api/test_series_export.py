@@ -18,12 +18,13 @@ from hypothesis import strategies as st
 from brokers.metrics.read import SeriesByObject
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
+from dashboard.accounts.api import streaming
+from dashboard.accounts.api.streaming import BrokenOffError
 from dashboard.accounts.models import Grant, Role
-from dashboard.api import series_rows, streaming
+from dashboard.api import series_rows
 from dashboard.api.series_objects import ObjectName, SeriesObjects
 from dashboard.api.series_request import SeriesFormat, SeriesRequest
 from dashboard.api.series_rows import SeriesExport, escape_spreadsheet_formula, generate_export, split_into_chunks
-from dashboard.api.streaming import BrokenOffError
 from tests.api.conftest import Api, check_problem, make_api_client
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user
 from tests.support.cases import all_cases

@@ -13,8 +13,9 @@ from asgiref.sync import sync_to_async
 from asgiref.testing import ApplicationCommunicator
 
 from brokers.registry.models import Broker
-from dashboard.api import series, streaming
-from dashboard.api.streaming import BrokenOffError
+from dashboard.accounts.api import streaming
+from dashboard.accounts.api.streaming import BrokenOffError
+from dashboard.api import series
 from dashboard.asgi import application
 from tests.api.conftest import Api
 

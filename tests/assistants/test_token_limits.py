@@ -14,8 +14,9 @@ from django.utils import timezone
 from mcp.server import MCPServer
 from mcp.server.mcpserver.exceptions import ToolError
 
-from dashboard.accounts import audit_queries, members, tokens
+from dashboard.accounts import members, tokens
 from dashboard.accounts.audit import get_command_line_actor
+from dashboard.accounts.audit_log.queries import search as audit_queries
 from dashboard.accounts.models import ApiToken, AuditEntry, Role
 from tests.api.conftest import Api
 from tests.assistants.test_read_tools import Assistant

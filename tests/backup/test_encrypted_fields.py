@@ -27,9 +27,9 @@ DESTINATIONS = {
     "dashboard/pages/replays.py": [None],
     "dashboard/queries/connections/handles.py": [None],
     "dashboard/queries/metrics/cell_keys.py": [None],
-    "dashboard/second_factor/adapter.py": ["mfa.Authenticator.data"],
-    "dashboard/second_factor/forms.py": [None],
-    "dashboard/sso/identities.py": ["sso.Identity.sealed_refresh_token"],
+    "dashboard/accounts/second_factor/adapter.py": ["mfa.Authenticator.data"],
+    "dashboard/accounts/second_factor/forms.py": [None],
+    "dashboard/accounts/sso/identities.py": ["sso.Identity.sealed_refresh_token"],
 }
 _KEYED = re.compile(r"\.encrypt(?:_at_time)?\(|salted_hmac\(|signing\.dumps\(|Signer\(|settings\.SECRET_KEY")
 

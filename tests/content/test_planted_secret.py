@@ -32,12 +32,12 @@ from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens
 from dashboard.accounts.audit import get_command_line_actor
+from dashboard.accounts.audit_log.models import AuditChange
 from dashboard.accounts.models import AuditEntry, Grant, Power, Role, User
 from dashboard.accounts.rights import load_rights
 from dashboard.actions.content import save_schema
 from dashboard.assistants import tools, write_tools
 from dashboard.assistants.caller import CALLER, Caller
-from dashboard.audit_log.models import AuditChange
 from dashboard.queries.replays.dry_run import DryRunSummary, SkippedMessages, Way
 from tests.content.conftest import make_api_caller
 from tests.content.samples import AVRO_FILES, build_descriptor_set, encode_avro_invoice, encode_protobuf_order

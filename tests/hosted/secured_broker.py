@@ -14,7 +14,7 @@ import requests
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from dashboard.demo.local_rabbitmq import reserve_free_ports
-from tests.sso.provider import SECRET, Provider
+from tests.accounts.sso.provider import SECRET, Provider
 from tests.support.brokers import TestBroker
 from tests.support.own_broker import run_own_broker
 

@@ -15,9 +15,9 @@ from brokers.jobs import services
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.running_job import RunningJob
 from brokers.jobs.worker import Worker
-from dashboard.accounts import audit_queries
 from dashboard.accounts.audit import ActionRefusedError, AuditedAction, act, get_command_line_actor
-from dashboard.accounts.audit_queries import Filter
+from dashboard.accounts.audit_log.queries import search as audit_queries
+from dashboard.accounts.audit_log.queries.search import Filter
 from dashboard.accounts.models import AuditEntry, Role
 from tests.jobs.conftest import RunFunction
 from tests.support.builders import make_user

@@ -16,10 +16,10 @@ from brokers.alerts.document import RuleDocument
 from brokers.alerts.message import AlertedObject, Message
 from brokers.series.metrics import Kind
 from brokers.teams.document import TeamDocument
+from dashboard.accounts.audit_log.records import CSV_COLUMNS, AuditRecord
 from dashboard.api.openapi import build_openapi_document
 from dashboard.api.urls import api
 from dashboard.assistants.server import get_mcp_server
-from dashboard.audit_log.records import CSV_COLUMNS, AuditRecord
 from dashboard.cli.arguments import PARSERS
 from dashboard.config.settings_catalog import VARIABLES
 from dashboard.gateway import routes

@@ -7,9 +7,9 @@ from typing import Any
 
 from django.core.management.base import CommandError
 
+from dashboard.accounts.actions.sign_in_security import reset_second_factor
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.accounts.models import User
-from dashboard.actions.sign_in_security import reset_second_factor
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import convert_db_errors_to_command_errors
 

@@ -10,9 +10,9 @@ from django.core.management.base import CommandError, CommandParser
 from brokers import clock
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens
+from dashboard.accounts.actions import members as people
 from dashboard.accounts.audit import act, get_command_line_actor
 from dashboard.accounts.models import ApiToken, Role, User
-from dashboard.actions import people
 from dashboard.backup.access_merge import find_rolled_back_tokens
 from dashboard.cli.quantities import build_int_type
 from dashboard.management.base import WarrenCommand

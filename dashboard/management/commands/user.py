@@ -7,10 +7,10 @@ from typing import Any
 from django.core.exceptions import ValidationError
 from django.core.management.base import CommandError, CommandParser
 
+from dashboard.accounts.actions import members as acting
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.accounts.grant_labels import describe_grant, describe_role
 from dashboard.accounts.models import Power, Role, User
-from dashboard.actions import people as acting
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import (
     convert_db_errors_to_command_errors,

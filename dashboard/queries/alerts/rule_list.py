@@ -18,7 +18,7 @@ from brokers.registry.pattern_check import PatternCheck
 from brokers.series.metrics import Kind
 from brokers.teams.ownership import load_owners
 from brokers.teams.routing import choose_notification_channels
-from dashboard.queries.alerts.rule_access import RuleAccess, is_rule_applicable
+from dashboard.accounts.rule_access import RuleAccess, is_rule_applicable
 from dashboard.queries.alerts.rule_descriptions import ConditionText, describe_rule_scope, format_rule_condition
 from dashboard.web import formats
 

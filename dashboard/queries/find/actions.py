@@ -13,7 +13,7 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.details import QueueDetail
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Power, Rights, Role
-from dashboard.queries.alerts.rule_access import may_create_rules
+from dashboard.accounts.rule_access import may_create_rules
 from dashboard.queries.find.catalog import EXCHANGES, QUEUES, Category, SearchItem, build_broker_page_url
 from dashboard.queries.find.entry import PaletteEntry
 from dashboard.queries.find.objects import SearchHit

@@ -16,7 +16,7 @@ from brokers.registry.models import BrokerObject
 from brokers.registry.slots import UNDEFINED, KnownObject
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
-from dashboard.accounts.audit_queries import NO_CHANGE
+from dashboard.accounts.audit_log.queries.search import NO_CHANGE
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights
 from dashboard.queries.metrics.cell_keys import build_queue_key

@@ -18,7 +18,7 @@ from brokers.teams.document import PatternDocument
 from brokers.teams.models import Team
 from brokers.teams.ownership import get_user_team_ids, load_owners
 from dashboard.accounts.rights import Rights, Role
-from dashboard.queries.alerts.rule_access import RuleAccess
+from dashboard.accounts.rule_access import RuleAccess
 from dashboard.queries.metrics.facts import list_broker_states
 from dashboard.queries.queues.arrays import QueueRows
 from dashboard.queries.queues.owners import get_owner_column

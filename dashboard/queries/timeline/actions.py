@@ -11,11 +11,11 @@ from django.urls import reverse
 
 from brokers.jobs.models import Job
 from brokers.rabbitmq.operations.table import OPERATIONS
-from dashboard.accounts import audit_queries
 from dashboard.accounts.audit import ActionOutcome, ActionSource
+from dashboard.accounts.audit_log.queries import VisibleAuditEntry, build_visible_audit_entries
+from dashboard.accounts.audit_log.queries import search as audit_queries
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Role
-from dashboard.queries.activity import VisibleAuditEntry, build_visible_audit_entries
 from dashboard.queries.timeline.appearance import get_changed_object_url, get_label_and_icon
 from dashboard.queries.timeline.event import Category, Event, Position
 from dashboard.queries.timeline.selection import MESSAGE_ACTIONS, EventScope, EventSelection

@@ -22,9 +22,9 @@ from brokers.topology.definition_backups import decrypt_backup, save_backup
 from brokers.topology.definition_uploads import load_upload, store_upload
 from brokers.topology.models import DefinitionsCopy, DefinitionsUpload
 from dashboard.accounts.models import AuditEntry, AuditStep, User
+from dashboard.accounts.sso.identities import encrypt_refresh_token
+from dashboard.accounts.sso.models import Identity
 from dashboard.accounts.undo_log import UndoStep, decrypt_undo_steps, encrypt_undo_steps
-from dashboard.sso.identities import encrypt_refresh_token
-from dashboard.sso.models import Identity
 
 _DEFINITIONS = {"queues": [{"vhost": "/", "name": "orders", "durable": True, "auto_delete": False, "arguments": {}}]}
 

@@ -1,0 +1,75 @@
+"""Sends batches of audit log lines to standard output, syslog or a webhook.
+
+Each function returns only after the destination has accepted the whole batch.
+"""
+
+from __future__ import annotations
+
+import ssl
+import sys
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from django.conf import settings
+
+from brokers.alerts.channels import outgoing
+from brokers.alerts.channels.base import DeliveryError
+from dashboard.accounts.audit_log.syslog import check_connection, send_frames
+from dashboard.accounts.audit_log.syslog_format import build_frames
+from dashboard.accounts.audit_log.tls import CA_FILE, build_forwarding_tls_context
+from dashboard.config.audit_destination import STDOUT, Destination
+
+
+class SerializedEntry(NamedTuple):
+    """An audit entry ready to send: its RFC 3339 time and its single-line JSON."""
+
+    at: str
+    json: bytes
+
+
+def send_lines(destination: Destination, lines: Sequence[SerializedEntry], failures: int = 0) -> None:
+    """Deliver the lines in order, after `failures` failed attempts. Raises DeliveryError."""
+    try:
+        if destination.scheme == STDOUT:
+            _write_lines_to_stdout(lines)
+        elif destination.scheme.startswith("syslog"):
+            frames = b"".join(frame for line in lines for frame in build_frames(destination, *line))
+            send_frames(destination, frames, is_retry=failures > 0)
+        else:
+            _post_lines_to_webhook(destination, lines)
+    except DeliveryError as error:
+        if isinstance(error.__cause__, ssl.SSLCertVerificationError):
+            raise DeliveryError(f"{error.sentence} Check the receiver's certificate and {CA_FILE}.") from error
+        raise
+
+
+def find_connection_error(destination: Destination) -> str:
+    """Connect without sending an entry, and return the error message, or ""."""
+    try:
+        if destination.scheme.startswith("syslog"):
+            check_connection(destination)
+        elif destination.scheme != STDOUT:
+            outgoing.check_connection(destination.url, build_forwarding_tls_context() if destination.uses_tls else None)
+    except DeliveryError as error:
+        return error.sentence
+    return ""
+
+
+def _write_lines_to_stdout(lines: Sequence[SerializedEntry]) -> None:
+    try:
+        for line in lines:
+            # One write per line, so that the output of Warren's other processes lands between lines.
+            sys.stdout.buffer.write(line.json + b"\n")
+            sys.stdout.buffer.flush()
+    except OSError as error:
+        raise DeliveryError(f"Could not write to standard output: {error.strerror}.") from error
+
+
+def _post_lines_to_webhook(destination: Destination, lines: Sequence[SerializedEntry]) -> None:
+    headers = {"Content-Type": "application/x-ndjson"}
+    if settings.WARREN_AUDIT_FORWARD_AUTHORIZATION:
+        headers["Authorization"] = settings.WARREN_AUDIT_FORWARD_AUTHORIZATION
+    body = b"".join(line.json + b"\n" for line in lines)
+    tls = build_forwarding_tls_context() if destination.uses_tls else ""
+    response = outgoing.post(destination.url, body, headers, tls, is_from_settings=True)
+    outgoing.summarize_response_or_raise(destination.url, response, allow_web_page=destination.url.endswith("#html"))

@@ -1,0 +1,87 @@
+"""Looks up and edits the mappings from single sign-on groups to roles and teams."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+
+from django.db import transaction
+
+from brokers.registry.models import Broker
+from brokers.teams.models import Team
+from dashboard.accounts.grant_labels import describe_role
+from dashboard.accounts.models import Power, Role
+from dashboard.accounts.rights import increment_epoch
+from dashboard.accounts.sso.models import GroupMapping
+
+
+@dataclass(frozen=True, slots=True)
+class ResolvedGroups:
+    """The roles and teams that a user's single sign-on groups are mapped to."""
+
+    roles: tuple[GroupMapping, ...]
+    teams: tuple[GroupMapping, ...]
+    unmapped: tuple[str, ...]
+
+    @property
+    def can_sign_in(self) -> bool:
+        """Whether at least one of the groups is mapped to a role. Team membership alone doesn't allow signing in."""
+        return bool(self.roles)
+
+    def find_groups_differing_only_in_case(self) -> list[tuple[str, str]]:
+        """Find the user's groups that would match a mapping if their names had different capitalization.
+
+        Return pairs of the user's group name and the name in the mapping.
+        """
+        mapped = {name.casefold(): name for name in GroupMapping.objects.values_list("group", flat=True)}
+        return [(name, mapped[name.casefold()]) for name in self.unmapped if name.casefold() in mapped]
+
+
+def resolve_groups(groups: Iterable[str]) -> ResolvedGroups:
+    """Return the role and team mappings that match these groups. Group names are case-sensitive."""
+    names = set(groups)
+    matching = [row for row in GroupMapping.objects.select_related("broker", "team") if row.group in names]
+    roles = tuple(row for row in matching if row.role)
+    teams = tuple(row for row in matching if row.team_id and roles)
+    return ResolvedGroups(roles, teams, tuple(sorted(names - {row.group for row in matching})))
+
+
+def describe_mapping(mapping: GroupMapping) -> str:
+    """Return a description such as `viewer on all brokers` or `team Payments`."""
+    if mapping.team:
+        return f"team {mapping.team.name}"
+    return describe_role(Role(mapping.role), mapping.broker, mapping.vhost_pattern, mapping.powers)
+
+
+def build_role_mapping(
+    group: str, role: Role, broker: Broker | None, vhost_pattern: str, powers: Collection[Power]
+) -> GroupMapping:
+    """Return an unsaved mapping from a group to a role.
+
+    `powers` lists an operator's permissions, and is ignored for other roles.
+    """
+    permissions = sorted(power.value for power in powers) if role == Role.OPERATOR else []
+    return GroupMapping(
+        group=group, role=role.value, broker=broker, vhost_pattern=vhost_pattern, permissions=permissions
+    )
+
+
+def build_team_mapping(group: str, team: Team) -> GroupMapping:
+    """Return an unsaved team mapping."""
+    return GroupMapping(group=group, team=team)
+
+
+@transaction.atomic
+def save_mapping(mapping: GroupMapping) -> str | None:
+    """Save a group mapping. It replaces any mapping of the same group to the same team, or broker and vhost pattern.
+
+    Return a description of the replaced mapping, or None if there was none.
+    """
+    # This locks the epoch's row, which serializes all changes to mappings and grants.
+    increment_epoch()
+    existing = GroupMapping.objects.filter(
+        group=mapping.group, broker=mapping.broker, vhost_pattern=mapping.vhost_pattern, team=mapping.team
+    ).first()
+    mapping.pk = existing.pk if existing else None
+    mapping.save()
+    return describe_mapping(existing) if existing else None

@@ -1,0 +1,27 @@
+"""The periodic task that rechecks the access of single sign-on members."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+from celery import shared_task
+from django.conf import settings
+
+from brokers import clock
+from dashboard.accounts.models import User
+from dashboard.accounts.rights import increment_epoch
+
+
+@shared_task(name="dashboard.sso.tasks.recheck_members", ignore_result=True)
+def recheck_members() -> None:
+    """Refresh members' groups from the identity provider.
+
+    Also close the live-update connections of members whose access has just expired.
+    """
+    now = clock.now()
+    if User.objects.filter(access_expires_at__range=(now - timedelta(minutes=5), now)).exists():
+        increment_epoch()
+    if settings.WARREN_SSO.oidc:
+        from dashboard.accounts.sso.recheck import refresh_members_due_for_check  # noqa: PLC0415 - saves memory if no provider is configured
+
+        refresh_members_due_for_check(settings.WARREN_SSO.oidc)

@@ -1,5 +1,0 @@
-"""Prepares audit entries and their undo links for display in the audit log and the timeline."""
-
-from dashboard.queries.activity.entries import VisibleAuditEntry, build_visible_audit_entries
-
-__all__ = ["VisibleAuditEntry", "build_visible_audit_entries"]
