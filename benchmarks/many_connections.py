@@ -55,7 +55,7 @@ def _measure_broker_cpu(broker: TestBroker, count: int) -> None:
     from brokers.rabbitmq.endpoint import Endpoint
     from brokers.rabbitmq.management import Management
     from brokers.registry.connections import LIST_LIMITS
-    from dashboard.queries.on_demand import compute_cache_ttl_seconds
+    from dashboard.common.on_demand import compute_cache_ttl_seconds
     from tests.support.waiting import wait_until
 
     endpoint = Endpoint(management_url=broker.management, username=broker.username, password=broker.password)

@@ -1,6 +1,6 @@
 """Derives node, vhost, queue and dead-letter health from a broker's latest snapshot.
 
-Each process caches one result per snapshot and shares it between all users. `dashboard.queries.metrics.facts` then
+Each process caches one result per snapshot and shares it between all users. `dashboard.common.metrics.facts` then
 filters the result by each user's permissions.
 """
 

@@ -27,11 +27,11 @@ from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role
 from dashboard.actions.access_changes import audit_applied_steps
 from dashboard.actions.access_confirmation import preview_plan, refuse_if_message_loss_exceeds_limit
-from dashboard.confirmations.allowance import Allowance
-from dashboard.confirmations.contract import Consent, require_confirmation
-from dashboard.confirmations.preview import Preview
+from dashboard.common.confirmations.allowance import Allowance
+from dashboard.common.confirmations.contract import Consent, require_confirmation
+from dashboard.common.confirmations.preview import Preview
+from dashboard.common.permission_changes import describe_change
 from dashboard.queries.access import permission_cache
-from dashboard.queries.access_edits.descriptions import describe_change
 
 # Plans that need more API calls than this continue in a background job.
 AT_ONCE: Final = 25

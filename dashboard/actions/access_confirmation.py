@@ -22,8 +22,8 @@ from brokers.rabbitmq.operations.operation import Step
 from brokers.rabbitmq.permissions.findings import FindingSeverity
 from brokers.registry.models import Broker
 from dashboard.actions.access_changes import audit_applied_steps
-from dashboard.confirmations.allowance import Allowance, MoreThanConfirmedError
-from dashboard.confirmations.preview import DestructiveAction, Loss, Preview
+from dashboard.common.confirmations.allowance import Allowance, MoreThanConfirmedError
+from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
 from dashboard.queries.operations.losses import count_messages_at_risk, count_messages_lost_by_deleting_vhost
 
 # Warnings that mean the plan could lock Warren or every administrator out of the broker.

@@ -12,8 +12,8 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Power
-from dashboard.confirmations.contract import Consent, require_confirmation
-from dashboard.confirmations.preview import DestructiveAction, Loss, Preview, format_message_count
+from dashboard.common.confirmations.contract import Consent, require_confirmation
+from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview, format_message_count
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,13 +18,14 @@ from brokers.registry.models import Broker
 from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction
 from dashboard.accounts.undo_log import has_undo
-from dashboard.actions import failures, step_report
+from dashboard.actions import step_report
 from dashboard.actions.operations import OperationResult, add_default_close_reason, audit_operation, require_permission
 from dashboard.actions.step_report import OperationTotals, State, get_job_error_formatter, run_steps
 from dashboard.actions.steps import StepRunner
-from dashboard.confirmations.allowance import Allowance
-from dashboard.confirmations.contract import Consent, require_confirmation
-from dashboard.confirmations.preview import DestructiveAction, Preview
+from dashboard.common import failures
+from dashboard.common.confirmations.allowance import Allowance
+from dashboard.common.confirmations.contract import Consent, require_confirmation
+from dashboard.common.confirmations.preview import DestructiveAction, Preview
 from dashboard.queries.operations.effects import describe_whether_undo_is_possible
 from dashboard.queries.operations.losses import count_messages_lost_by_steps
 from dashboard.queries.operations.queue_counter import QueueCounter

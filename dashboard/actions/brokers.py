@@ -24,8 +24,8 @@ from dashboard.actions import broker_form as form
 from dashboard.actions import connection
 from dashboard.actions.archive import count_archived_messages_per_queue
 from dashboard.actions.connection import SignInResult, StepReport, run_connection_test_with_deadline
-from dashboard.confirmations.contract import ConfirmationRequiredError, Consent, require_confirmation
-from dashboard.confirmations.preview import DestructiveAction, Preview, format_message_count
+from dashboard.common.confirmations.contract import ConfirmationRequiredError, Consent, require_confirmation
+from dashboard.common.confirmations.preview import DestructiveAction, Preview, format_message_count
 from dashboard.web import formats
 from dashboard.web.wording import format_quantity
 

@@ -12,10 +12,10 @@ from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.rights import Power
-from dashboard.actions import failures
 from dashboard.actions.operations import require_permission
-from dashboard.confirmations.contract import NO_CONSENT, Consent, require_confirmation
-from dashboard.confirmations.preview import DestructiveAction, Preview
+from dashboard.common import failures
+from dashboard.common.confirmations.contract import NO_CONSENT, Consent, require_confirmation
+from dashboard.common.confirmations.preview import DestructiveAction, Preview
 from dashboard.queries.operations.losses import count_messages_at_risk
 
 _ENDED = "This connection is already closed."

@@ -17,7 +17,7 @@ from brokers.topology.models import DefinitionsCopy
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role
-from dashboard.actions import failures
+from dashboard.common import failures
 
 MAX_FILE_BYTES: Final = 64_000_000
 

@@ -24,12 +24,12 @@ from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, ActionSource, Actor, AuditedAction, act, get_startup_actor
 from dashboard.accounts.guards import PermissionTarget, require_role
 from dashboard.accounts.rights import Role
-from dashboard.actions import failures
 from dashboard.actions.definitions_run import DefinitionsImporter, ImportResult, format_change_count, format_object_name
 from dashboard.actions.steps import StepRunner
-from dashboard.confirmations.allowance import Allowance
-from dashboard.confirmations.contract import Consent, require_confirmation
-from dashboard.confirmations.preview import DestructiveAction, Preview
+from dashboard.common import failures
+from dashboard.common.confirmations.allowance import Allowance
+from dashboard.common.confirmations.contract import Consent, require_confirmation
+from dashboard.common.confirmations.preview import DestructiveAction, Preview
 from dashboard.queries.operations.losses import count_messages_lost_by_steps
 from dashboard.queries.operations.queue_counter import QueueCounter
 from dashboard.queries.operations.side_effects import find_side_effects

@@ -14,8 +14,9 @@ from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.rights import Power
-from dashboard.actions import failures, replays
+from dashboard.actions import replays
 from dashboard.actions.replay_request import ReplayRequest
+from dashboard.common import failures
 
 _NOT_ROUTED = {
     PublishStatus.UNROUTABLE: "The message was not routed to any queue. Check the target.",

@@ -34,10 +34,10 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Power
-from dashboard.actions import failures
-from dashboard.actions.active_replay import check_no_active_replay
 from dashboard.actions.replay_request import LONGEST_NAME, TOO_LONG
-from dashboard.confirmations.preview import format_message_count
+from dashboard.common import failures
+from dashboard.common.confirmations.preview import format_message_count
+from dashboard.common.queues.active_replay import check_no_active_replay
 
 
 def choose_peek_method(

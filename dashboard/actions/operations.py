@@ -16,11 +16,12 @@ from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, a
 from dashboard.accounts.guards import PermissionTarget
 from dashboard.accounts.models import AuditStep
 from dashboard.accounts.operation_permissions import can_run_operation, get_requirements
-from dashboard.actions import failures, outcome_checks
+from dashboard.actions import outcome_checks
 from dashboard.actions.monitoring_access import grant_monitoring_access
 from dashboard.actions.steps import StepRunner, UnverifiedChangeError, check_change_is_safe
-from dashboard.confirmations.contract import NO_CONSENT, Consent, require_confirmation
-from dashboard.confirmations.preview import DestructiveAction, Preview, format_message_count
+from dashboard.common import failures
+from dashboard.common.confirmations.contract import NO_CONSENT, Consent, require_confirmation
+from dashboard.common.confirmations.preview import DestructiveAction, Preview, format_message_count
 from dashboard.queries.operations.effects import (
     describe_deletion_side_effects,
     describe_policy_caveats,

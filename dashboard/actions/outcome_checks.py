@@ -14,7 +14,7 @@ from brokers.rabbitmq.operations.operation import Step, describe_changed_object
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction
 from dashboard.actions.steps import StepRunner, UnverifiedChangeError, has_object_changed
-from dashboard.confirmations.allowance import Allowance
+from dashboard.common.confirmations.allowance import Allowance
 
 KIND: Final = "operations.check"
 CHECK_FOR_S: Final = 300

@@ -20,9 +20,9 @@ from brokers.text_encoding import FileError
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Power
-from dashboard.actions.failures import convert_broker_errors
 from dashboard.actions.messages import publish_messages
 from dashboard.actions.replay_request import LONGEST_NAME, TOO_LONG
+from dashboard.common.failures import convert_broker_errors
 
 _MAX_LISTED_FAILURES: Final = 20
 

@@ -19,8 +19,8 @@ from brokers.registry.models import Broker
 from brokers.topology.reading import fetch_topology
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.actions.replay_request import ReplayRequest
-from dashboard.confirmations.contract import Consent, require_confirmation
-from dashboard.confirmations.preview import DestructiveAction, Loss, Preview
+from dashboard.common.confirmations.contract import Consent, require_confirmation
+from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
 from dashboard.queries.replays.redeliveries import fetch_redelivery_warning
 
 _NO_UNDO = "You cannot undo this."

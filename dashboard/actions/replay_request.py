@@ -18,7 +18,7 @@ from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.rights import Rights
-from dashboard.actions.failures import explain_broker_error
+from dashboard.common.failures import explain_broker_error
 
 Away = Literal["", "inbox", "nowhere"]
 MOST_A_SECOND = 1_000_000

@@ -34,15 +34,15 @@ from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.guards import PermissionTarget, require_permission
 from dashboard.accounts.rights import Power
-from dashboard.actions import failures
 from dashboard.actions.replay_confirmation import (
     can_replay_overflow_target_queue,
     confirm_replay,
     preview_marking_messages_as_delivered,
 )
 from dashboard.actions.replay_request import MOST_A_SECOND, RATE_SENTENCE, ReplayRequest, check_source_and_target
-from dashboard.confirmations.contract import UNCHECKED, Consent, require_confirmation
-from dashboard.confirmations.preview import Preview
+from dashboard.common import failures
+from dashboard.common.confirmations.contract import UNCHECKED, Consent, require_confirmation
+from dashboard.common.confirmations.preview import Preview
 from dashboard.queries.replays.dry_run import DryRunSummary
 
 Verb = Literal["pause", "resume", "cancel"]

@@ -12,7 +12,7 @@ from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.operation import Step
 from dashboard.accounts.models import AuditStep
 from dashboard.actions.steps import StepRunner
-from dashboard.confirmations.preview import format_message_count
+from dashboard.common.confirmations.preview import format_message_count
 
 State = AuditStep.State
 # More steps than this run in a job.

@@ -23,9 +23,9 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, AuditedAction, redact_secrets
 from dashboard.accounts.models import AuditStep
 from dashboard.accounts.undo_log import UndoStep, decrypt_undo_steps, encrypt_undo_steps
-from dashboard.actions.active_replay import check_no_active_replay
-from dashboard.confirmations.allowance import Allowance
-from dashboard.confirmations.preview import Loss
+from dashboard.common.confirmations.allowance import Allowance
+from dashboard.common.confirmations.preview import Loss
+from dashboard.common.queues.active_replay import check_no_active_replay
 from dashboard.queries.operations.losses import count_messages_lost_by_steps
 from dashboard.queries.operations.queue_counter import QueueCounter
 from dashboard.timeline.own_changes import delete_affected_object_records, record_affected_objects

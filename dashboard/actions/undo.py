@@ -33,13 +33,14 @@ from dashboard.accounts.audit import ActionOutcome, ActionRefusedError, Actor, r
 from dashboard.accounts.audit_log.queries import search as audit_queries
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.undo_log import RETENTION, UndoStep, decrypt_undo_steps
-from dashboard.actions import failures, step_report
+from dashboard.actions import step_report
 from dashboard.actions.operations import OperationResult, audit_operation, require_permission
 from dashboard.actions.step_report import OperationTotals, State, get_job_error_formatter, run_steps
 from dashboard.actions.steps import StepRunner
-from dashboard.confirmations.allowance import Allowance
-from dashboard.confirmations.contract import NO_CONSENT, Consent, require_confirmation
-from dashboard.confirmations.preview import DestructiveAction, Preview, format_message_count
+from dashboard.common import failures
+from dashboard.common.confirmations.allowance import Allowance
+from dashboard.common.confirmations.contract import NO_CONSENT, Consent, require_confirmation
+from dashboard.common.confirmations.preview import DestructiveAction, Preview, format_message_count
 from dashboard.queries.operations.effects import format_name_list
 from dashboard.queries.operations.losses import count_messages_lost_by_steps
 from dashboard.queries.operations.queue_counter import QueueCounter

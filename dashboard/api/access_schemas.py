@@ -12,7 +12,7 @@ from brokers.access.plans.edits import OPERATIONS
 from brokers.access.plans.plan_runner import get_plan_state
 from brokers.access.plans.plan_storage import MOST_EFFECTS, load_plan_preview
 from dashboard.actions.access_confirmation import get_name_required_to_confirm
-from dashboard.api.confirmation import Confirmable
+from dashboard.common.confirmations.api import Confirmable
 from dashboard.queries.access_edits.refusal_watch import check_refusal_watch
 from dashboard.web.api.quantities import Count
 from dashboard.web.api.schemas import Moment, StrictSchema, Text, format_timestamp

@@ -24,9 +24,9 @@ from brokers.registry.settings import COLUMNS, BrokerInput
 from brokers.series.metrics import METRICS, Kind, MetricType
 from dashboard.actions.brokers import load_settings
 from dashboard.actions.connection import StepReport
-from dashboard.api.metric_names import list_default_metrics
-from dashboard.queries.metrics.cell_builders import explain_missing_data
-from dashboard.queries.metrics.facts import VisibleBrokerState
+from dashboard.common.api.metric_names import list_default_metrics
+from dashboard.common.metrics.cell_builders import explain_missing_data
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.queries.overview.totals import compute_backlog_growth
 from dashboard.web.api.quantities import accept_text
 from dashboard.web.api.schemas import (

@@ -22,7 +22,6 @@ from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role
 from dashboard.actions import definitions as acting
 from dashboard.actions import definitions_import as importing
-from dashboard.api.confirmation import PreviewOut
 from dashboard.api.definitions_schemas import (
     DefinitionsDiff,
     DefinitionsDiffQuery,
@@ -31,6 +30,7 @@ from dashboard.api.definitions_schemas import (
     DefinitionsScope,
     ImportStatus,
 )
+from dashboard.common.confirmations.api import PreviewOut
 from dashboard.web.api.errors import ProblemError
 from dashboard.web.api.schemas import build_json_response
 

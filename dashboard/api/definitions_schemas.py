@@ -10,7 +10,7 @@ from pydantic import Field
 from brokers.jobs.models import Job
 from brokers.rabbitmq.definitions.comparison import Comparison, Status
 from dashboard.actions.definitions_run import ImportResult
-from dashboard.api.confirmation import Confirmable, PreviewOut
+from dashboard.common.confirmations.api import Confirmable, PreviewOut
 from dashboard.queries.definitions.report import has_drift, summarize_comparison
 from dashboard.web.api.schemas import Text
 

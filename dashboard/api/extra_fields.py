@@ -11,7 +11,7 @@ from typing import Final
 from django.http import HttpRequest
 from pydantic import ConfigDict
 
-from dashboard.api.confirmation import Confirmable
+from dashboard.common.confirmations.api import Confirmable
 from dashboard.web.api.errors import ProblemError
 
 _MAX_FIELDS: Final = 500

@@ -36,6 +36,7 @@ from dashboard.actions import scans as acting
 from dashboard.api import failure_group_schemas as shapes
 from dashboard.api.message_export import MEDIA_TYPES, stream_messages
 from dashboard.api.message_schemas import serialize_content
+from dashboard.common.queues.visible_queue import find_queue
 from dashboard.queries.messages.group_history import HistoryEntry, build_group_history
 from dashboard.queries.messages.group_list import (
     DeadLetterGroupRow,
@@ -46,7 +47,6 @@ from dashboard.queries.messages.group_list import (
 from dashboard.queries.messages.group_page import DeadLetterGroupDetails, get_failure_group_or_404
 from dashboard.queries.messages.scan_status import get_scan_status
 from dashboard.queries.messages.visible_scans import ScanScope, load_visible_scans
-from dashboard.queries.queue_page.visible_queue import find_queue
 from dashboard.web.api.errors import ProblemError
 from dashboard.web.api.openapi import build_openapi_media_types
 from dashboard.web.api.raw_path import decode_path_segment

@@ -18,7 +18,7 @@ from brokers.messages.peeking import PeekedMessage
 from brokers.messages.queue_lock import LeftoverGuard
 from brokers.rabbitmq.amqp.raw_message import message_to_json
 from dashboard.actions.reveal import MAX_REASON
-from dashboard.api.confirmation import Confirmable, PreviewOut
+from dashboard.common.confirmations.api import Confirmable, PreviewOut
 from dashboard.web.api.quantities import Count
 from dashboard.web.api.schemas import Moment, PageQuery, SentId, StrictSchema, Text, format_timestamp
 

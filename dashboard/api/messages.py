@@ -30,7 +30,7 @@ from dashboard.actions import archive, operations
 from dashboard.actions import messages as acting
 from dashboard.actions.reveal import get_masked_or_unmasked_content_reader
 from dashboard.api import message_schemas as shapes
-from dashboard.api.confirmation import PreviewOut
+from dashboard.common.confirmations.api import PreviewOut
 from dashboard.web.api.errors import ProblemError
 from dashboard.web.api.raw_path import decode_path_segment
 from dashboard.web.api.schemas import Page, build_json_response, build_page

@@ -18,9 +18,9 @@ from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.actions import operations as acting
 from dashboard.actions import undo as undoing
 from dashboard.actions.outcome_checks import OutcomePendingError
-from dashboard.api.confirmation import CONFIRMATION_FIELDS, PreviewOut
 from dashboard.api.extra_fields import OperationBody, check_extra_fields
-from dashboard.confirmations.preview import Preview
+from dashboard.common.confirmations.api import CONFIRMATION_FIELDS, PreviewOut
+from dashboard.common.confirmations.preview import Preview
 from dashboard.web.api.errors import ProblemError
 from dashboard.web.api.openapi import build_openapi_error_response, remove_field_default
 from dashboard.web.api.quantities import accept_text_in_operation

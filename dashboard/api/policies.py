@@ -13,7 +13,7 @@ from brokers.rabbitmq.management import Management
 from brokers.registry.connections import get_http_clients_or_raise
 from dashboard.accounts.api.auth import get_api_rights
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
-from dashboard.actions.failures import explain_broker_error
+from dashboard.common.failures import explain_broker_error
 from dashboard.web.api.errors import ProblemError
 from dashboard.web.api.schemas import Page, PageQuery, Text, build_page
 

@@ -8,7 +8,7 @@ from pydantic import Field
 from brokers.lag.pace_store import WorkSource
 from brokers.libraries.work_patterns import WorkPattern
 from brokers.series.latest_snapshot import LatestSnapshot
-from dashboard.queries.queues.work import get_queue_work
+from dashboard.common.queues.work import get_queue_work
 from dashboard.web.api.schemas import Moment, format_timestamp
 
 

@@ -12,7 +12,7 @@ from brokers.messages.replay.doubt_log import Cause, TargetSearchResult
 from brokers.messages.replay.spec import FAILURE_PERCENT
 from dashboard.accounts.api.broker_names import BrokerId, SentBrokerId
 from dashboard.actions.replay_request import LONGEST_TEXT
-from dashboard.api.confirmation import Confirmable
+from dashboard.common.confirmations.api import Confirmable
 from dashboard.queries.messages.replay_outcome import Outcome
 from dashboard.queries.replays.ledger import BY_NAME, NAMES, LedgerMessage
 from dashboard.queries.replays.visible_replays import Replay

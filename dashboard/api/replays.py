@@ -27,7 +27,6 @@ from dashboard.actions import replays as acting
 from dashboard.actions.replay_confirmation import preview_replay
 from dashboard.actions.replay_request import ReplayRequest, UnavailableSourceOrTargetError
 from dashboard.actions.scan_selections import limit_to_selection
-from dashboard.api.confirmation import PreviewOut
 from dashboard.api.message_schemas import Previewed
 from dashboard.api.replay_schemas import (
     Decision,
@@ -44,8 +43,9 @@ from dashboard.api.replay_schemas import (
     serialize_replay,
 )
 from dashboard.api.series_rows import encode_csv, escape_spreadsheet_formula
+from dashboard.common.confirmations.api import PreviewOut
+from dashboard.common.confirmations.contract import issue_confirmation_token
 from dashboard.config.base_path import API_ROOT
-from dashboard.confirmations.contract import issue_confirmation_token
 from dashboard.queries.replays import ledger, visible_replays
 from dashboard.queries.replays.doubts import group_unconfirmed_messages
 from dashboard.web.api import timestamps

@@ -21,7 +21,6 @@ from dashboard.accounts.api.auth import get_api_rights
 from dashboard.accounts.api.streaming import build_abort_checker, build_download_response
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import Rights
-from dashboard.api.metric_names import get_metric_unit
 from dashboard.api.series_objects import SeriesObjects, resolve_series_objects
 from dashboard.api.series_request import (
     SeriesFormat,
@@ -32,6 +31,7 @@ from dashboard.api.series_request import (
     parse_series_query,
 )
 from dashboard.api.series_rows import SeriesExport, generate_export, get_content_type
+from dashboard.common.api.metric_names import get_metric_unit
 from dashboard.web.api.openapi import build_openapi_error_response, build_openapi_media_types
 from dashboard.web.api.schemas import (
     Moment,

@@ -17,9 +17,9 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.api.auth import get_api_rights
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import Rights
-from dashboard.api.metric_names import get_metric_unit
 from dashboard.api.series_objects import resolve_series_objects
 from dashboard.api.series_request import describe_invalid_metric_names, parse_time_range
+from dashboard.common.api.metric_names import get_metric_unit
 from dashboard.web.api.errors import ProblemError
 from dashboard.web.api.schemas import Moment, Number, Text, format_timestamp, serialize_number_or_infinity
 

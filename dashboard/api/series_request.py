@@ -15,7 +15,7 @@ from brokers.metrics.registry import list_metric_names
 from brokers.series.metrics import Kind
 from brokers.series.read import DEFAULT_POINTS
 from brokers.units.times import parse_time_ms
-from dashboard.api.metric_names import list_default_metrics
+from dashboard.common.api.metric_names import list_default_metrics
 from dashboard.web.api.errors import ProblemError
 from dashboard.web.api.quantities import accept_text
 from dashboard.web.api.schemas import Text

@@ -21,9 +21,9 @@ from brokers.metrics.read import SeriesByObject, read_metrics, read_metrics_by_o
 from brokers.metrics.registry import list_metric_names
 from brokers.series.metrics import Kind
 from dashboard.accounts.api.streaming import BrokenOffError
-from dashboard.api.metric_names import get_metric_unit
 from dashboard.api.series_objects import ObjectName, SeriesObjects
 from dashboard.api.series_request import SeriesFormat, SeriesRequest
+from dashboard.common.api.metric_names import get_metric_unit
 from dashboard.web.api.schemas import format_timestamp, serialize_number, serialize_number_or_infinity
 
 logger = logging.getLogger(__name__)

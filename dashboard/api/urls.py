@@ -28,7 +28,6 @@ from dashboard.api import (
     definitions,
     failure_groups,
     group_resolution,
-    lists,
     load_tests,
     message_search,
     messages,
@@ -52,6 +51,7 @@ from dashboard.api import (
 )
 from dashboard.api.annotations import router as annotations_router
 from dashboard.api.error_handlers import install_error_handlers
+from dashboard.common.api import lists
 from dashboard.config.base_path import API_ROOT
 from dashboard.dashboards.api import router as dashboards_router
 from dashboard.lists.registry import LISTS

@@ -34,6 +34,8 @@ from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Rights, Role
 from dashboard.actions import messages
 from dashboard.assistants.caller import CALLER, ToolCallError, build_queue_api_path, mark_as_untrusted
+from dashboard.common.links.queues import build_queue_url
+from dashboard.common.queues.visible_queue import find_queue
 from dashboard.queries.access.all_brokers import OBJECT_OPERATIONS, check_access_on_all_brokers, list_visible_brokers
 from dashboard.queries.find.objects import search_objects
 from dashboard.queries.problems.filters import collapse_incidents, group_similar_problems
@@ -50,8 +52,6 @@ from dashboard.queries.problems.summary import (
 from dashboard.queries.queue_page import read_consumers_and_bindings as queue_asked
 from dashboard.queries.queue_page.consumer_rows import list_stuck_consumers
 from dashboard.queries.queue_page.page import build_queue_page
-from dashboard.queries.queue_page.visible_queue import find_queue
-from dashboard.queries.queues.urls import build_queue_url
 from dashboard.web.api.quantities import Count, Hours
 
 _MOST: Final = 30

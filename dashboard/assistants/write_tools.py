@@ -1,7 +1,7 @@
 """MCP tools that modify a broker. They require an API token that allows changes.
 
 Each tool is called twice. The first call returns a preview and a single-use confirmation code (see
-`dashboard.confirmations`). The second call passes that code, and can't affect more messages than the preview showed.
+`dashboard.common.confirmations`). The second call passes that code, and can't affect more messages than the preview showed.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.guards import RefusedError
 from dashboard.actions import operations, replays
-from dashboard.actions.failures import explain_broker_error
 from dashboard.actions.replay_confirmation import preview_replay
 from dashboard.actions.replay_request import ReplayRequest
 from dashboard.assistants.caller import CALLER, Caller, ToolCallError, mark_as_untrusted
-from dashboard.confirmations.contract import ConfirmationRequiredError, Consent, issue_confirmation_token
-from dashboard.confirmations.preview import format_message_count
+from dashboard.common.confirmations.contract import ConfirmationRequiredError, Consent, issue_confirmation_token
+from dashboard.common.confirmations.preview import format_message_count
+from dashboard.common.failures import explain_broker_error
 
 _SWITCHED_OFF = (
     "This token is read-only for AI assistants. To allow replays and purges, the user can create a token under "

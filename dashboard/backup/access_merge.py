@@ -21,7 +21,7 @@ from dashboard.backup.access_items import MODELS, AccessItem, load_access_items
 from dashboard.backup.history import History
 from dashboard.backup.models import RolledBackAccess
 from dashboard.backup.sign_in_merge import merge_sign_in_state
-from dashboard.confirmations.models import Confirmation
+from dashboard.common.confirmations.models import Confirmation
 
 # The audited actions that change an item's limits.
 _CHANGED_BY = {

@@ -13,11 +13,11 @@ from brokers.units.durations import LONGEST_S, format_rule_duration
 from brokers.units.patterns import explain_pattern_mistake
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.charts.chart_url import MOST_SERIES, ChartSeries, ChartUrl, TopRanking, parse_chart_url
+from dashboard.common.metrics.facts import list_broker_states
 from dashboard.dashboards.document import IDENTITY, DashboardDocument, PanelDocument
 from dashboard.dashboards.models import Dashboard, Panel
 from dashboard.dashboards.queries import Viewer
 from dashboard.queries.charts.chart_series import resolve_requested_series
-from dashboard.queries.metrics.facts import list_broker_states
 
 
 def read_dashboards(data: bytes) -> list[DashboardDocument]:

@@ -12,6 +12,12 @@ import msgspec
 from django.utils import timezone
 
 from dashboard.accounts.rights import Rights
+from dashboard.common.metrics.data_age import (
+    StaleDataWarning,
+    build_stale_data_warning,
+    load_brokers_with_status_fields,
+)
+from dashboard.common.metrics.facts import list_broker_states
 from dashboard.dashboards.models import Dashboard
 from dashboard.dashboards.queries import Viewer, compute_revision
 from dashboard.queries.charts.cards import Charts
@@ -22,12 +28,6 @@ from dashboard.queries.charts.page import (
     build_chart_page_url,
     read_live_points,
 )
-from dashboard.queries.metrics.data_age import (
-    StaleDataWarning,
-    build_stale_data_warning,
-    load_brokers_with_status_fields,
-)
-from dashboard.queries.metrics.facts import list_broker_states
 from dashboard.queries.timeline import Event, TimelineTarget, list_chart_markers
 from dashboard.web.batch import run_query_or_reuse_stale_result
 from dashboard.web.cells import View, hash_static_content

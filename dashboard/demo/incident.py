@@ -26,7 +26,7 @@ from dashboard.actions import operations
 from dashboard.actions.annotations import add_note as add_annotation
 from dashboard.annotations.document import NoteDocument
 from dashboard.annotations.models import Annotation
-from dashboard.confirmations.contract import UNCHECKED
+from dashboard.common.confirmations.contract import UNCHECKED
 from dashboard.demo import captures
 from dashboard.demo.chat import start_chat_server
 from dashboard.demo.history import extend_history_to_first_poll

@@ -24,8 +24,8 @@ from dashboard.charts.chart_url import (
     TopRanking,
     parse_top_ranking,
 )
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.queries.charts.series_list import describe_list_scope
-from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.web.forms import fields
 from dashboard.web.forms.base import Form
 

@@ -14,7 +14,7 @@ from dashboard.actions import annotations as acting
 from dashboard.annotations.document import INVALID_END, INVALID_START, NoteDocument, validate_note
 from dashboard.annotations.models import LONGEST, Annotation
 from dashboard.annotations.visible_notes import can_change_notes
-from dashboard.queries.metrics.facts import VisibleBrokerState
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.web.formats import format_display_name
 from dashboard.web.forms import fields
 from dashboard.web.forms.base import Form

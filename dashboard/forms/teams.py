@@ -20,7 +20,7 @@ from brokers.teams.document import (
 )
 from brokers.teams.models import URL_LENGTH, QueueProfile, Team
 from dashboard.accounts.models import User
-from dashboard.queries.queues.work import WORK_LABELS
+from dashboard.common.queues.work import WORK_LABELS
 from dashboard.web.forms import fields
 from dashboard.web.forms.base import Form
 

@@ -22,7 +22,7 @@ from dashboard.accounts.audit import ActionRefusedError, ActionSource, get_reque
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.models import User
 from dashboard.accounts.rights import Power, get_request_rights
-from dashboard.actions.failures import explain_broker_error
+from dashboard.common.failures import explain_broker_error
 from dashboard.config.base_path import BASE_PATH
 from dashboard.gateway.broker_reads import BrokerResponseError, ManagementApiReader
 from dashboard.gateway.concurrent_calls import BusyError, limit_concurrency

@@ -12,7 +12,7 @@ from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
 from brokers.registry.services import get_broker_endpoint
-from dashboard.install.finding import Finding
+from dashboard.common.process_checks.finding import Finding
 
 _SECONDS = 10.0
 _AT_ONCE = 16

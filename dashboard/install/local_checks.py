@@ -8,10 +8,10 @@ from pathlib import Path
 
 from django.conf import settings
 
+from dashboard.common.process_checks.finding import Finding
 from dashboard.config import environment as env
 from dashboard.config.data_folder import DATABASE
 from dashboard.config.settings_catalog import VARIABLES
-from dashboard.install.finding import Finding
 from dashboard.install.setting_names import find_misspelled_settings
 
 

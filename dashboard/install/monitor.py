@@ -21,7 +21,7 @@ from django.db import close_old_connections
 
 from brokers import clock
 from brokers.jobs import QUEUE
-from dashboard.install import probe_results
+from dashboard.common.process_checks import probe_results
 
 logger = logging.getLogger(__name__)
 
@@ -83,7 +83,7 @@ def _monitor_forever() -> None:
 def update_probes() -> str:
     """Run the checks and store the results. Return the message of the failed checks, or ""."""
     # The Celery application imports this module before Django has loaded the models.
-    from dashboard.install.presence import announce_processes  # noqa: PLC0415 - as above
+    from dashboard.common.process_checks.presence import announce_processes  # noqa: PLC0415 - as above
     from dashboard.install.registry import Stage, run_checks  # noqa: PLC0415 - as above
 
     running = [process for process, at in _last_loop.copy().items() if clock.monotonic() - at < _STALLED_S]

@@ -9,8 +9,8 @@ from __future__ import annotations
 import argparse
 import sys
 
+from dashboard.common.process_checks.probe_results import MAX_AGE_S, read_problem
 from dashboard.config.data_folder import get_data_dir
-from dashboard.install.probe_results import MAX_AGE_S, read_problem
 
 
 def main() -> None:

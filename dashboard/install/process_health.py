@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterator, Sequence
 from brokers import clock
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.tasks import look
+from dashboard.common.process_checks.finding import Finding
 from dashboard.config.data_folder import COMMAND
-from dashboard.install.finding import Finding
 from dashboard.install.shared_settings import find_differing_settings
 from dashboard.install.tasks import KIND, answer
 

@@ -9,8 +9,8 @@ from enum import Flag, auto
 from django.db import DatabaseError, InterfaceError
 from django.utils.module_loading import import_string
 
+from dashboard.common.process_checks.finding import Finding
 from dashboard.config.data_folder import COMMAND
-from dashboard.install.finding import Finding
 from dashboard.install.service_checks import describe_database_error
 
 
@@ -54,7 +54,7 @@ _SETUP = Stage.PREPARE | Stage.START
 CHECKS = (
     Check("settings", "dashboard.install.local_checks.check_settings", Stage.DOCTOR, warns=_SETUP),
     Check("data folder", "dashboard.install.local_checks.check_data_folder", Stage.DOCTOR),
-    Check("redis package", "dashboard.install.redis_check.check_redis_package", Stage.DOCTOR | _SETUP),
+    Check("redis package", "dashboard.common.process_checks.redis_check.check_redis_package", Stage.DOCTOR | _SETUP),
     Check(
         "database",
         "dashboard.install.service_checks.check_database",
@@ -65,7 +65,7 @@ CHECKS = (
     # Redis never stops a process: pages work without it, and Celery reconnects.
     Check(
         "redis",
-        "dashboard.install.redis_check.check_redis",
+        "dashboard.common.process_checks.redis_check.check_redis",
         Stage.DOCTOR | Stage.PREPARE | Stage.WORKER_PROBE,
         warns=Stage.START,
         needs=("redis package",),
@@ -73,12 +73,15 @@ CHECKS = (
     ),
     Check(
         "redis",
-        "dashboard.install.redis_status.check_redis_without_blocking",
+        "dashboard.common.process_checks.redis_status.check_redis_without_blocking",
         warns=Stage.WEB_PROBE,
         public=("Redis is responding.", "Redis is unavailable. See the Collector page."),
     ),
     Check(
-        "redis certificate", "dashboard.install.redis_check.check_certificate_verification", Stage.DOCTOR, warns=_SETUP
+        "redis certificate",
+        "dashboard.common.process_checks.redis_check.check_certificate_verification",
+        Stage.DOCTOR,
+        warns=_SETUP,
     ),
     Check(
         "migrations",
@@ -104,7 +107,13 @@ CHECKS = (
     Check("clock", "dashboard.install.service_checks.check_clock", Stage.DOCTOR, warns=_SETUP, needs=_TABLES),
     Check("storage", "dashboard.install.collector_checks.check_storage", warns=Stage.WEB_PROBE, needs=_TABLES),
     Check("collector", "dashboard.install.collector_checks.check_collector", warns=Stage.WEB_PROBE, needs=_TABLES),
-    Check("beat", "dashboard.install.presence.check_beat", Stage.WORKER_PROBE, needs=("redis",), is_transient=True),
+    Check(
+        "beat",
+        "dashboard.common.process_checks.presence.check_beat",
+        Stage.WORKER_PROBE,
+        needs=("redis",),
+        is_transient=True,
+    ),
     Check("audit forwarding", "dashboard.install.service_checks.check_audit_forwarding", Stage.DOCTOR, needs=_TABLES),
     Check("web", "dashboard.install.web_checks.check_web_server", Stage.DOCTOR, needs=_TABLES),
     Check(

@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterable, Iterator
 from difflib import get_close_matches
 
+from dashboard.common.process_checks.finding import Finding
 from dashboard.config.environment import FILE_SUFFIX
 from dashboard.config.settings_catalog import VARIABLES
-from dashboard.install.finding import Finding
 
 _PREFIX = "WARREN_"
 

@@ -10,8 +10,8 @@ from http import HTTPStatus
 import requests
 from django.conf import settings
 
+from dashboard.common.process_checks.finding import Finding
 from dashboard.config.data_folder import COMMAND
-from dashboard.install.finding import Finding
 from dashboard.supervisor.processes import get_local_url
 from dashboard.supervisor.start_checks import get_url_of_running_instance
 

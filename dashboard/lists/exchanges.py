@@ -15,16 +15,16 @@ from brokers.registry.details import ExchangeDetail
 from brokers.registry.slots import KnownObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
-from dashboard.lists.columns import Column, Floats, Indices, StaticCell, Tag
-from dashboard.lists.listing import BrokerRowData, Listing, Row, build_broker_column
-from dashboard.lists.query import LONGEST, ListQuery, QuickFilter, declare_boolean_filter, declare_text_filter
-from dashboard.lists.selection import Selection, compute_ranks, compute_sort_order
+from dashboard.common.links.queues import build_exchange_url
+from dashboard.common.lists.columns import Column, Floats, Indices, StaticCell, Tag
+from dashboard.common.lists.listing import BrokerRowData, Listing, Row, build_broker_column
+from dashboard.common.lists.query import LONGEST, ListQuery, QuickFilter, declare_boolean_filter, declare_text_filter
+from dashboard.common.lists.selection import Selection, compute_ranks, compute_sort_order
+from dashboard.common.metrics import cell_builders
+from dashboard.common.metrics.cell_keys import build_exchange_key
+from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.common.metrics.metric_cells import explain_why_metric_is_unknown
 from dashboard.queries.exchange.delayed import DELAYED_TYPE, ONE_NODE_ONLY, format_delayed_message_count, is_single_node
-from dashboard.queries.metrics import cell_builders
-from dashboard.queries.metrics.cell_keys import build_exchange_key
-from dashboard.queries.metrics.facts import VisibleBrokerState
-from dashboard.queries.metrics.metric_cells import explain_why_metric_is_unknown
-from dashboard.queries.queues.urls import build_exchange_url
 from dashboard.web.cells import Cell
 
 _RATES = ("publish_rate", "confirm_rate", "return_rate", "drop_rate")

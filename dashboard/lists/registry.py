@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from dashboard.common.lists.listing import Listing
 from dashboard.lists.connections.channels import CHANNELS
 from dashboard.lists.connections.listing import CONNECTIONS
 from dashboard.lists.dead_letters.listing import DEAD_LETTERS
 from dashboard.lists.exchanges import EXCHANGES
-from dashboard.lists.listing import Listing
 from dashboard.lists.queues.listing import QUEUES
 from dashboard.lists.shovels import SHOVELS
 

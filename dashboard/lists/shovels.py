@@ -20,15 +20,15 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Rights
-from dashboard.lists.columns import Column, Floats, Indices, StaticCell
-from dashboard.lists.listing import BrokerRowData, Listing, Row, build_broker_column
-from dashboard.lists.query import LONGEST, ListQuery, QuickFilter, declare_boolean_filter, declare_text_filter
-from dashboard.lists.selection import Selection, compute_ranks, compute_sort_order
+from dashboard.common.links.queues import build_exchange_url, build_queue_list_url, build_queue_url
+from dashboard.common.lists.columns import Column, Floats, Indices, StaticCell
+from dashboard.common.lists.listing import BrokerRowData, Listing, Row, build_broker_column
+from dashboard.common.lists.query import LONGEST, ListQuery, QuickFilter, declare_boolean_filter, declare_text_filter
+from dashboard.common.lists.selection import Selection, compute_ranks, compute_sort_order
+from dashboard.common.metrics import cell_builders
+from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.common.on_demand import FIRST_PAINT_S, PATIENCE_S, FetchResult, OnDemandReader
 from dashboard.queries.connections.handles import hash_connection_name
-from dashboard.queries.metrics import cell_builders
-from dashboard.queries.metrics.facts import VisibleBrokerState
-from dashboard.queries.on_demand import FIRST_PAINT_S, PATIENCE_S, FetchResult, OnDemandReader
-from dashboard.queries.queues.urls import build_exchange_url, build_queue_list_url, build_queue_url
 from dashboard.web.cells import Cell
 
 _KINDS = {LinkKind.SHOVEL: "shovel", LinkKind.FEDERATION: "federation link"}

@@ -24,8 +24,10 @@ from brokers import clock
 from brokers.alerts.models import Change
 from dashboard.accounts.rights import Rights
 from dashboard.charts.chart_url import ChartUrl, parse_chart_url
+from dashboard.common.lists.page import build_list_page
+from dashboard.common.metrics.data_age import build_stale_data_warning, load_brokers_with_status_fields
+from dashboard.common.queues.visible_queue import find_queue
 from dashboard.dashboards.page import build_live_dashboard_view
-from dashboard.lists.page import build_list_page
 from dashboard.lists.registry import LISTS
 from dashboard.live.refused import SubscriptionRefused, build_broker_not_found_error
 from dashboard.live.snapshot_watcher import JOBS
@@ -34,7 +36,6 @@ from dashboard.queries.broker.charts import read_live_broker_chart_points
 from dashboard.queries.broker.page import build_broker_page
 from dashboard.queries.charts.page import build_chart_page, build_live_update_for_chart
 from dashboard.queries.collector.page import build_collector_page
-from dashboard.queries.metrics.data_age import build_stale_data_warning, load_brokers_with_status_fields
 from dashboard.queries.overview.charts import read_live_overview_points
 from dashboard.queries.overview.page import Overview, build_overview
 from dashboard.queries.overview.totals import build_live_overview_values
@@ -43,7 +44,6 @@ from dashboard.queries.problems.open_problems import find_problem
 from dashboard.queries.problems.page import build_problem_list_page, build_problem_page
 from dashboard.queries.queue_page.charts import read_live_queue_chart_points
 from dashboard.queries.queue_page.page import build_queue_page
-from dashboard.queries.queue_page.visible_queue import find_queue
 from dashboard.queries.replays.page import build_replay_page
 from dashboard.queries.replays.params import parse_page_number, parse_replay_filter
 from dashboard.queries.replays.replay_list import build_replay_list

@@ -20,11 +20,11 @@ from brokers.rabbitmq.errors import truncate_as_single_line
 from brokers.series.metrics import Kind
 from brokers.teams.ownership import Ownership
 from dashboard.accounts.rights import Rights, Role, Scope
+from dashboard.common.links.problems import get_problem_url
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.notifying import messages
 from dashboard.notifying.alert_lines import describe_firing_alerts
 from dashboard.notifying.recipients import Entry
-from dashboard.queries.alerts.problem_urls import get_problem_url
-from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.problems.audience import Audience
 from dashboard.queries.problems.problem import Problem
 from dashboard.queries.problems.wording import describe_detection, get_advice, load_occurrence

@@ -25,11 +25,11 @@ from dashboard.accounts.guards import get_broker_and_require_role, get_plan_or_4
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.actions import access as acting
 from dashboard.actions import reviews
-from dashboard.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.views import create_confirmation_prompt, parse_posted_confirmation
+from dashboard.common.permission_changes import describe_change
 from dashboard.forms.access import NewPasswordForm
 from dashboard.forms.access_edit import AccessEditForm, get_permissions_fetch_error, load_stored_access_records
-from dashboard.pages.confirmation import create_confirmation_prompt, parse_posted_confirmation
-from dashboard.queries.access_edits.descriptions import describe_change
 from dashboard.queries.access_edits.history import build_history_page
 from dashboard.queries.access_edits.plan import build_plan_page
 from dashboard.queries.access_edits.refusal_watch import check_refusal_watch

@@ -18,9 +18,9 @@ from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.accounts.rule_access import RuleAccess, get_visible_rule_or_404, may_create_rules
 from dashboard.actions import alert_rules as acting
+from dashboard.common.scope import parse_scope_from_url
 from dashboard.queries.alerts.rule_list import build_rule_rows, get_last_evaluation, list_rules_in_scope
 from dashboard.queries.alerts.rule_preview import suggest_rule_templates
-from dashboard.shell.scope import parse_scope_from_url
 from dashboard.web.ids import parse_whole_number
 from dashboard.web.responses import sanitize_local_path
 

@@ -12,8 +12,8 @@ from brokers.registry.models import Broker
 from brokers.units.patterns import escape_glob
 from dashboard.accounts.rights import Role
 from dashboard.accounts.rule_access import RuleAccess, is_rule_applicable
-from dashboard.shell.menu_pages import ALERT_RULES
-from dashboard.shell.scope import Scope, get_remembered_scope, restrict_scope_to_user_access
+from dashboard.common.links.menu_pages import ALERT_RULES
+from dashboard.common.scope import Scope, get_remembered_scope, restrict_scope_to_user_access
 from dashboard.web.formats import format_display_name
 
 

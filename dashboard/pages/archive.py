@@ -28,19 +28,19 @@ from dashboard.accounts.guards import (
 from dashboard.accounts.rights import Power, get_request_rights
 from dashboard.actions import archive
 from dashboard.actions import messages as acting
-from dashboard.actions.failures import convert_broker_errors
 from dashboard.actions.replay_request import ReplayRequest, check_source_and_target
 from dashboard.actions.replays import start_audited_replay
-from dashboard.confirmations.contract import ConfirmationRequiredError
-from dashboard.confirmations.preview import format_message_count
-from dashboard.pages.confirmation import parse_posted_confirmation, render_confirmation_page
+from dashboard.common.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.preview import format_message_count
+from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
+from dashboard.common.failures import convert_broker_errors
+from dashboard.common.links.queues import build_dead_letters_url
 from dashboard.pages.scans import get_queue_or_404, render_archived_groups_page
 from dashboard.pages.selection_actions import render_action_error
 from dashboard.queries.messages.archive import get_archive_url, list_queues_with_archived_messages
 from dashboard.queries.messages.message_view import encode_message_as_json
 from dashboard.queries.messages.messages_page import convert_archive_row_to_raw_message
 from dashboard.queries.messages.selected import ScanSelection, find_selected_messages, read_param
-from dashboard.queries.queues.urls import build_dead_letters_url
 from dashboard.web.ids import parse_whole_number
 from dashboard.web.responses import build_download_response
 

@@ -27,11 +27,11 @@ from dashboard.accounts.guards import RefusedError, get_broker_and_require_role,
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.actions import brokers as acting
 from dashboard.actions.connection import SignInResult, summarize_connection_test
-from dashboard.confirmations.allowance import MoreThanConfirmedError
-from dashboard.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.allowance import MoreThanConfirmedError
+from dashboard.common.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
+from dashboard.common.process_checks.redis_status import add_redis_cause
 from dashboard.forms.broker import BrokerForm
-from dashboard.install.redis_status import add_redis_cause
-from dashboard.pages.confirmation import parse_posted_confirmation, render_confirmation_page
 from dashboard.queries.collector.page import STATES
 from dashboard.web.cells import Cell
 from dashboard.web.responses import redirect_with_full_page_load

@@ -27,6 +27,7 @@ from dashboard.charts.chart_url import (
     parse_chart_url,
 )
 from dashboard.charts.series_csv import generate_series_csv
+from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.forms.chart_list import ListForm
 from dashboard.forms.chart_note import NoteForm
 from dashboard.pages import chart_notes
@@ -49,7 +50,6 @@ from dashboard.queries.charts.series_list import (
     build_editor_rows,
     list_suggested_charts,
 )
-from dashboard.queries.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.queries.teams.directory import VisibleTeams
 from dashboard.web.in_place import REFRESH_HEADER
 from dashboard.web.responses import CSV, build_download_response

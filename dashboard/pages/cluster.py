@@ -18,12 +18,12 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.credentials import DecryptionError
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_and_require_role
 from dashboard.accounts.rights import Role, get_request_rights
+from dashboard.common.links.queues import build_queue_list_url
+from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.queries.broker.charts import build_broker_charts, read_broker_chart_points
 from dashboard.queries.broker.cluster import fetch_cluster_page, fetch_node_page
 from dashboard.queries.broker.exchanges import build_column_headers
 from dashboard.queries.broker.page import build_broker_page
-from dashboard.queries.metrics.facts import VisibleBrokerState, list_broker_states
-from dashboard.queries.queues.urls import build_queue_list_url
 
 
 @require_safe

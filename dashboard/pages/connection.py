@@ -15,9 +15,9 @@ from brokers.registry.models import Broker
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import get_request_rights
+from dashboard.common.links.connections import build_client_url
 from dashboard.queries.connections.page import build_connection_tiles, fetch_connection_page
 from dashboard.queries.connections.reading import CONNECTED
-from dashboard.queries.connections.urls import build_client_url
 
 
 @require_safe

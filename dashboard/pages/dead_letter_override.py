@@ -16,8 +16,8 @@ from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.actions.dead_letter_override import override_dead_letter_queue_detection
-from dashboard.queries.queue_page.visible_queue import find_queue
-from dashboard.queries.queues.urls import build_queue_url
+from dashboard.common.links.queues import build_queue_url
+from dashboard.common.queues.visible_queue import find_queue
 
 _CHOICES = {"auto": None, "yes": True, "no": False}
 

@@ -33,8 +33,8 @@ from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role
 from dashboard.actions import definitions as acting
 from dashboard.actions import definitions_import as importing
-from dashboard.confirmations.contract import ConfirmationRequiredError
-from dashboard.pages.confirmation import parse_posted_confirmation, render_confirmation_page
+from dashboard.common.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
 from dashboard.queries.definitions.report import iter_report_lines
 from dashboard.queries.definitions.rows import DifferenceRow, get_selected_differences, group_rows_by_status
 from dashboard.queries.operations.navigation import list_allowed_vhosts

@@ -30,11 +30,11 @@ from dashboard.accounts.guards import get_broker_or_404, require_permission
 from dashboard.accounts.rights import Power, get_request_rights
 from dashboard.actions.edited_replays import OriginalMessage, publish_edited_copy, replace_original_with_edited_message
 from dashboard.actions.scans import record_scan_view_in_audit_log
+from dashboard.common.links.queues import build_dead_letters_url
+from dashboard.common.queues.visible_queue import find_queue
 from dashboard.forms.edit_message import EditMessageForm
 from dashboard.queries.messages.archive import get_archive_url
 from dashboard.queries.messages.selected import find_selected_messages, read_param
-from dashboard.queries.queue_page.visible_queue import find_queue
-from dashboard.queries.queues.urls import build_dead_letters_url
 from dashboard.queries.replays.replay_targets import list_target_queue_names
 from dashboard.web import formats
 from dashboard.web.forms.json_check import InvalidJsonForm, find_json_error_caused_by_edit

@@ -23,6 +23,7 @@ from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import Rights, get_request_rights
 from dashboard.actions import scans as acting
+from dashboard.common.links.queues import build_queue_url
 from dashboard.forms.failure_group import GroupNoteForm
 from dashboard.pages.scans import build_scan_context
 from dashboard.queries.messages.breakdown import build_breakdown
@@ -45,7 +46,6 @@ from dashboard.queries.messages.selected import (
 )
 from dashboard.queries.messages.stack_trace import collapse_library_frames
 from dashboard.queries.messages.visible_scans import ScanScope, load_visible_scans
-from dashboard.queries.queues.urls import build_queue_url
 from dashboard.queries.replays.checks import run_replay_checks
 
 

@@ -18,10 +18,10 @@ from brokers import clock
 from dashboard.accounts.guards import build_broker_not_found_error
 from dashboard.accounts.models import User
 from dashboard.accounts.rights import Role, get_request_rights
-from dashboard.lists.csv_export import export_list_csv
+from dashboard.common.lists.csv_export import export_list_csv
+from dashboard.common.lists.listing import Listing
+from dashboard.common.lists.page import build_list_page
 from dashboard.lists.dead_letters.listing import DEAD_LETTERS
-from dashboard.lists.listing import Listing
-from dashboard.lists.page import build_list_page
 from dashboard.lists.queues.columns import serialize_column_selection
 from dashboard.lists.registry import LISTS
 from dashboard.pages import selected_rows

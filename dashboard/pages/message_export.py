@@ -17,9 +17,9 @@ from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import get_request_rights
 from dashboard.api.message_export import stream_messages
+from dashboard.common.links.queues import build_dead_letters_url
 from dashboard.pages.selection_actions import render_action_error
 from dashboard.queries.messages.selected import find_selected_messages, read_param
-from dashboard.queries.queues.urls import build_dead_letters_url
 from dashboard.web.api.errors import ProblemError
 
 

@@ -18,12 +18,12 @@ from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import get_request_rights
 from dashboard.actions import operations as acting
+from dashboard.common.links.queues import build_queue_list_url, build_queue_url
+from dashboard.common.metrics.facts import list_broker_states
 from dashboard.forms.new_queue import NewQueueForm
 from dashboard.pages.operations import flash_operation_result
-from dashboard.queries.metrics.facts import list_broker_states
 from dashboard.queries.operations.navigation import list_allowed_vhosts
 from dashboard.queries.operations.new_queue import preview_new_queue
-from dashboard.queries.queues.urls import build_queue_list_url, build_queue_url
 
 _DECLARE = OPERATIONS["queue.declare"]
 

@@ -17,8 +17,8 @@ from brokers.rabbitmq.secrets import hide_secrets
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.actions import operations
-from dashboard.confirmations.contract import Consent
-from dashboard.confirmations.preview import Preview
+from dashboard.common.confirmations.contract import Consent
+from dashboard.common.confirmations.preview import Preview
 from dashboard.forms import operation_texts as forms
 
 

@@ -27,11 +27,15 @@ from dashboard.accounts.rights import get_request_rights
 from dashboard.actions import operations as acting
 from dashboard.actions import undo as undoing
 from dashboard.actions.outcome_checks import OutcomePendingError
-from dashboard.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.views import (
+    create_confirmation_prompt,
+    parse_posted_confirmation,
+    render_confirmation_page,
+)
+from dashboard.common.metrics.facts import list_broker_states
 from dashboard.forms.operation import OperationForm
-from dashboard.pages.confirmation import create_confirmation_prompt, parse_posted_confirmation, render_confirmation_page
 from dashboard.pages.operation_form_state import FormState
-from dashboard.queries.metrics.facts import list_broker_states
 from dashboard.queries.operations.effects import describe_whether_undo_is_possible
 from dashboard.queries.operations.navigation import get_operation_target_url, get_success_url, list_allowed_vhosts
 from dashboard.queries.operations.suggestions import suggest_form_field_values

@@ -17,15 +17,15 @@ from brokers.collect.models import PollState
 from dashboard.accounts.audit import act, get_request_actor
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404
 from dashboard.accounts.rights import Role, get_request_rights
+from dashboard.common.links.connections import build_publishers_url
+from dashboard.common.links.menu_pages import TIMELINE
+from dashboard.common.scope import Scope
 from dashboard.queries.charts.deferred_markers import serialize_markers
-from dashboard.queries.connections.urls import build_publishers_url
 from dashboard.queries.overview.charts import build_overview_charts, read_overview_points
 from dashboard.queries.overview.page import build_overview, list_brokers_for_totals
 from dashboard.queries.overview.top_queues import rank_top_queues
 from dashboard.queries.problems.open_problems import list_open_problems
 from dashboard.queries.timeline import TimelineTarget, list_chart_markers
-from dashboard.shell.menu_pages import TIMELINE
-from dashboard.shell.scope import Scope
 from dashboard.web.batch import share_results_within_request
 
 

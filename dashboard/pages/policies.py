@@ -21,13 +21,13 @@ from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Rights, get_request_rights
 from dashboard.actions import operations as acting
-from dashboard.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
+from dashboard.common.lists.page import find_inaccessible_vhosts
+from dashboard.common.metrics.facts import list_broker_states
 from dashboard.forms.policy import KEYS, PolicyForm, compute_policy_digest, policy_to_form_values
-from dashboard.lists.page import find_inaccessible_vhosts
-from dashboard.pages.confirmation import parse_posted_confirmation, render_confirmation_page
 from dashboard.pages.operations import flash_operation_result
 from dashboard.pages.timeline import build_activity_context
-from dashboard.queries.metrics.facts import list_broker_states
 from dashboard.queries.operations.navigation import list_allowed_vhosts
 from dashboard.queries.policies.preview import preview_policy_effects
 from dashboard.queries.policies.reading import Policies, fetch_policies

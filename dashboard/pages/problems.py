@@ -14,14 +14,14 @@ from brokers.health.problem import Severity
 from brokers.problems.models import Source
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404
 from dashboard.accounts.rights import Rights, get_request_rights
+from dashboard.common.links.menu_pages import OPEN_PROBLEMS, RECOMMENDATIONS
+from dashboard.common.scope import Scope
 from dashboard.queries.problems.coverage import explain_why_list_may_be_incomplete
 from dashboard.queries.problems.details import build_problem_details
 from dashboard.queries.problems.filters import Filters
 from dashboard.queries.problems.open_problems import find_problem
 from dashboard.queries.problems.page import build_problem_list_page, build_problem_page
 from dashboard.queries.problems.problem import Problem, ProblemStatus
-from dashboard.shell.menu_pages import OPEN_PROBLEMS, RECOMMENDATIONS
-from dashboard.shell.scope import Scope
 
 _SEVERITIES = [(severity.value, severity.value.capitalize()) for severity in Severity]
 

@@ -23,6 +23,7 @@ from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import describe_missing_permission, get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import Power, get_request_rights
 from dashboard.actions import messages as acting
+from dashboard.common.links.queues import build_queue_list_url, build_queue_url
 from dashboard.forms.publish import PublishForm
 from dashboard.queries.publish.page import (
     PublishResult,
@@ -30,7 +31,6 @@ from dashboard.queries.publish.page import (
     describe_receiving_consumers,
     find_destination_queues,
 )
-from dashboard.queries.queues.urls import build_queue_list_url, build_queue_url
 from dashboard.queries.replays.replay_targets import list_target_queue_names
 from dashboard.web.forms.json_check import parse_headers_json
 from dashboard.web.in_place import get_dialog_parent_url

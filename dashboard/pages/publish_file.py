@@ -23,13 +23,13 @@ from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_acto
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Power
 from dashboard.actions.publish_file import FileOutcome, PublishTarget, check_file, publish_file
-from dashboard.confirmations.contract import (
+from dashboard.common.confirmations.contract import (
     ConfirmationRequiredError,
     Consent,
     issue_confirmation_token,
     require_confirmation,
 )
-from dashboard.confirmations.preview import DestructiveAction, Preview, format_message_count
+from dashboard.common.confirmations.preview import DestructiveAction, Preview, format_message_count
 from dashboard.forms.publish_file import MAX_FILE_BYTES, PublishFileForm
 from dashboard.pages.publish import get_back_url, get_broker_and_vhost
 from dashboard.queries.publish.file_preview import build_file_preview

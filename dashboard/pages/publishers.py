@@ -12,7 +12,7 @@ from django.views.decorators.http import require_safe
 from brokers import clock
 from dashboard.accounts.guards import build_broker_not_found_error
 from dashboard.accounts.rights import get_request_rights
-from dashboard.queries.metrics.facts import list_broker_states
+from dashboard.common.metrics.facts import list_broker_states
 from dashboard.queries.publishers.page import fetch_publishers_page
 
 _ROWS = 50

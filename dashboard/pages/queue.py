@@ -18,13 +18,17 @@ from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404, require_permission
 from dashboard.accounts.rights import Power, get_request_rights
 from dashboard.actions import clients, newest_only
-from dashboard.confirmations.contract import ConfirmationRequiredError
-from dashboard.pages.confirmation import parse_posted_confirmation, render_confirmation_page
+from dashboard.common.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
+from dashboard.common.links.queues import build_queue_list_url, build_queue_url
+from dashboard.common.metrics.facts import list_broker_states
+from dashboard.common.queues.definition import build_definition_rows
+from dashboard.common.queues.fetch_queue import merge_fetched_queue_definition
+from dashboard.common.queues.visible_queue import VisibleQueue, find_queue
 from dashboard.pages.queue_header import build_header_context, get_allowed_actions
 from dashboard.pages.timeline import build_activity_context
 from dashboard.queries.charts.cards import read_chart_points_for_window
 from dashboard.queries.charts.deferred_markers import serialize_markers
-from dashboard.queries.metrics.facts import list_broker_states
 from dashboard.queries.queue_page.charts import (
     CHART_KEYS,
     build_queue_chart_target,
@@ -32,8 +36,6 @@ from dashboard.queries.queue_page.charts import (
     select_queue_charts,
 )
 from dashboard.queries.queue_page.dead_letter_queues import find_dead_letter_queues
-from dashboard.queries.queue_page.definition import build_definition_rows
-from dashboard.queries.queue_page.fetch_queue import merge_fetched_queue_definition
 from dashboard.queries.queue_page.handles import find_connection_by_opaque_id
 from dashboard.queries.queue_page.newest_only import get_intentional_drop_status
 from dashboard.queries.queue_page.page import build_queue_page
@@ -46,8 +48,6 @@ from dashboard.queries.queue_page.read_consumers_and_bindings import (
 )
 from dashboard.queries.queue_page.similar_queues import suggest_similar_queues
 from dashboard.queries.queue_page.stream_readers import ReaderTable, build_reader_table
-from dashboard.queries.queue_page.visible_queue import VisibleQueue, find_queue
-from dashboard.queries.queues.urls import build_queue_list_url, build_queue_url
 from dashboard.queries.timeline import TimelineTarget, list_chart_markers
 from dashboard.web.batch import share_results_within_request
 from dashboard.web.in_place import get_dialog_parent_url

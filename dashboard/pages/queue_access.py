@@ -10,6 +10,7 @@ from django.views.decorators.http import require_safe
 
 from brokers import clock
 from dashboard.accounts.rights import get_request_rights
+from dashboard.common.queues.visible_queue import find_queue
 from dashboard.pages.access import build_csv_download, get_access_or_error_page
 from dashboard.pages.access_objects import get_vhost_or_404
 from dashboard.pages.queue_header import build_header_context
@@ -18,7 +19,6 @@ from dashboard.queries.access.csv_export import (
 )
 from dashboard.queries.access.existence import check_whether_object_exists
 from dashboard.queries.access.queue_or_exchange import compute_user_access_to_object, compute_warren_access_to_object
-from dashboard.queries.queue_page.visible_queue import find_queue
 
 
 @require_safe

@@ -13,9 +13,9 @@ from brokers.registry.models import Broker
 from brokers.teams.ownership import load_owners
 from dashboard.accounts.operation_permissions import list_allowed_operations
 from dashboard.accounts.rights import Power, Role, get_request_rights
+from dashboard.common.queues.visible_queue import VisibleQueue
+from dashboard.common.queues.work import describe_work, get_queue_work
 from dashboard.queries.queue_page.page import QueuePage, build_queue_page
-from dashboard.queries.queue_page.visible_queue import VisibleQueue
-from dashboard.queries.queues.work import describe_work, get_queue_work
 
 Tab = Literal["overview", "messages", "routing", "settings", "access", "activity"]
 _OPERATIONS = ("binding.add", "binding.delete", "policy.set", "queue.purge", "queue.delete")

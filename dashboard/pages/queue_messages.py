@@ -36,7 +36,8 @@ from dashboard.actions import messages as acting
 from dashboard.actions.replay_request import ReplayRequest
 from dashboard.actions.replays import start_audited_replay
 from dashboard.actions.scans import record_scan_view_in_audit_log
-from dashboard.confirmations.preview import format_message_count
+from dashboard.common.confirmations.preview import format_message_count
+from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.pages.queue_header import build_header_context
 from dashboard.pages.scans import get_queue_or_404, render_dead_letter_queue_page
 from dashboard.queries.messages.archive import get_archive_url
@@ -50,7 +51,6 @@ from dashboard.queries.messages.peek_callout import (
     parse_message_count,
     parse_peek_count,
 )
-from dashboard.queries.queue_page.visible_queue import VisibleQueue
 from dashboard.web.responses import build_download_response, redirect_with_full_page_load
 
 # The longest that a request spends archiving. Any remaining messages stay in the queue.

@@ -20,8 +20,8 @@ from brokers.nul_characters import remove_nul_characters
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.rights import get_request_rights
 from dashboard.actions import replays as acting
-from dashboard.confirmations.contract import ConfirmationRequiredError
-from dashboard.pages.confirmation import parse_posted_confirmation, render_confirmation_page
+from dashboard.common.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
 from dashboard.queries.replays.doubts import group_unconfirmed_messages
 from dashboard.queries.replays.ledger import LedgerMessage, parse_ledger_entry_id, read_ledger_messages
 from dashboard.queries.replays.visible_replays import Replay, can_pause_replay, can_resume_replay, get_visible_replay

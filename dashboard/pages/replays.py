@@ -29,11 +29,11 @@ from dashboard.accounts.rights import Power, Rights, get_request_rights
 from dashboard.actions import replays as acting
 from dashboard.actions.replay_confirmation import preview_replay
 from dashboard.actions.replay_request import ReplayRequest, UnavailableSourceOrTargetError
-from dashboard.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.views import create_confirmation_prompt, parse_posted_confirmation
+from dashboard.common.links.queues import build_queue_url
+from dashboard.common.queues.visible_queue import VisibleQueue, find_queue
 from dashboard.forms.replay import ReplayForm, parse_replay_params, parse_replay_rate
-from dashboard.pages.confirmation import create_confirmation_prompt, parse_posted_confirmation
-from dashboard.queries.queue_page.visible_queue import VisibleQueue, find_queue
-from dashboard.queries.queues.urls import build_queue_url
 from dashboard.queries.replays.dry_run import DryRunSummary, StartButton, summarize_dry_run
 from dashboard.queries.replays.page import build_progress_steps_for_form, build_replay_page
 from dashboard.queries.replays.params import Show, parse_page_number, parse_replay_filter

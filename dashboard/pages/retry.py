@@ -24,11 +24,11 @@ from dashboard.accounts.guards import describe_missing_role, get_broker_or_404, 
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.actions import retries
-from dashboard.actions.failures import explain_broker_error
+from dashboard.common.failures import explain_broker_error
+from dashboard.common.links.queues import build_queue_url
+from dashboard.common.metrics.facts import list_broker_states
 from dashboard.forms.topology import DEFAULT_DELAYS, RetryForm
 from dashboard.pages.operations import flash_operation_result
-from dashboard.queries.metrics.facts import list_broker_states
-from dashboard.queries.queues.urls import build_queue_url
 from dashboard.queries.replays.replay_targets import list_target_queue_names
 from dashboard.queries.topology.diagram import NodeStyle, build_diagram
 from dashboard.queries.topology.node_styles import NodeStyler

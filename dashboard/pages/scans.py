@@ -33,6 +33,8 @@ from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import describe_missing_permission, get_broker_or_404, require_permission
 from dashboard.accounts.rights import Power, Rights, get_request_rights
 from dashboard.actions import scans as acting
+from dashboard.common.links.queues import build_dead_letters_url, build_queue_url
+from dashboard.common.queues.visible_queue import VisibleQueue, find_queue
 from dashboard.lists.dead_letters.unscanned_queues import STATISTICS_DELAY_MS, measure_coverage
 from dashboard.queries.messages.archive import get_archive_url
 from dashboard.queries.messages.breakdown import build_breakdown
@@ -51,8 +53,6 @@ from dashboard.queries.messages.selected import (
     read_param,
 )
 from dashboard.queries.messages.visible_scans import ScanScope, load_visible_scans
-from dashboard.queries.queue_page.visible_queue import VisibleQueue, find_queue
-from dashboard.queries.queues.urls import build_dead_letters_url, build_queue_url
 from dashboard.web.in_place import get_dialog_parent_url
 from dashboard.web.responses import sanitize_local_path
 

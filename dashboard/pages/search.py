@@ -10,12 +10,12 @@ from django.views.decorators.http import require_safe
 
 from brokers import clock
 from dashboard.accounts.rights import get_request_rights
+from dashboard.common.scope import Scope, parse_scope_from_url
 from dashboard.dashboards.queries import Viewer
 from dashboard.queries.find.entry import PaletteEntry
 from dashboard.queries.find.objects import search_objects
 from dashboard.queries.find.palette import Palette
 from dashboard.shell.navigation import Navigation
-from dashboard.shell.scope import Scope, parse_scope_from_url
 from dashboard.web.ids import parse_id
 
 _PER_CATEGORY = 50

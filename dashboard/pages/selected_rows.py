@@ -22,12 +22,12 @@ from dashboard.accounts.guards import build_broker_not_found_error, get_broker_o
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Rights, get_request_rights
 from dashboard.actions.batch_operations import Batch, Selection, run_bulk_operation
-from dashboard.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.views import create_confirmation_prompt, parse_posted_confirmation
+from dashboard.common.lists.listing import Listing
+from dashboard.common.metrics.facts import list_broker_states
 from dashboard.forms.operation import OperationForm
-from dashboard.lists.listing import Listing
-from dashboard.pages.confirmation import create_confirmation_prompt, parse_posted_confirmation
 from dashboard.pages.operations import build_job_url, build_undo_url
-from dashboard.queries.metrics.facts import list_broker_states
 
 # The number of names that the confirmation lists.
 _NAMED = 12

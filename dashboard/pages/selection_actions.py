@@ -33,12 +33,12 @@ from dashboard.actions import replays as acting
 from dashboard.actions.replay_confirmation import preview_replay
 from dashboard.actions.replay_request import Away, ReplayRequest
 from dashboard.actions.scan_selections import limit_to_selection
-from dashboard.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.views import create_confirmation_prompt, parse_posted_confirmation
+from dashboard.common.links.queues import build_dead_letters_url
 from dashboard.forms.selection_replay import SelectionReplayForm
-from dashboard.pages.confirmation import create_confirmation_prompt, parse_posted_confirmation
 from dashboard.queries.messages.peek_callout import parse_message_count
 from dashboard.queries.messages.selected import ScanSelection, find_selected_messages, read_param
-from dashboard.queries.queues.urls import build_dead_letters_url
 from dashboard.queries.replays.checks import (
     PreReplayCheck,
     check_for_duplicate_deliveries,
@@ -176,7 +176,7 @@ def render_redelivery_warning(request: HttpRequest, broker_id: int) -> HttpRespo
     require_permission(rights, Power.REPLAY, broker, vhost)
     queue, removed_count = read_param(request.GET, "name"), parse_message_count(request.GET.get("removed", ""))
     warning = fetch_redelivery_warning(broker, vhost, queue, removed_count) if vhost and queue else ""
-    return render(request, "confirmations/warning.html", {"warning": warning})
+    return render(request, "common/confirmations/warning.html", {"warning": warning})
 
 
 def _count_messages_by_target_queue(summary: DryRunSummary) -> Counter[str]:

@@ -19,10 +19,10 @@ from brokers.topology.mermaid import render_mermaid
 from brokers.topology.reading import FRESH_S, Topology, get_possibly_stale_topology, get_recent_topology
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import get_request_rights
-from dashboard.actions.failures import explain_broker_error
+from dashboard.common.failures import explain_broker_error
+from dashboard.common.metrics.facts import list_broker_states
 from dashboard.forms.topology import GraphForm, SourcesForm
 from dashboard.lists.shovels import list_shovels_and_federation_links
-from dashboard.queries.metrics.facts import list_broker_states
 from dashboard.queries.topology.clients import get_vhost_clients
 from dashboard.queries.topology.diagram import build_diagram
 from dashboard.queries.topology.node_styles import NodeStyler

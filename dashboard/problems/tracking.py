@@ -10,7 +10,7 @@ from brokers.problems.faults import ProblemIdentity
 from brokers.problems.models import CHECKED_SOURCES, Check, Occurrence, Source
 from brokers.registry.slots import BATCH
 from dashboard.accounts.rights import Rights, Role, Scope
-from dashboard.queries.metrics.facts import VisibleBrokerState
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.queries.problems.open_problems import OpenProblems, list_open_problems
 from dashboard.queries.problems.problem import RANKS, Problem
 

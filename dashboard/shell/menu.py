@@ -7,8 +7,8 @@ from fnmatch import fnmatchcase
 from functools import lru_cache
 
 from dashboard.accounts.rights import Rights, Role
+from dashboard.common.links.menu_pages import ALERT_RULES, OPEN_PROBLEMS, RECOMMENDATIONS, TIMELINE, Page
 from dashboard.queries.access.visible_permissions import can_view_permissions
-from dashboard.shell.menu_pages import ALERT_RULES, OPEN_PROBLEMS, RECOMMENDATIONS, TIMELINE, Page
 
 
 @dataclass(frozen=True, slots=True)

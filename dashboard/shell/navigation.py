@@ -19,27 +19,27 @@ from brokers.collect.state import get_broker_state
 from dashboard.accounts.grant_labels import describe_scope
 from dashboard.accounts.models import User
 from dashboard.accounts.rights import Rights, get_request_rights
-from dashboard.lists.dead_letters.message_count import get_cached_dead_letter_count
-from dashboard.queries.alerts.silence_list import count_silences
-from dashboard.queries.charts.scope import parse_page_scope
-from dashboard.queries.collector.page import STATES
-from dashboard.queries.metrics.data_age import (
+from dashboard.common.links.menu_pages import Page
+from dashboard.common.metrics.data_age import (
     StaleDataWarning,
     build_stale_data_warning,
     load_brokers_with_status_fields,
 )
-from dashboard.queries.problems.open_problems import ProblemCount, get_problem_count
-from dashboard.queries.replays.visible_replays import describe_active_replays
-from dashboard.shell import menu
-from dashboard.shell.menu import Section
-from dashboard.shell.menu_pages import Page
-from dashboard.shell.scope import (
+from dashboard.common.scope import (
     Scope,
     find_brokers_with_vhost,
     get_remembered_scope,
     restrict_scope_to_user_access,
     search_visible_vhosts,
 )
+from dashboard.lists.dead_letters.message_count import get_cached_dead_letter_count
+from dashboard.queries.alerts.silence_list import count_silences
+from dashboard.queries.charts.scope import parse_page_scope
+from dashboard.queries.collector.page import STATES
+from dashboard.queries.problems.open_problems import ProblemCount, get_problem_count
+from dashboard.queries.replays.visible_replays import describe_active_replays
+from dashboard.shell import menu
+from dashboard.shell.menu import Section
 from dashboard.web import formats
 
 _SEPARATORS = str.maketrans("@.-_+", "     ")

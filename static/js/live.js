@@ -18,7 +18,7 @@ import { setClock, show } from "./cells.js";
 import { applied, emptyView } from "./frames.js";
 import { removeBanner, showBanner, setStatus, showNoConnection, showNoWebsocket } from "./live_state.js";
 import { createPageRefresher } from "./web/refresh.js";
-import { setRowOrder } from "./rows.js";
+import { setRowOrder } from "./common/rows.js";
 
 const MIN_BACKOFF_MS = 500;
 const MAX_BACKOFF_MS = 30_000;

@@ -1,6 +1,6 @@
 // The entry point for every page.
 import "./accounts/activity.js";
-import "./chosen.js";
+import "./common/chosen.js";
 import "./web/confirm.js";
 import "./web/copy.js";
 import "./web/forms.js";

@@ -16,7 +16,7 @@ from brokers.jobs.worker import Worker
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import AuditEntry
 from dashboard.actions import access as acting
-from dashboard.confirmations.contract import UNCHECKED
+from dashboard.common.confirmations.contract import UNCHECKED
 from tests.access_editing.conftest import describe_plan
 from tests.support.brokers import TestBroker
 from tests.support.letters import register_test_broker

@@ -4,7 +4,7 @@ import pytest
 
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.actions import access
-from dashboard.confirmations.contract import Consent, issue_confirmation_token
+from dashboard.common.confirmations.contract import Consent, issue_confirmation_token
 from tests.support.letters import run_job_inline
 
 pytestmark = pytest.mark.django_db(transaction=True)

@@ -8,7 +8,7 @@ from brokers import clock
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
-from dashboard.shell.scope import COOKIE, Scope
+from dashboard.common.scope import COOKIE, Scope
 from tests.alerts.rows import make_rule
 from tests.problems.support import fire_alert
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue

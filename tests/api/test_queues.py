@@ -16,7 +16,7 @@ from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts import tokens
 from dashboard.accounts.models import Role
-from dashboard.api.lists import get_sort_fields
+from dashboard.common.api.lists import get_sort_fields
 from dashboard.lists.queues.listing import QUEUES
 from dashboard.web.api.raw_path import get_raw_api_path, restore_percent_encoding
 from tests.api.conftest import Api, check_problem

@@ -26,7 +26,7 @@ DESTINATIONS = {
     "dashboard/config/keys/registry.py": ["mfa.Authenticator.data"],
     "dashboard/pages/replays.py": [None],
     "dashboard/queries/connections/handles.py": [None],
-    "dashboard/queries/metrics/cell_keys.py": [None],
+    "dashboard/common/metrics/cell_keys.py": [None],
     "dashboard/accounts/second_factor/adapter.py": ["mfa.Authenticator.data"],
     "dashboard/accounts/second_factor/forms.py": [None],
     "dashboard/accounts/sso/identities.py": ["sso.Identity.sealed_refresh_token"],

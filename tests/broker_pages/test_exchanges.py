@@ -13,8 +13,8 @@ from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role, User
 from dashboard.accounts.rights import load_rights
+from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.queries.broker.exchanges import EXCHANGES_SHOWN, build_column_headers, build_exchange_table
-from dashboard.queries.metrics.facts import VisibleBrokerState, list_broker_states
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user
 from tests.support.pages import read_html
 

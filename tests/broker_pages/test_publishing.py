@@ -8,8 +8,8 @@ import math
 from brokers.collect.models import PollState
 from brokers.collect.responses.channels import Publisher, Publishers, encode_publishers
 from brokers.collect.state import Condition
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.queries.broker.publishing import build_publishing_stats_cards
-from dashboard.queries.metrics.facts import VisibleBrokerState
 from tests.support.cases import all_cases
 
 HOSTILE = "<script>alert(1)</script>"

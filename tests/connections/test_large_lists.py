@@ -9,7 +9,7 @@ import pytest
 from django.test import Client
 
 from dashboard.accounts.models import Role
-from dashboard.queries.on_demand import compute_cache_ttl_seconds
+from dashboard.common.on_demand import compute_cache_ttl_seconds
 from tests.api.conftest import make_api_client
 from tests.collect.conftest import Poll
 from tests.support.builders import make_broker, make_user

@@ -22,12 +22,12 @@ from dashboard.accounts.audit_log.models import AuditChange
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.accounts.rights import load_rights
 from dashboard.charts.chart_url import parse_chart_url
+from dashboard.common.links.queues import build_queue_url
 from dashboard.dashboards import actions
 from dashboard.dashboards.models import MAX_PANELS, Dashboard, Panel
 from dashboard.dashboards.page import UNAVAILABLE_SHAPE
 from dashboard.live.snapshot_watcher import DASHBOARDS, DatabaseState, find_changed_brokers, read_database_state
 from dashboard.live.topics import TOPICS
-from dashboard.queries.queues.urls import build_queue_url
 from tests.charts.test_explore_marks import build_alert
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.pages import Page, signed_in

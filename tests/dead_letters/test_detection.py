@@ -12,7 +12,7 @@ from brokers.rabbitmq.dead_letters import DeadLetterSettings, is_named_like_dead
 from brokers.registry.details import QueueDetail
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, Role
-from dashboard.queries.queues.states import State, determine_queue_state
+from dashboard.common.queues.states import State, determine_queue_state
 from tests.collect.conftest import Poll, load_detail, read, register
 from tests.dead_letters.topologies import build_binding, exchange, find_routes, sources
 from tests.message_pages.test_queue_page import client_of

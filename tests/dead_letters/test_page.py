@@ -20,12 +20,12 @@ from brokers.series.latest_snapshot import get_latest_snapshot
 from brokers.series.read import SeriesByObject
 from dashboard.accounts.models import Role, User
 from dashboard.accounts.rights import load_rights
+from dashboard.common.lists.page import build_list_page
+from dashboard.common.queues.arrays import BrokerQueues
 from dashboard.lists.dead_letters import last_day
 from dashboard.lists.dead_letters.listing import DEAD_LETTERS, LettersQuery
 from dashboard.lists.dead_letters.peek_safety import render_peek_safety_cell
-from dashboard.lists.page import build_list_page
 from dashboard.live.topics import TOPICS
-from dashboard.queries.queues.arrays import BrokerQueues
 from dashboard.web.time_zone import parse_time_zone
 from tests.dead_letters.conftest import fill
 from tests.support.builders import make_broker, make_user

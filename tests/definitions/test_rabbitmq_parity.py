@@ -9,7 +9,7 @@ import pytest
 from brokers.topology import definition_backups
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.actions import definitions, definitions_import, undo
-from dashboard.confirmations.contract import Consent
+from dashboard.common.confirmations.contract import Consent
 from tests.definitions.conftest import (
     PASSWORD,
     Namespace,

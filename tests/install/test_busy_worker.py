@@ -7,7 +7,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from dashboard.install import probe_results
+from dashboard.common.process_checks import probe_results
 from tests.install.separate_processes import start
 from tests.replays.conftest import shop
 from tests.support.dashboard_server import start_dashboard

@@ -11,10 +11,11 @@ import pytest
 from django.core.exceptions import ImproperlyConfigured
 from django.db import OperationalError
 
+from dashboard.common.process_checks import probe_results, redis_status
+from dashboard.common.process_checks.finding import Finding
 from dashboard.config import environment as env
 from dashboard.config.redis_config import load_redis_config
-from dashboard.install import key_check, monitor, probe_results, redis_status, service_checks
-from dashboard.install.finding import Finding
+from dashboard.install import key_check, monitor, service_checks
 from dashboard.install.local_checks import check_settings
 from dashboard.install.registry import CHECKS, Stage, run_checks
 from dashboard.install.startup import enforce_checks

@@ -18,7 +18,7 @@ from brokers.series.latest_snapshot import get_latest_snapshot
 from brokers.series.metrics import Kind
 from brokers.series.read import Series
 from dashboard.accounts.rights import Rights, Role, Scope
-from dashboard.lists.cell_cache import MAX_CELLS, CellCache
+from dashboard.common.lists.cell_cache import MAX_CELLS, CellCache
 from dashboard.lists.queues.columns import CHOOSABLE
 from dashboard.live.threads import Turns
 from dashboard.live.views import compute_view

@@ -15,8 +15,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from playwright.sync_api import Page
 
+from dashboard.common.metrics.tags import live
 from dashboard.live import frames
-from dashboard.templatetags.live import live
 from dashboard.web import formats
 from dashboard.web.cell_markup import TONES
 from dashboard.web.cells import Cell, Cells, SparklinePaths

@@ -16,7 +16,7 @@ from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.accounts.models import AuditEntry, AuditStep, Role
 from dashboard.actions import operations
 from dashboard.actions.undo import undo_audit_entry
-from dashboard.confirmations.contract import UNCHECKED, ConfirmationRequiredError
+from dashboard.common.confirmations.contract import UNCHECKED, ConfirmationRequiredError
 from tests.support.builders import make_user
 from tests.support.letters import register_test_broker
 from tests.support.pages import Page, signed_in

@@ -21,7 +21,12 @@ from dashboard.accounts.models import AuditEntry, Role
 from dashboard.actions import outcome_checks, step_report, steps
 from dashboard.actions.batch_operations import Batch, Selection, run_bulk_operation
 from dashboard.actions.undo import undo_audit_entry
-from dashboard.confirmations.contract import NO_CONSENT, ConfirmationRequiredError, Consent, issue_confirmation_token
+from dashboard.common.confirmations.contract import (
+    NO_CONSENT,
+    ConfirmationRequiredError,
+    Consent,
+    issue_confirmation_token,
+)
 from tests.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.letters import register_test_broker, run_job_inline

@@ -15,9 +15,9 @@ from brokers.health.nodes import NodeHealth
 from brokers.health.problem import Severity
 from brokers.rabbitmq.errors import build_grant_command
 from brokers.registry.unreachable_address import UnreachableAddress
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.queries.attention.broker import build_broker_notices
 from dashboard.queries.attention.problem_notice import ProblemNotice
-from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.problems.summary import describe_empty_problem_list
 
 GIB = 1024**3

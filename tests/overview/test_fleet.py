@@ -23,10 +23,11 @@ from dashboard.accounts.audit import ActionSource, Actor
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.actions.newest_only import set_message_drops_expected
-from dashboard.lists.page import build_list_page
+from dashboard.common.lists.page import build_list_page
+from dashboard.common.metrics.facts import list_broker_states
+from dashboard.common.queues.visible_queue import find_queue
 from dashboard.lists.queues.listing import QUEUES
 from dashboard.queries.broker.page import build_broker_page
-from dashboard.queries.metrics.facts import list_broker_states
 from dashboard.queries.overview.totals import (
     compute_backlog_growth,
     describe_backlog_trend,
@@ -35,7 +36,6 @@ from dashboard.queries.overview.totals import (
     sum_sparklines,
 )
 from dashboard.queries.queue_page.metric_tiles import describe_inflow_versus_outflow
-from dashboard.queries.queue_page.visible_queue import find_queue
 from tests.overview.support import fleet
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 

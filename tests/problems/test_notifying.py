@@ -15,8 +15,8 @@ from brokers.teams.models import Team
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Role
 from dashboard.annotations.models import Annotation
+from dashboard.common.links.problems import get_problem_url
 from dashboard.notifying.compose import create_due_notifications
-from dashboard.queries.alerts.problem_urls import get_problem_url
 from tests.alerts.rows import make_rule, make_webhook
 from tests.problems.cluster import Cluster, create_teams
 from tests.support.builders import make_user

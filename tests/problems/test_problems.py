@@ -19,7 +19,7 @@ from brokers.series.metrics import Kind
 from brokers.teams.models import Membership, Team
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import Rights, load_rights
-from dashboard.queries.metrics.facts import list_broker_states
+from dashboard.common.metrics.facts import list_broker_states
 from dashboard.queries.problems.open_problems import ProblemCount, get_problem_count, list_problems_for_object
 from dashboard.queries.problems.page import PER_PAGE
 from tests.alerts.rows import make_rule

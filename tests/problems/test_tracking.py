@@ -12,8 +12,8 @@ from brokers.problems.models import Occurrence
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import Role
 from dashboard.actions.problems import acknowledge_problems
+from dashboard.common.links.problems import get_alerts_url
 from dashboard.problems.tracking import GRACE_MS, record_new_and_resolved_problems
-from dashboard.queries.alerts.problem_urls import get_alerts_url
 from tests.alerts.rows import make_rule
 from tests.problems.support import (
     fire_alert,

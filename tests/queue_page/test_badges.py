@@ -15,11 +15,11 @@ from brokers.registry.details import QueueDetail
 from brokers.registry.models import BrokerObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, AuditStep, Role
+from dashboard.common.queues.badges import BadgeInputs, ConsumerPresence, classify_consumer_presence, select_badges
+from dashboard.common.queues.states import State
 from dashboard.notifying.compose import create_due_notifications
 from dashboard.queries.queue_page import status
 from dashboard.queries.queue_page.read_consumers_and_bindings import FetchedQueueDetails
-from dashboard.queries.queues.badges import BadgeInputs, ConsumerPresence, classify_consumer_presence, select_badges
-from dashboard.queries.queues.states import State
 from tests.alerts.rows import make_webhook
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.cases import all_cases

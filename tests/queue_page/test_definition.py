@@ -11,13 +11,13 @@ from hypothesis import strategies as st
 from brokers.health.queue_capacity import find_reached_length_limit
 from brokers.rabbitmq.structs import Policy
 from brokers.registry.details import QueueDetail
-from dashboard.queries.queue_page.definition import (
+from dashboard.common.queues.definition import (
     build_definition_rows,
     build_setting_rows,
     format_arguments,
     format_setting_value,
 )
-from dashboard.queries.queues.overflow import describe_full_queue, format_loss_rate
+from dashboard.common.queues.overflow import describe_full_queue, format_loss_rate
 
 QUORUM = QueueDetail(
     type="quorum",

@@ -13,6 +13,7 @@ from brokers.lag.consumer_evidence import ConsumerStateMetrics
 from brokers.lag.state import ConsumerState
 from brokers.registry.details import QueueDetail
 from brokers.series.read import Series
+from dashboard.common.queues.states import determine_queue_state
 from dashboard.queries.queue_page.state import (
     EVIDENCE_METRICS,
     PollCounts,
@@ -21,7 +22,6 @@ from dashboard.queries.queue_page.state import (
     count_recent_polls,
     summarize_queue_state,
 )
-from dashboard.queries.queues.states import determine_queue_state
 from dashboard.web.cell_markup import TONES
 
 NAN = math.nan

@@ -18,6 +18,7 @@ from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
+from dashboard.common.queues.visible_queue import find_queue
 from dashboard.queries.attention import state_start
 from dashboard.queries.attention.state_start import (
     StateStart,
@@ -25,7 +26,6 @@ from dashboard.queries.attention.state_start import (
     find_when_queues_entered_states,
 )
 from dashboard.queries.queue_page.page import build_queue_page
-from dashboard.queries.queue_page.visible_queue import find_queue
 from tests.overview.support import fleet
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 

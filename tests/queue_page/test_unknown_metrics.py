@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable
 
 from brokers.registry.details import QueueDetail
-from dashboard.queries.queues.unknown_metrics import explain_why_queue_metric_is_unknown
+from dashboard.common.queues.unknown_metrics import explain_why_queue_metric_is_unknown
 from tests.support.cases import all_cases
 
 QUORUM = QueueDetail(type="quorum", state="running")

@@ -13,9 +13,9 @@ from brokers.registry.details import QueueDetail
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.accounts.rights import load_rights
-from dashboard.queries.metrics.facts import list_broker_states
-from dashboard.queries.queue_page import fetch_queue, visible_queue
-from dashboard.queries.queue_page.fetch_queue import FetchedQueue
+from dashboard.common.metrics.facts import list_broker_states
+from dashboard.common.queues import fetch_queue, visible_queue
+from dashboard.common.queues.fetch_queue import FetchedQueue
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 
 

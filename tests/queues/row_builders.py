@@ -11,9 +11,9 @@ import numpy as np
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import KnownObject
 from brokers.series.latest_snapshot import LatestMetrics
+from dashboard.common.queues.arrays import BrokerQueues, QueueRows, build_queue_attribute_columns
 from dashboard.lists.queues.query import QueuesQuery
 from dashboard.lists.queues.select import filter_and_sort_queues
-from dashboard.queries.queues.arrays import BrokerQueues, QueueRows, build_queue_attribute_columns
 
 NAN = float("nan")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dashboard.queries.metrics.cell_keys import build_queue_key, build_vhost_key, obfuscate_object_id
+from dashboard.common.metrics.cell_keys import build_queue_key, build_vhost_key, obfuscate_object_id
 
 slots = st.integers(0, 2**32 - 1)
 

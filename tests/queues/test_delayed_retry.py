@@ -11,8 +11,8 @@ from brokers.series.latest_snapshot import get_latest_snapshot
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
+from dashboard.common.queues.visible_queue import find_queue
 from dashboard.queries.queue_page.page import build_queue_page
-from dashboard.queries.queue_page.visible_queue import find_queue
 from tests.collect.conftest import Poll, load_directory, read, tick
 from tests.support.builders import make_broker, make_user
 from tests.support.played_cluster import simulated_cluster

@@ -9,10 +9,10 @@ from django.http import QueryDict
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dashboard.lists.query import PAGE_SIZES
+from dashboard.common.lists.query import PAGE_SIZES
+from dashboard.common.queues.states import State
 from dashboard.lists.queues.listing import QUEUES
 from dashboard.lists.queues.query import QueuesQuery
-from dashboard.queries.queues.states import State
 
 TEXT = st.text(max_size=80).filter(lambda text: not any(0xD800 <= ord(char) < 0xE000 for char in text))
 QUESTIONS = st.builds(

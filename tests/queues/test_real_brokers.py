@@ -17,10 +17,10 @@ from brokers.collect import poll
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
-from dashboard.lists.page import build_list_page
+from dashboard.common.links.queues import build_queue_list_url, build_queue_url
+from dashboard.common.lists.page import build_list_page
 from dashboard.lists.queues.listing import QUEUES
 from dashboard.lists.queues.query import QueuesQuery
-from dashboard.queries.queues.urls import build_queue_list_url, build_queue_url
 from dashboard.web.formats import format_display_name
 from dashboard.web.time_zone import parse_time_zone
 from tests.collect.conftest import register

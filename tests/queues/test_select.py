@@ -8,16 +8,16 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from dashboard.lists.query import PAGE_SIZES
-from dashboard.lists.queue_line import build_queue_row_data
+from dashboard.common.lists.query import PAGE_SIZES
+from dashboard.common.lists.selection import compute_page_number_and_count
+from dashboard.common.metrics.cell_keys import build_queue_key
+from dashboard.common.queues.arrays import BrokerQueues, QueueRows
+from dashboard.common.queues.queue_line import build_queue_row_data
 from dashboard.lists.queues.columns import COLUMNS
 from dashboard.lists.queues.listing import QUEUES
 from dashboard.lists.queues.query import QueuesQuery
 from dashboard.lists.queues.select import filter_and_sort_queues
 from dashboard.lists.queues.summary import describe_backlogs, summarize_matching_queues
-from dashboard.lists.selection import compute_page_number_and_count
-from dashboard.queries.metrics.cell_keys import build_queue_key
-from dashboard.queries.queues.arrays import BrokerQueues, QueueRows
 from tests.queues.row_builders import NAN, names, part, queue
 from tests.support.examples import scale_examples
 

@@ -5,8 +5,8 @@ from urllib.parse import urlencode
 import pytest
 from playwright.sync_api import expect
 
+from dashboard.common.scope import Scope
 from dashboard.shell.menu import SECTIONS
-from dashboard.shell.scope import Scope
 from tests.support.browser import sign_in_page, wait_for_dead_letter_queue
 from tests.support.letters import fill_dead_letter_queue
 

@@ -17,7 +17,7 @@ from brokers.series.codec import Snapshot, Table
 from brokers.series.latest_snapshot import get_latest_snapshot
 from brokers.series.metrics import Kind
 from brokers.series.store import save_snapshot
-from dashboard.queries.queues.work import describe_missed_pace
+from dashboard.common.queues.work import describe_missed_pace
 from tests.states.workers import START_MS, Workload, simulate_metrics
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 

@@ -19,7 +19,7 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, AuditStep, Role
 from dashboard.accounts.rights import Rights, Scope
 from dashboard.annotations.models import Annotation
-from dashboard.queries.alerts.problem_urls import get_problem_url
+from dashboard.common.links.problems import get_problem_url
 from dashboard.queries.timeline import TimelineTarget, list_changes_in_preceding_hour, list_chart_markers, read_timeline
 from dashboard.timeline import tasks
 from dashboard.timeline.models import AffectedObject, ObservedChange

@@ -13,7 +13,7 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.actions import operations
 from dashboard.actions.undo import preview_undo, undo_audit_entry
-from dashboard.confirmations.contract import UNCHECKED
+from dashboard.common.confirmations.contract import UNCHECKED
 from dashboard.queries.timeline import TimelineTarget, read_timeline
 from dashboard.timeline.models import ObservedChange
 from dashboard.timeline.recorder import record_changes

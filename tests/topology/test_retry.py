@@ -21,7 +21,7 @@ from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.actions import retries
 from dashboard.actions.undo import undo_audit_entry
-from dashboard.confirmations.contract import UNCHECKED
+from dashboard.common.confirmations.contract import UNCHECKED
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases

@@ -47,8 +47,8 @@ FRACTIONAL = {
     "dashboard.web.csv_format:format_csv_number": "/s",
     "dashboard.queries.alerts.words:format_ratio_to_baseline": "ratio",
     "dashboard.web.wording:format_milliseconds": "ms",
-    "dashboard.queries.queues.failures:format_period": "s",
-    "dashboard.queries.queues.overflow:format_loss_rate": "/s",
+    "dashboard.common.queues.failures:format_period": "s",
+    "dashboard.common.queues.overflow:format_loss_rate": "/s",
 }
 WHOLE = {
     "brokers.collect.disk:_format_mebibytes": "bytes",
@@ -60,7 +60,7 @@ WHOLE = {
     "dashboard.accounts.throttle:format_wait_time": "s",
     "dashboard.charts.points:_format_interval": "ms",
     "dashboard.cli.reports:format_message_count": "messages",
-    "dashboard.confirmations.preview:format_message_count": "messages",
+    "dashboard.common.confirmations.preview:format_message_count": "messages",
     "dashboard.lists.dead_letters.descriptions:_format_ttl": "ms",
     "dashboard.notifying.alert_lines:_format_consumer_count": "count",
     "dashboard.notifying.alert_lines:_format_ready_message_count": "messages",

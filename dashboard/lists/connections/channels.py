@@ -12,17 +12,17 @@ from typing import Any, cast
 
 from brokers.rabbitmq.channels import ChannelInfo
 from dashboard.accounts.rights import Rights
-from dashboard.lists.columns import Column, Indices, StaticCell
+from dashboard.common.links.connections import build_connection_url
+from dashboard.common.lists.columns import Column, Indices, StaticCell
+from dashboard.common.lists.listing import Listing, Row
+from dashboard.common.lists.query import LONGEST, ListQuery, QuickFilter, declare_boolean_filter, declare_text_filter
+from dashboard.common.lists.selection import Selection, compute_sort_order
+from dashboard.common.metrics import cell_builders
+from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.common.on_demand import FIRST_PAINT_S, PATIENCE_S
 from dashboard.lists.connections.columns import COLUMNS as CONNECTION_COLUMNS
 from dashboard.lists.connections.columns import build_text_sort_function
 from dashboard.lists.connections.rows import ConnectionRowData, ConnectionRows, fetch_connections_by_broker
-from dashboard.lists.listing import Listing, Row
-from dashboard.lists.query import LONGEST, ListQuery, QuickFilter, declare_boolean_filter, declare_text_filter
-from dashboard.lists.selection import Selection, compute_sort_order
-from dashboard.queries.connections.urls import build_connection_url
-from dashboard.queries.metrics import cell_builders
-from dashboard.queries.metrics.facts import VisibleBrokerState
-from dashboard.queries.on_demand import FIRST_PAINT_S, PATIENCE_S
 from dashboard.web.cells import Cell, Cells
 
 _NOT_REPORTED = "RabbitMQ has not reported statistics for this channel yet."

@@ -8,11 +8,11 @@ from dataclasses import replace
 from typing import Any
 
 from brokers.rabbitmq.clients import ClientState
-from dashboard.lists.columns import Column, Floats, StaticCell
+from dashboard.common.lists.columns import Column, Floats, StaticCell
+from dashboard.common.lists.listing import build_broker_column
+from dashboard.common.lists.selection import compute_ranks
+from dashboard.common.metrics import cell_builders
 from dashboard.lists.connections.rows import ConnectionRowData, ConnectionRows
-from dashboard.lists.listing import build_broker_column
-from dashboard.lists.selection import compute_ranks
-from dashboard.queries.metrics import cell_builders
 from dashboard.web import formats
 from dashboard.web.cells import Cell
 

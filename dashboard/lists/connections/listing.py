@@ -12,11 +12,10 @@ from brokers.rabbitmq.clients import ClientConnection, ClientState
 from brokers.units.plurals import format_count_with_noun
 from brokers.usage.names import normalize_client_name
 from dashboard.accounts.rights import Rights
-from dashboard.lists.columns import Indices
-from dashboard.lists.connections.columns import COLUMNS, build_text_sort_function
-from dashboard.lists.connections.rows import ConnectionRowData, ConnectionRows, fetch_connection_rows, group_by_client
-from dashboard.lists.listing import Listing, Row
-from dashboard.lists.query import (
+from dashboard.common.links.connections import build_client_url, build_connection_url
+from dashboard.common.lists.columns import Indices
+from dashboard.common.lists.listing import Listing, Row
+from dashboard.common.lists.query import (
     LONGEST,
     ListQuery,
     QuickFilter,
@@ -24,11 +23,12 @@ from dashboard.lists.query import (
     declare_choice_filter,
     declare_text_filter,
 )
-from dashboard.lists.selection import Selection, compute_sort_order
+from dashboard.common.lists.selection import Selection, compute_sort_order
+from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.common.on_demand import FIRST_PAINT_S
+from dashboard.lists.connections.columns import COLUMNS, build_text_sort_function
+from dashboard.lists.connections.rows import ConnectionRowData, ConnectionRows, fetch_connection_rows, group_by_client
 from dashboard.queries.connections.reading import CONNECTED
-from dashboard.queries.connections.urls import build_client_url, build_connection_url
-from dashboard.queries.metrics.facts import VisibleBrokerState
-from dashboard.queries.on_demand import FIRST_PAINT_S
 from dashboard.web import formats
 from dashboard.web.cells import Cell, Cells
 

@@ -13,11 +13,11 @@ from brokers.collect.state import Condition
 from brokers.rabbitmq.clients import ClientConnection, ClientState
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights
-from dashboard.lists.columns import Floats
-from dashboard.lists.listing import BrokerRowData
+from dashboard.common.lists.columns import Floats
+from dashboard.common.lists.listing import BrokerRowData
+from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.common.on_demand import PATIENCE_S
 from dashboard.queries.connections.reading import CONNECTED, FetchedConnections
-from dashboard.queries.metrics.facts import VisibleBrokerState
-from dashboard.queries.on_demand import PATIENCE_S
 
 _RANKS = {ClientState.RUNNING: 0, ClientState.FLOW: 2, ClientState.BLOCKED: 3}
 _FULL = 1

@@ -15,7 +15,7 @@ from brokers.by_broker import BrokerCache
 from brokers.clock import DAY_MS
 from brokers.metrics.read import read_metrics_by_object
 from brokers.series.metrics import Kind
-from dashboard.queries.queues.arrays import Floats
+from dashboard.common.queues.arrays import Floats
 
 STEP_MS = 900_000
 POINTS = DAY_MS // STEP_MS + 1

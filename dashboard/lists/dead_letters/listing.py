@@ -19,15 +19,16 @@ from brokers.registry.details import QueueDetail
 from brokers.series.metrics import Kind
 from brokers.series.read import find_history_start_ms
 from dashboard.accounts.rights import Power, Rights
-from dashboard.lists.columns import Indices
-from dashboard.lists.dead_letters import descriptions, summary
-from dashboard.lists.dead_letters.descriptions import LabelWithTooltip
-from dashboard.lists.dead_letters.last_day import get_queue_depths_for_last_24h
-from dashboard.lists.dead_letters.lost_messages import SHOWN, LossyQueueGroup, find_queues_losing_dead_letters
-from dashboard.lists.dead_letters.peek_safety import render_peek_safety_cell
-from dashboard.lists.listing import Listing, Row
-from dashboard.lists.query import ListQuery, QuickFilter, declare_choice_filter, declare_text_filter
-from dashboard.lists.queue_line import (
+from dashboard.common.links.queues import build_dead_letters_url, build_replay_form_url
+from dashboard.common.lists.columns import Indices
+from dashboard.common.lists.listing import Listing, Row
+from dashboard.common.lists.query import ListQuery, QuickFilter, declare_choice_filter, declare_text_filter
+from dashboard.common.lists.selection import Selection, compute_sort_order
+from dashboard.common.metrics import cell_builders
+from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.common.metrics.metric_cells import describe_lag_calculation
+from dashboard.common.queues.arrays import BrokerQueues, Flags, Floats, QueueRows
+from dashboard.common.queues.queue_line import (
     QueueColumn,
     QueueRowData,
     add_sparkline_values,
@@ -36,13 +37,12 @@ from dashboard.lists.queue_line import (
     build_text_sort_function,
     render_count_cell,
 )
-from dashboard.lists.selection import Selection, compute_sort_order
-from dashboard.queries.metrics import cell_builders
-from dashboard.queries.metrics.facts import VisibleBrokerState
-from dashboard.queries.metrics.metric_cells import describe_lag_calculation
-from dashboard.queries.queues.arrays import BrokerQueues, Flags, Floats, QueueRows
-from dashboard.queries.queues.urls import build_dead_letters_url, build_replay_form_url
-from dashboard.queries.queues.visible_queues import build_visible_queue_rows
+from dashboard.common.queues.visible_queues import build_visible_queue_rows
+from dashboard.lists.dead_letters import descriptions, summary
+from dashboard.lists.dead_letters.descriptions import LabelWithTooltip
+from dashboard.lists.dead_letters.last_day import get_queue_depths_for_last_24h
+from dashboard.lists.dead_letters.lost_messages import SHOWN, LossyQueueGroup, find_queues_losing_dead_letters
+from dashboard.lists.dead_letters.peek_safety import render_peek_safety_cell
 from dashboard.web import formats
 from dashboard.web.cells import Cell, Cells
 from dashboard.web.lag_accuracy import ABOUT, AT_LEAST

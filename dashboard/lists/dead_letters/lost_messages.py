@@ -11,9 +11,9 @@ import numpy as np
 from brokers.by_broker import BrokerCache
 from brokers.rabbitmq.dead_letter_problems import Code, DeadLetterProblem
 from brokers.registry.details import QueueDetail
+from dashboard.common.links.queues import build_queue_url
+from dashboard.common.queues.arrays import BrokerQueues, Indices, QueueAttributeColumns, decode_queue_detail
 from dashboard.lists.dead_letters.descriptions import ANY_KEY, describe_routing_problem
-from dashboard.queries.queues.arrays import BrokerQueues, Indices, QueueAttributeColumns, decode_queue_detail
-from dashboard.queries.queues.urls import build_queue_url
 from dashboard.web import formats
 
 # The number of groups shown, largest first.

@@ -12,7 +12,7 @@ from brokers.messages.peek_planning import (
     compute_delivery_limit,
 )
 from brokers.registry.details import QueueDetail
-from dashboard.queries.queues.arrays import BrokerQueues
+from dashboard.common.queues.arrays import BrokerQueues
 from dashboard.web import formats
 from dashboard.web.cells import Cell
 

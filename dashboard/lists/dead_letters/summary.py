@@ -6,8 +6,8 @@ from collections.abc import Mapping
 
 import numpy as np
 
-from dashboard.queries.queues.arrays import Flags, Floats, QueueRows
-from dashboard.queries.queues.urls import build_dead_letters_url
+from dashboard.common.links.queues import build_dead_letters_url
+from dashboard.common.queues.arrays import Flags, Floats, QueueRows
 from dashboard.web import formats
 from dashboard.web.cells import Cell, Cells
 from dashboard.web.wording import format_quantity

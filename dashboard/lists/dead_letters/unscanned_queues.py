@@ -15,14 +15,14 @@ from brokers.messages.scans.job import get_scan_jobs
 from brokers.messages.scans.removals import get_last_replay_ms
 from brokers.messages.scans.store import count_remaining_messages
 from dashboard.accounts.rights import Power, Rights
+from dashboard.common.links.queues import build_dead_letters_url
+from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
+from dashboard.common.queues.visible_queue import find_queue
 from dashboard.lists.dead_letters.listing import DEAD_LETTERS, LettersQuery, Show
 from dashboard.queries.messages.archive import get_archive_url
 from dashboard.queries.messages.scan_status import ScanProgress, datetime_from_ms, get_scan_progress
 from dashboard.queries.messages.selected import build_place_query
 from dashboard.queries.messages.visible_scans import VisibleScans
-from dashboard.queries.metrics.facts import VisibleBrokerState, list_broker_states
-from dashboard.queries.queue_page.visible_queue import find_queue
-from dashboard.queries.queues.urls import build_dead_letters_url
 
 # RabbitMQ's statistics can be this much older than the poll that reads them.
 STATISTICS_DELAY_MS: Final = 15_000

@@ -10,24 +10,24 @@ import numpy as np
 
 from brokers.health.queue_capacity import find_reached_length_limit
 from brokers.lag.consumer_evidence import ConsumerStateMetrics
-from dashboard.lists.cell_cache import CellCache
-from dashboard.lists.columns import StaticCell, Tag
-from dashboard.lists.queue_line import (
+from dashboard.common.links.queues import build_queue_list_url
+from dashboard.common.lists.cell_cache import CellCache
+from dashboard.common.lists.columns import StaticCell, Tag
+from dashboard.common.metrics import cell_builders
+from dashboard.common.metrics.metric_cells import build_drain_time_cell, build_growth_cell, build_lag_cell
+from dashboard.common.queues.arrays import list_feature_abbreviations
+from dashboard.common.queues.badges import DELETED, compute_urgency_sort_keys
+from dashboard.common.queues.failures import describe_queue_failure
+from dashboard.common.queues.overflow import describe_full_queue
+from dashboard.common.queues.owners import get_owner_column
+from dashboard.common.queues.queue_line import (
     QueueColumn,
     QueueRowData,
     build_metric_column,
     build_text_sort_function,
     render_count_cell,
 )
-from dashboard.queries.metrics import cell_builders
-from dashboard.queries.metrics.metric_cells import build_drain_time_cell, build_growth_cell, build_lag_cell
-from dashboard.queries.queues.arrays import list_feature_abbreviations
-from dashboard.queries.queues.badges import DELETED, compute_urgency_sort_keys
-from dashboard.queries.queues.failures import describe_queue_failure
-from dashboard.queries.queues.overflow import describe_full_queue
-from dashboard.queries.queues.owners import get_owner_column
-from dashboard.queries.queues.states import FAILURE_STATES, STATE_BADGES, WITH_EVIDENCE, State, explain_consumer_state
-from dashboard.queries.queues.urls import build_queue_list_url
+from dashboard.common.queues.states import FAILURE_STATES, STATE_BADGES, WITH_EVIDENCE, State, explain_consumer_state
 from dashboard.web.cells import Cell
 from dashboard.web.sparkline import render_sparklines
 

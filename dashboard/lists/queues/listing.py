@@ -11,21 +11,21 @@ from numpy.typing import NDArray
 from brokers.series.metrics import Kind
 from brokers.teams.document import NO_TEAM
 from dashboard.accounts.rights import Rights
-from dashboard.lists.columns import Floats, Indices, Tag
-from dashboard.lists.listing import Listing, Row
-from dashboard.lists.queue_line import QueueRowData, add_sparkline_values, build_queue_row_data
+from dashboard.common.links.queues import build_queue_url
+from dashboard.common.lists.columns import Floats, Indices, Tag
+from dashboard.common.lists.listing import Listing, Row
+from dashboard.common.lists.selection import Selection
+from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.common.queues.arrays import BrokerQueues, QueueRows
+from dashboard.common.queues.owners import list_owner_names
+from dashboard.common.queues.queue_line import QueueRowData, add_sparkline_values, build_queue_row_data
+from dashboard.common.queues.states import STATE_BADGES, State
+from dashboard.common.queues.visible_queues import build_visible_queue_rows
 from dashboard.lists.queues import summary
 from dashboard.lists.queues.columns import COLUMNS
 from dashboard.lists.queues.query import QueuesQuery
 from dashboard.lists.queues.select import filter_and_sort_queues
-from dashboard.lists.selection import Selection
 from dashboard.queries.collector.broker_polling import build_polling_summary, load_poll_state
-from dashboard.queries.metrics.facts import VisibleBrokerState
-from dashboard.queries.queues.arrays import BrokerQueues, QueueRows
-from dashboard.queries.queues.owners import list_owner_names
-from dashboard.queries.queues.states import STATE_BADGES, State
-from dashboard.queries.queues.urls import build_queue_url
-from dashboard.queries.queues.visible_queues import build_visible_queue_rows
 from dashboard.web.batch import run_query_once_per_batch
 from dashboard.web.cells import Cell, Cells
 from dashboard.web.wording import format_truncated_list

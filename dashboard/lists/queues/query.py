@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from brokers.teams.document import NO_TEAM
-from dashboard.lists.query import LONGEST, ListQuery, QuickFilter, declare_boolean_filter, declare_text_filter
-from dashboard.queries.queues.states import State
+from dashboard.common.lists.query import LONGEST, ListQuery, QuickFilter, declare_boolean_filter, declare_text_filter
+from dashboard.common.queues.states import State
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

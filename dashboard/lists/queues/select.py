@@ -10,12 +10,12 @@ from numpy.typing import NDArray
 
 from brokers import clock
 from brokers.teams.document import NO_TEAM
+from dashboard.common.lists.selection import Selection, compute_sort_order
+from dashboard.common.queues.arrays import Flags, Indices, QueueRows, TextColumn
+from dashboard.common.queues.owners import get_owner_column
+from dashboard.common.queues.states import flag_queues_in_state
 from dashboard.lists.queues.columns import COLUMNS
 from dashboard.lists.queues.query import QueuesQuery
-from dashboard.lists.selection import Selection, compute_sort_order
-from dashboard.queries.queues.arrays import Flags, Indices, QueueRows, TextColumn
-from dashboard.queries.queues.owners import get_owner_column
-from dashboard.queries.queues.states import flag_queues_in_state
 
 # RE2's run time is proportional to name length times pattern size, which can still be large.
 _EXPRESSION_LONGEST = 250

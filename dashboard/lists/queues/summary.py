@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import numpy as np
 
+from dashboard.common.lists.selection import Selection
+from dashboard.common.queues.arrays import QueueRows
 from dashboard.lists.queues.query import QueuesQuery
-from dashboard.lists.selection import Selection
-from dashboard.queries.queues.arrays import QueueRows
 from dashboard.web import formats
 from dashboard.web.wording import format_quantity
 

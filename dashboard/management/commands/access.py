@@ -33,7 +33,7 @@ from dashboard.cli.access_io import (
     read_question,
 )
 from dashboard.cli.output import CliError
-from dashboard.confirmations.contract import Consent
+from dashboard.common.confirmations.contract import Consent
 from dashboard.management.base import SharedCommand
 from dashboard.management.table_commands import convert_db_errors_to_command_errors, get_broker_by_name
 from dashboard.queries.access.all_findings import compute_all_security_findings, merge_usage_findings

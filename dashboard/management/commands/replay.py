@@ -20,8 +20,8 @@ from dashboard.actions.replay_request import ReplayRequest
 from dashboard.actions.replays import simulate_replay, start_audited_replay
 from dashboard.cli.output import Json, print_to_stderr
 from dashboard.cli.replay import REPLAY_COUNTS, StartedReplay, run_replay
+from dashboard.common.confirmations.contract import Consent, issue_confirmation_token
 from dashboard.config.data_folder import COMMAND
-from dashboard.confirmations.contract import Consent, issue_confirmation_token
 from dashboard.management.table_commands import LocalFlowCommand, get_broker_by_name
 from dashboard.queries.messages.replay_outcome import get_replay_result
 from dashboard.supervisor.start_checks import get_url_of_running_instance

@@ -12,10 +12,10 @@ from typing import Any
 from django.conf import settings
 from django.db import connections
 
+from dashboard.common.process_checks import probe_results
 from dashboard.config import environment as env
 from dashboard.config.data_folder import BASE_DIR
 from dashboard.config.json_logs import PROCESS_VARIABLE
-from dashboard.install import probe_results
 from dashboard.install.install_lock import hold_installation_lock
 from dashboard.install.preparation import collect_static_files_if_changed
 from dashboard.install.registry import Stage

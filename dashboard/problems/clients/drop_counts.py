@@ -22,7 +22,7 @@ from brokers.series.codec import Snapshot
 from brokers.series.current import get_metric_values_for_objects
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
-from dashboard.queries.metrics.capabilities import load_capabilities
+from dashboard.common.metrics.capabilities import load_capabilities
 
 # By vhost and exchange name.
 ExchangeCounts = dict[tuple[str, str], float]

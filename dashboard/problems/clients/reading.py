@@ -13,8 +13,8 @@ from brokers.registry.connections import get_http_clients
 from brokers.registry.models import Broker
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
+from dashboard.common.metrics.capabilities import load_capabilities
 from dashboard.problems.checks import CheckResult
-from dashboard.queries.metrics.capabilities import load_capabilities
 from dashboard.timeline.models import Baseline
 from dashboard.timeline.state import State, deserialize_state
 from dashboard.web.wording import format_truncated_list

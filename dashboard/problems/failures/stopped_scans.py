@@ -12,8 +12,8 @@ from brokers.problems.faults import SCANS_STOPPED, ProblemIdentity
 from brokers.problems.models import Occurrence, Source
 from brokers.registry.slots import BATCH
 from brokers.series.metrics import Kind
+from dashboard.common.links.queues import build_dead_letters_url
 from dashboard.problems.tracking import update_problem_records
-from dashboard.queries.queues.urls import build_dead_letters_url
 
 
 def sync_stopped_scan_problems(now_ms: int) -> None:

@@ -14,7 +14,7 @@ from brokers.access.models import AccessChange, AccessSeen
 from brokers.access.records import Change
 from brokers.nul_characters import remove_nul_characters
 from brokers.registry.models import Broker
-from dashboard.queries.access_edits.descriptions import ChangeDescription, describe_change
+from dashboard.common.permission_changes import ChangeDescription, describe_change
 from dashboard.web import formats
 from dashboard.web.time_range.period import Period
 

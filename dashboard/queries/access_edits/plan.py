@@ -16,8 +16,8 @@ from brokers.access.plans.plan_storage import load_plan_preview, load_planned_ch
 from brokers.access.records import Key, RecordKind
 from brokers.rabbitmq.permissions.findings import FindingSeverity
 from brokers.units.plurals import format_count_with_noun
+from dashboard.common.permission_changes import ChangeDescription, describe_change
 from dashboard.queries.access.markup import render_quoted_text_as_code
-from dashboard.queries.access_edits.descriptions import ChangeDescription, describe_change
 
 MOST_ROWS: Final = 100
 # The label, icon and color of each plan state.

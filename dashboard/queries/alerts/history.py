@@ -17,10 +17,10 @@ from brokers.nul_characters import replace_nul_characters
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
+from dashboard.common.links.queues import build_queue_url
 from dashboard.queries.alerts import words
 from dashboard.queries.alerts.rule_descriptions import format_object_count
 from dashboard.queries.alerts.visible_alerts import can_view_alerts_in_vhost
-from dashboard.queries.queues.urls import build_queue_url
 from dashboard.web import formats
 from dashboard.web.formats import format_display_name
 from dashboard.web.wording import format_day_name

@@ -11,9 +11,9 @@ from brokers.health.nodes import build_node_name_shortener
 from brokers.health.problem import Code, Problem, Severity
 from brokers.rabbitmq.endpoint import format_host_port
 from brokers.rabbitmq.errors import build_grant_command
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.queries.attention.nodes import build_node_notice
 from dashboard.queries.attention.problem_notice import ProblemNotice, build_problem_notice
-from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.web import formats
 from dashboard.web.wording import format_truncated_list, join_as_english_list
 

@@ -8,8 +8,8 @@ from django.urls import reverse
 
 from brokers.health.nodes import NodeHealth
 from brokers.health.problem import Code, Problem
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.queries.attention.problem_notice import ProblemNotice, build_problem_notice
-from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.web import formats
 
 # The resource's name, and what happens at the limit.

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from brokers.health.problem import Code, Problem, Severity
 from brokers.problems.faults import ProblemIdentity, get_problem_code_for_health_check
 from brokers.series.metrics import Kind
-from dashboard.queries.metrics.facts import VisibleBrokerState
+from dashboard.common.metrics.facts import VisibleBrokerState
 
 
 @dataclass(frozen=True, slots=True)

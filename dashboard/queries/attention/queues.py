@@ -9,10 +9,10 @@ from brokers.health.problem import Code
 from brokers.health.queues import TROUBLES, QueueGroup, narrow_group_to_queue
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
-from dashboard.queries.queues.evidence import describe_consumer_state
-from dashboard.queries.queues.failures import describe_queue_failure, format_names
-from dashboard.queries.queues.overflow import describe_full_queue, format_loss_rate
-from dashboard.queries.queues.work import describe_missed_pace
+from dashboard.common.queues.evidence import describe_consumer_state
+from dashboard.common.queues.failures import describe_queue_failure, format_names
+from dashboard.common.queues.overflow import describe_full_queue, format_loss_rate
+from dashboard.common.queues.work import describe_missed_pace
 from dashboard.web import formats
 from dashboard.web.wording import format_quantity, format_truncated_list
 

@@ -13,6 +13,7 @@ from brokers.series.metrics import Kind
 from brokers.units.plurals import pluralize
 from dashboard.charts.chart_url import ChartSeries
 from dashboard.charts.figures import ChartDefinition, get_broker_chart_definitions, list_metrics_in_charts
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.queries.charts.cards import (
     Charts,
     build_chart_cards,
@@ -20,7 +21,6 @@ from dashboard.queries.charts.cards import (
     read_chart_points_for_window,
 )
 from dashboard.queries.charts.series import ChartTarget
-from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.timeline import Event
 from dashboard.web.cells import ChartPoints
 

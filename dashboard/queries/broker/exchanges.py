@@ -14,12 +14,12 @@ from brokers.metrics.current_values import get_metric_column
 from brokers.metrics.registry import get_metric_definition
 from brokers.series.metrics import Kind
 from dashboard.charts.chart_url import ChartSeries, ChartUrl, TopRanking
+from dashboard.common.metrics import cell_builders
+from dashboard.common.metrics.cell_keys import build_exchange_key
+from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.common.metrics.metric_cells import explain_why_metric_is_unknown
+from dashboard.common.metrics.read_time import add_read_time_to_tooltip, get_metric_last_read_time_ms
 from dashboard.queries.charts.page import build_chart_page_url
-from dashboard.queries.metrics import cell_builders
-from dashboard.queries.metrics.cell_keys import build_exchange_key
-from dashboard.queries.metrics.facts import VisibleBrokerState
-from dashboard.queries.metrics.metric_cells import explain_why_metric_is_unknown
-from dashboard.queries.metrics.read_time import add_read_time_to_tooltip, get_metric_last_read_time_ms
 from dashboard.web.cells import Cell, Cells
 
 # The page lists this many exchanges and shows a count of the rest.

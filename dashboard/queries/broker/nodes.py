@@ -9,8 +9,8 @@ from brokers.health.checks import get_severity_for_resource_usage
 from brokers.health.nodes import NodeHealth, detect_leader_imbalance
 from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.readiness.releases import is_out_of_support
-from dashboard.queries.metrics import cell_builders
-from dashboard.queries.metrics.facts import VisibleBrokerState
+from dashboard.common.metrics import cell_builders
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.web import formats
 from dashboard.web.cells import Cell, Cells
 

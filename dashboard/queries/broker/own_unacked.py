@@ -8,7 +8,7 @@ import numpy as np
 
 from brokers.messages.models import QueueHold
 from brokers.series.metrics import Kind
-from dashboard.queries.metrics.facts import VisibleBrokerState
+from dashboard.common.metrics.facts import VisibleBrokerState
 
 
 def count_messages_held_by_warren(facts: VisibleBrokerState, now_ms: int) -> Counter[str]:

@@ -17,10 +17,10 @@ from brokers.collect.models import PollState
 from brokers.collect.responses.channels import Publisher, Publishers, decode_publishers
 from brokers.metrics.registry import get_metric_definition
 from brokers.series.metrics import Kind
-from dashboard.queries.metrics import cell_builders
-from dashboard.queries.metrics.facts import VisibleBrokerState
-from dashboard.queries.metrics.metric_cells import explain_why_metric_is_unknown
-from dashboard.queries.metrics.read_time import add_read_time_to_tooltip, get_metric_last_read_time_ms
+from dashboard.common.metrics import cell_builders
+from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.common.metrics.metric_cells import explain_why_metric_is_unknown
+from dashboard.common.metrics.read_time import add_read_time_to_tooltip, get_metric_last_read_time_ms
 from dashboard.web import formats
 from dashboard.web.cells import Cells
 

@@ -12,8 +12,8 @@ from dashboard.accounts.rights import Rights
 from dashboard.charts.chart_axes import ChartLine
 from dashboard.charts.chart_metrics import get_chartable_metrics
 from dashboard.charts.chart_url import ChartSeries
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.queries.charts.series import ChartTarget
-from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.web.formats import format_display_name
 
 

@@ -11,10 +11,10 @@ from brokers.series.metrics import Kind
 from dashboard.charts.chart_metrics import NEVER, get_chartable_metrics
 from dashboard.charts.chart_url import ChartSeries, ChartUrl, TopRanking
 from dashboard.charts.figures import Trace
+from dashboard.common.links.queues import build_exchange_url, build_queue_list_url, build_queue_url
+from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.common.metrics.metric_cells import explain_why_metric_is_unknown
 from dashboard.queries.charts.chart_series import ReadableSeries
-from dashboard.queries.metrics.facts import VisibleBrokerState
-from dashboard.queries.metrics.metric_cells import explain_why_metric_is_unknown
-from dashboard.queries.queues.urls import build_exchange_url, build_queue_list_url, build_queue_url
 
 _NOTHING = "No data for this time range."
 _NEVER = "No data for this time range, or the backlog was not shrinking."

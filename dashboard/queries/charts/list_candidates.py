@@ -22,7 +22,7 @@ from brokers.units.patterns import filter_names
 from dashboard.accounts.rights import Rights
 from dashboard.charts.chart_metrics import get_chartable_metrics
 from dashboard.charts.chart_url import ChartSeries, TopRanking
-from dashboard.queries.metrics.facts import VisibleBrokerState
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.web.batch import run_query_once_per_batch
 
 # Reading a stream doesn't remove messages, so these metrics are not a backlog.

@@ -16,11 +16,11 @@ from dashboard.charts.chart_metrics import (
     list_object_kinds_with_metric,
 )
 from dashboard.charts.chart_url import MOST_SERIES, ChartSeries, ChartUrl, TopRanking
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.queries.charts.cards import append_query_params
 from dashboard.queries.charts.chart_series import get_object_name
 from dashboard.queries.charts.list_candidates import Candidates, build_series, find_candidates, get_vhost
 from dashboard.queries.charts.page import build_chart_page_url
-from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.web.formats import format_display_name
 from dashboard.web.name_match import compute_match_quality_with_location, sanitize_search_text
 

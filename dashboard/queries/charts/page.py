@@ -21,6 +21,7 @@ from dashboard.charts.figures import ChartDefinition
 from dashboard.charts.grid import align_to_grid, build_time_grid, get_length_without_trailing_nans, select_polled_times
 from dashboard.charts.points import describe_resolution, get_min_max_band
 from dashboard.charts.series_csv import Column
+from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.queries.charts.cards import ChartCard, Charts, serialize_points
 from dashboard.queries.charts.chart_series import (
     ReadableSeries,
@@ -33,7 +34,6 @@ from dashboard.queries.charts.latest_values import add_latest_line_values
 from dashboard.queries.charts.series import read_many_series
 from dashboard.queries.charts.top_lists import ListMembers, find_list_members
 from dashboard.queries.charts.window_start import get_earliest_chart_time_ms
-from dashboard.queries.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.queries.timeline import Event, TimelineTarget, list_chart_markers
 from dashboard.web import formats
 from dashboard.web.cells import Cell, ChartPoints, View, hash_static_content

@@ -5,7 +5,7 @@ from __future__ import annotations
 from django.http import HttpRequest
 
 from dashboard.charts.chart_url import parse_chart_url
-from dashboard.shell.scope import LONGEST_VHOST, Scope, parse_scope_from_url
+from dashboard.common.scope import LONGEST_VHOST, Scope, parse_scope_from_url
 from dashboard.web.ids import parse_id
 
 

@@ -10,10 +10,10 @@ from brokers.units.patterns import explain_pattern_mistake
 from dashboard.accounts.rights import Rights
 from dashboard.charts.chart_metrics import get_chartable_metrics
 from dashboard.charts.chart_url import BYS, MOST_SERIES, ChartSeries, ChartUrl, TopRanking
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.queries.charts.cards import append_query_params
 from dashboard.queries.charts.chart_series import get_object_name
 from dashboard.queries.charts.page import ChartPage, build_chart_page_url
-from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.teams.directory import VisibleTeams
 from dashboard.web.formats import format_display_name
 

@@ -15,8 +15,8 @@ from brokers.series.top import RankingValues, select_values
 from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.rights import Rights
 from dashboard.charts.chart_url import ChartSeries, TopRanking
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.queries.charts.list_candidates import Candidates, build_series, find_candidates
-from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.web.time_range.window import Window, get_range
 
 # With more objects, a page doesn't wait for their history to be ranked.

@@ -8,8 +8,8 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights, Role
 from dashboard.charts.chart_metrics import get_chartable_metrics
 from dashboard.charts.chart_url import ChartSeries, ChartUrl, TopRanking
+from dashboard.common.metrics.facts import list_broker_states
 from dashboard.queries.charts.list_candidates import can_see_metric, find_candidates
-from dashboard.queries.metrics.facts import list_broker_states
 
 
 def restrict_chart_url(rights: Rights, address: ChartUrl, now_ms: int) -> ChartUrl:

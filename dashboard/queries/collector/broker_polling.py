@@ -13,7 +13,7 @@ from brokers.collect.pacing.poll_schedule import Tier
 from brokers.collect.state import is_data_late
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import RATES, Kind
-from dashboard.queries.metrics.facts import VisibleBrokerState
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.web import formats
 from dashboard.web.cells import Cell, Cells
 

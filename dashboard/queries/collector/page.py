@@ -11,8 +11,13 @@ from brokers.collect.state import BrokerState, Condition, get_broker_state
 from brokers.registry.models import Broker
 from brokers.series.latest_snapshot import get_latest_snapshot
 from dashboard.accounts.rights import Rights
+from dashboard.common.process_checks.redis_status import (
+    UNAVAILABLE,
+    add_redis_cause,
+    find_redis_cause,
+    get_redis_outage,
+)
 from dashboard.config.data_folder import COMMAND
-from dashboard.install.redis_status import UNAVAILABLE, add_redis_cause, find_redis_cause, get_redis_outage
 from dashboard.queries.collector.broker_polling import PollingSummary, build_polling_summary
 from dashboard.web import formats
 from dashboard.web.cells import Cell, Cells, View, hash_static_content

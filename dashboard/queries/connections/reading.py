@@ -14,8 +14,8 @@ from brokers.rabbitmq.channels import ChannelInfo, ConnectionInfo
 from brokers.rabbitmq.clients import ClientConnection, summarize_connections
 from brokers.rabbitmq.management import Management
 from brokers.registry.models import Broker
+from dashboard.common.on_demand import FetchResult, OnDemandReader, compute_cache_ttl_seconds
 from dashboard.queries.connections.handles import hash_connection_name
-from dashboard.queries.on_demand import FetchResult, OnDemandReader, compute_cache_ttl_seconds
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -14,10 +14,10 @@ from brokers.registry.details import QueueDetail
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Power, Rights, Role
 from dashboard.accounts.rule_access import may_create_rules
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.queries.find.catalog import EXCHANGES, QUEUES, Category, SearchItem, build_broker_page_url
 from dashboard.queries.find.entry import PaletteEntry
 from dashboard.queries.find.objects import SearchHit
-from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.web.name_match import MatchQuality
 
 # "pur" is enough for "purge".

@@ -21,11 +21,11 @@ from brokers.registry.details import VhostDetail
 from brokers.registry.slots import KnownObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights, Role
+from dashboard.common.links.connections import build_client_url
+from dashboard.common.links.queues import build_exchange_url, build_queue_list_url, build_queue_url
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.queries.access.visible_permissions import can_view_permissions
 from dashboard.queries.connections.reading import CONNECTED
-from dashboard.queries.connections.urls import build_client_url
-from dashboard.queries.metrics.facts import VisibleBrokerState
-from dashboard.queries.queues.urls import build_exchange_url, build_queue_list_url, build_queue_url
 
 
 class SearchItem(NamedTuple):

@@ -16,6 +16,7 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.models import Pin
 from dashboard.accounts.pins import list_favorites_and_saved_views
 from dashboard.accounts.rights import Power, Rights
+from dashboard.common.metrics.facts import list_broker_states
 from dashboard.queries.find.actions import (
     OBJECT_ACTIONS,
     get_queue_definition,
@@ -26,7 +27,6 @@ from dashboard.queries.find.catalog import CATEGORIES, EXCHANGES, QUEUES
 from dashboard.queries.find.entry import PaletteEntry
 from dashboard.queries.find.objects import SearchHit, find_matching_objects
 from dashboard.queries.find.pins import get_pin_label, get_pin_url
-from dashboard.queries.metrics.facts import list_broker_states
 from dashboard.web import formats
 from dashboard.web.name_match import MatchQuality, compute_match_quality_with_location, sanitize_search_text
 

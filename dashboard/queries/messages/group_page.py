@@ -32,7 +32,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Power, Rights
 from dashboard.annotations.models import Annotation
-from dashboard.confirmations.preview import format_message_count
+from dashboard.common.confirmations.preview import format_message_count
 from dashboard.queries.messages.group_history import DEPLOY_WINDOW_MS, HistoryEntry, load_failure_group_events
 from dashboard.queries.messages.histogram import EventMarker, Histogram, build_histogram
 from dashboard.queries.messages.scan_status import datetime_from_ms

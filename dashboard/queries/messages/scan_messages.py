@@ -18,6 +18,7 @@ from brokers.registry.models import BrokerObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.guards import describe_missing_permission
 from dashboard.accounts.rights import Power, Rights
+from dashboard.common.queues.arrays import decode_queue_detail
 from dashboard.queries.messages.distinguishing_fields import describe_distinguishing_fields, find_distinguishing_fields
 from dashboard.queries.messages.message_view import (
     MessageEvent,
@@ -27,7 +28,6 @@ from dashboard.queries.messages.message_view import (
 )
 from dashboard.queries.messages.scan_status import datetime_from_ms
 from dashboard.queries.messages.selected import build_query_params_for_action
-from dashboard.queries.queues.arrays import decode_queue_detail
 from dashboard.web import formats
 
 

@@ -21,8 +21,8 @@ from brokers.nul_characters import remove_nul_characters, replace_nul_characters
 from brokers.registry.models import Broker
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Power, Rights
+from dashboard.common.links.queues import build_dead_letters_url
 from dashboard.queries.messages.archive import get_archive_url
-from dashboard.queries.queues.urls import build_dead_letters_url
 from dashboard.web import formats
 from dashboard.web.ids import parse_whole_number
 

@@ -14,7 +14,7 @@ from brokers.rabbitmq.operations.documents import explain_why_not_restorable
 from brokers.rabbitmq.operations.operation import Record, Step
 from brokers.registry.models import Broker
 from brokers.units.plurals import pluralize
-from dashboard.confirmations.preview import Loss
+from dashboard.common.confirmations.preview import Loss
 from dashboard.queries.operations.policy_losses import build_policy_edit, count_messages_lost_by_policy_edits
 from dashboard.queries.operations.queue_counter import QueueCount, QueueCounter
 

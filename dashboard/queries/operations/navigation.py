@@ -13,7 +13,7 @@ from brokers.registry.models import BrokerObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Rights
-from dashboard.queries.queues.urls import build_exchange_url, build_queue_url
+from dashboard.common.links.queues import build_exchange_url, build_queue_url
 
 _LISTS: Final = {
     "queue": "broker_queues",

@@ -12,7 +12,7 @@ from brokers.rabbitmq.policy import ARGUMENT, DEFAULT, Setting, find_matching_po
 from brokers.registry.connections import get_http_clients
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
-from dashboard.queries.queue_page.definition import format_setting_value
+from dashboard.common.queues.definition import format_setting_value
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 from brokers.collect.state import Condition
 from brokers.health.problem import Severity
-from dashboard.queries.metrics import cell_builders
-from dashboard.queries.metrics.facts import VisibleBrokerState
+from dashboard.common.metrics import cell_builders
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.queries.probe.fleet_cell import build_probe_cell
 from dashboard.queries.problems.open_problems import OpenProblems
 from dashboard.queries.problems.problem import Problem

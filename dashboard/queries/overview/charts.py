@@ -16,11 +16,11 @@ from dashboard.charts.chart_url import ChartUrl, TopRanking
 from dashboard.charts.figures import Axis, ChartDefinition, Trace, get_series_color
 from dashboard.charts.grid import align_to_grid, build_time_grid, get_length_without_trailing_nans, select_polled_times
 from dashboard.charts.points import describe_resolution
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.queries.charts.cards import ChartCard, Charts, append_query_params, serialize_points
 from dashboard.queries.charts.latest_values import add_latest_line_values, sum_over_brokers
 from dashboard.queries.charts.series import ChartTarget, read_many_series
 from dashboard.queries.charts.window_start import get_earliest_chart_time_ms
-from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.overview.confirms import (
     build_confirm_chart_url,
     define_confirm_chart,

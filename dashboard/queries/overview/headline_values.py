@@ -12,11 +12,11 @@ import numpy as np
 
 from brokers.rabbitmq.publish_outcomes import are_confirms_delayed
 from brokers.series.metrics import Kind
-from dashboard.queries.metrics import cell_builders
-from dashboard.queries.metrics.facts import VisibleBrokerState
-from dashboard.queries.metrics.metric_cells import build_lag_cell
+from dashboard.common.links.queues import build_queue_url
+from dashboard.common.metrics import cell_builders
+from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.common.metrics.metric_cells import build_lag_cell
 from dashboard.queries.overview.top_queues import DEPTH, LAG, RankingCandidates, TopQueue, TopQueues
-from dashboard.queries.queues.urls import build_queue_url
 from dashboard.web import formats
 from dashboard.web.cells import Cell, Cells
 

@@ -14,7 +14,7 @@ from brokers.rabbitmq.own_queues import is_own_queue
 from brokers.registry.slots import KnownObject
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
-from dashboard.queries.metrics.facts import VisibleBrokerState
+from dashboard.common.metrics.facts import VisibleBrokerState
 
 CHARTED = 3
 DEPTH, LAG = "ready", "time_lag"

@@ -15,8 +15,8 @@ from numpy.typing import NDArray
 from brokers.clock import MINUTE_MS
 from brokers.health.dead_letters import DeadLetters
 from brokers.metrics.current_values import get_metric_column
-from dashboard.queries.metrics import cell_builders
-from dashboard.queries.metrics.facts import VisibleBrokerState
+from dashboard.common.metrics import cell_builders
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.queries.overview.broker_rows import count_dead_letters
 from dashboard.queries.overview.headline_values import sum_broker_totals
 from dashboard.queries.overview.page import Overview

@@ -20,7 +20,7 @@ from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
-from dashboard.queries.metrics.facts import VisibleBrokerState
+from dashboard.common.metrics.facts import VisibleBrokerState
 
 
 @dataclass(frozen=True)

@@ -7,7 +7,7 @@ import math
 from django.urls import reverse
 
 from brokers.probe.last_round import get_latest_probe_results
-from dashboard.queries.metrics.facts import VisibleBrokerState
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.web.cells import Cell
 from dashboard.web.wording import format_milliseconds
 

@@ -14,7 +14,7 @@ from brokers.alerts.silences import BrokerSilences, is_severity_covered_by_silen
 from brokers.health.problem import Code
 from brokers.problems.faults import ACCESS_REFUSED, BACKLOG, SCANS_STOPPED
 from brokers.series.metrics import Kind
-from dashboard.queries.metrics.facts import VisibleBrokerState
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.queries.problems.problem import RANKS, AlertReport, Incident, Problem, ProblemStatus
 
 # How long a detected problem must last before it notifies, so that a deploy or a restart stays quiet.

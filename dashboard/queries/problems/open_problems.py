@@ -24,8 +24,8 @@ from brokers.registry.models import Broker
 from brokers.teams.ownership import load_owners
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights
+from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.queries.attention.broker import build_duplicate_broker_notices
-from dashboard.queries.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.queries.problems.filters import collapse_incidents
 from dashboard.queries.problems.incidents import assign_incidents
 from dashboard.queries.problems.merge import merge_problems_from_all_sources

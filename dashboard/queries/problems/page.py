@@ -10,7 +10,7 @@ from django.core.paginator import Page, Paginator
 
 from brokers.teams.ownership import get_user_team_ids
 from dashboard.accounts.rights import Rights
-from dashboard.queries.metrics.facts import list_broker_states
+from dashboard.common.metrics.facts import list_broker_states
 from dashboard.queries.problems.filters import (
     MY_TEAMS,
     NO_OWNER,

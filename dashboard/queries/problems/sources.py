@@ -29,10 +29,10 @@ from brokers.problems.models import Occurrence, Source
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights, Role
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.queries.attention.broker import build_broker_notices
 from dashboard.queries.attention.problem_notice import ProblemNotice
 from dashboard.queries.attention.queues import TITLES
-from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.problems.problem import AlertReport, HealthReport, StoredProblem
 
 _ALERT_COLUMNS = "kind", "vhost", "object", "id", "rule_id", "slot", "state", "severity", "began_ms", "fired_ms"

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from brokers.collect.state import Condition
 from brokers.health.problem import Severity
 from brokers.units.plurals import pluralize
-from dashboard.queries.metrics.facts import VisibleBrokerState
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.queries.problems.filters import collapse_incidents
 from dashboard.queries.problems.open_problems import OpenProblems
 from dashboard.queries.problems.problem import Problem, ProblemStatus

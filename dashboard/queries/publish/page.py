@@ -13,7 +13,7 @@ from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 from brokers.topology.reading import get_recent_topology
 from dashboard.accounts.rights import Rights
-from dashboard.queries.queue_page.visible_queue import find_queue
+from dashboard.common.queues.visible_queue import find_queue
 from dashboard.web import formats
 
 _TITLES: Final = {

@@ -11,9 +11,9 @@ from brokers.rabbitmq.channels import ChannelInfo, get_current_rate
 from brokers.rabbitmq.publish_outcomes import are_confirms_delayed, compute_confirm_gap, infer_nacked_count
 from brokers.topology.clients import Client
 from brokers.usage.publishers import resolve_unknown_exchanges
+from dashboard.common.links.connections import build_client_url, build_connection_url
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.queries.connections.reading import FetchedConnections
-from dashboard.queries.connections.urls import build_client_url, build_connection_url
-from dashboard.queries.metrics.facts import VisibleBrokerState
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from brokers.registry.models import Broker
+from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.common.on_demand import FetchResult
 from dashboard.queries.connections.reading import CONNECTED
-from dashboard.queries.metrics.facts import VisibleBrokerState
-from dashboard.queries.on_demand import FetchResult
 from dashboard.queries.publishers.clients import PublisherRow, list_publishers
 from dashboard.queries.publishers.exchanges import PUBLISH_FAILURES, PublishFailure
 

@@ -11,6 +11,7 @@ from django.urls import reverse
 from brokers.series.metrics import Kind
 from dashboard.charts.chart_url import ChartSeries, ChartUrl
 from dashboard.charts.figures import ChartDefinition, get_queue_chart_definitions, list_metrics_in_charts
+from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.queries.charts.cards import (
     ChartCard,
     Charts,
@@ -19,7 +20,6 @@ from dashboard.queries.charts.cards import (
 from dashboard.queries.charts.series import ChartTarget
 from dashboard.queries.charts.usual import build_usual_range_legend
 from dashboard.queries.charts.window_start import get_earliest_chart_time_ms
-from dashboard.queries.queue_page.visible_queue import VisibleQueue
 from dashboard.web.cells import ChartPoints
 from dashboard.web.time_range.window import parse_window
 

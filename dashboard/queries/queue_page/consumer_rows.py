@@ -9,7 +9,7 @@ from brokers.rabbitmq.amqp.verification import NONCE_PROPERTY
 from brokers.rabbitmq.channels import ChannelInfo, ConnectionInfo
 from brokers.rabbitmq.structs import Consumer
 from brokers.rabbitmq.stuck_consumers import HeldMessages, is_consumer_stuck
-from dashboard.queries.queue_page.definition import format_arguments
+from dashboard.common.queues.definition import format_arguments
 from dashboard.web import formats
 
 

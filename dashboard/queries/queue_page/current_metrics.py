@@ -8,11 +8,11 @@ from dataclasses import dataclass
 
 from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.series.metrics import Kind
-from dashboard.queries.metrics.cell_builders import explain_missing_data
-from dashboard.queries.metrics.metric_cells import explain_why_metric_is_unknown
-from dashboard.queries.metrics.read_time import add_read_time_to_tooltip, get_metric_last_read_time_ms
-from dashboard.queries.queue_page.visible_queue import VisibleQueue
-from dashboard.queries.queues.unknown_metrics import explain_why_queue_metric_is_unknown
+from dashboard.common.metrics.cell_builders import explain_missing_data
+from dashboard.common.metrics.metric_cells import explain_why_metric_is_unknown
+from dashboard.common.metrics.read_time import add_read_time_to_tooltip, get_metric_last_read_time_ms
+from dashboard.common.queues.unknown_metrics import explain_why_queue_metric_is_unknown
+from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.web.batch import run_query_once_per_batch
 from dashboard.web.cells import Cell
 

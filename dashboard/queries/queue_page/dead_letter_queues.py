@@ -9,8 +9,8 @@ import numpy as np
 
 from brokers.rabbitmq.policy import get_effective_value
 from brokers.series.metrics import Kind
-from dashboard.queries.queue_page.visible_queue import VisibleQueue
-from dashboard.queries.queues.arrays import decode_queue_detail, get_queue_attribute_columns
+from dashboard.common.queues.arrays import decode_queue_detail, get_queue_attribute_columns
+from dashboard.common.queues.visible_queue import VisibleQueue
 
 
 @dataclass(frozen=True, slots=True)

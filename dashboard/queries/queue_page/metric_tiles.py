@@ -10,8 +10,8 @@ import numpy as np
 
 from brokers.clock import HOUR_MS
 from brokers.series.read import Series
-from dashboard.queries.metrics import cell_builders
-from dashboard.queries.metrics.metric_cells import build_drain_time_cell, build_growth_cell, build_lag_cell
+from dashboard.common.metrics import cell_builders
+from dashboard.common.metrics.metric_cells import build_drain_time_cell, build_growth_cell, build_lag_cell
 from dashboard.queries.queue_page.current_metrics import CurrentMetrics
 from dashboard.web import formats
 from dashboard.web.cells import Cell, Cells

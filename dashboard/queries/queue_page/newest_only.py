@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from brokers.health.models import NewestOnly
 from brokers.health.queue_capacity import get_length_limit
 from brokers.lag.exits.failure_state import FailureState
-from dashboard.queries.queue_page.visible_queue import VisibleQueue
+from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.web import formats
 
 

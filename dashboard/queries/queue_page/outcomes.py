@@ -6,10 +6,10 @@ import math
 
 from brokers.health.outcomes import Outcomes, get_queue_outcomes
 from brokers.health.queue_capacity import get_length_limit
-from dashboard.queries.metrics.cell_builders import build_count_cell
+from dashboard.common.metrics.cell_builders import build_count_cell
+from dashboard.common.queues.failures import describe_dead_letter_destination, format_names, format_period
+from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.queries.queue_page.current_metrics import CurrentMetrics
-from dashboard.queries.queue_page.visible_queue import VisibleQueue
-from dashboard.queries.queues.failures import describe_dead_letter_destination, format_names, format_period
 from dashboard.web.cells import Cell, Cells
 
 # The label of each field of `Outcomes`.

@@ -14,25 +14,25 @@ from brokers.metrics.current_values import get_metric_value
 from brokers.rabbitmq.errors import build_grant_command
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
+from dashboard.common.metrics import cell_builders
+from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.common.queues.definition import DefinitionRow, SettingRow, build_definition_rows, build_setting_rows
+from dashboard.common.queues.failures import describe_queue_failure
+from dashboard.common.queues.overflow import describe_full_queue
+from dashboard.common.queues.states import determine_queue_state
+from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.queries.attention.state_start import find_when_queues_entered_states
 from dashboard.queries.charts.deferred_markers import build_marker_version_cells
 from dashboard.queries.charts.series import ChartTarget, read_chart_series
 from dashboard.queries.charts.usual import build_usual_range_captions
-from dashboard.queries.metrics import cell_builders
-from dashboard.queries.metrics.facts import VisibleBrokerState
 from dashboard.queries.queue_page import metric_tiles
 from dashboard.queries.queue_page import state as queue_state
 from dashboard.queries.queue_page.alert_rules import QueueThreshold, list_queue_thresholds
 from dashboard.queries.queue_page.current_metrics import CLOSED, CurrentMetrics, read_current_metrics
 from dashboard.queries.queue_page.dead_letter_queues import DeadLetterQueue, find_dead_letter_queues
-from dashboard.queries.queue_page.definition import DefinitionRow, SettingRow, build_definition_rows, build_setting_rows
 from dashboard.queries.queue_page.outcomes import OUTCOME_LABELS, build_outcome_cells
 from dashboard.queries.queue_page.state import QueueContext, QueueStateSummary, StateWithMetrics
 from dashboard.queries.queue_page.status import QueueStatus, build_queue_status
-from dashboard.queries.queue_page.visible_queue import VisibleQueue
-from dashboard.queries.queues.failures import describe_queue_failure
-from dashboard.queries.queues.overflow import describe_full_queue
-from dashboard.queries.queues.states import determine_queue_state
 from dashboard.queries.timeline import Event
 from dashboard.web import formats
 from dashboard.web.cells import Cell, Cells, ChartPoints, View, hash_static_content

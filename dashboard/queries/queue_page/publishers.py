@@ -6,7 +6,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 from brokers.registry.models import Broker
-from dashboard.queries.queue_page.visible_queue import VisibleQueue
+from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.queries.topology.clients import get_vhost_clients
 from dashboard.web import formats
 

@@ -27,6 +27,9 @@ from brokers.registry.connections import get_http_clients as clients_of
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
+from dashboard.common.queues.definition import SettingRow, build_setting_rows, format_arguments
+from dashboard.common.queues.visible_queue import VisibleQueue
+from dashboard.common.queues.work import get_queue_work
 from dashboard.queries.connections.handles import hash_connection_name
 from dashboard.queries.queue_page.consumer_rows import (
     ConsumerRow,
@@ -36,9 +39,6 @@ from dashboard.queries.queue_page.consumer_rows import (
     clear_stuck_flag,
     redact_hosts,
 )
-from dashboard.queries.queue_page.definition import SettingRow, build_setting_rows, format_arguments
-from dashboard.queries.queue_page.visible_queue import VisibleQueue
-from dashboard.queries.queues.work import get_queue_work
 from dashboard.web.batch import run_query_once_per_batch
 
 T = TypeVar("T")

@@ -9,8 +9,8 @@ from functools import cache
 
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
-from dashboard.queries.metrics.facts import VisibleBrokerState
-from dashboard.queries.queues.urls import build_queue_url
+from dashboard.common.links.queues import build_queue_url
+from dashboard.common.metrics.facts import VisibleBrokerState
 
 SHOWN = 5
 # Names with a lower similarity than this are not suggested.

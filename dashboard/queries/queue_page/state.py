@@ -18,7 +18,7 @@ from brokers.lag.state import ConsumerState
 from brokers.rabbitmq.policy import get_effective_value
 from brokers.registry.details import DOWN, QueueDetail
 from brokers.series.read import Series
-from dashboard.queries.queues.states import FAILURE_STATES, STATE_BADGES, State, explain_consumer_state
+from dashboard.common.queues.states import FAILURE_STATES, STATE_BADGES, State, explain_consumer_state
 from dashboard.web import formats
 from dashboard.web.wording import format_quantity
 

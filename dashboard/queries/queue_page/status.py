@@ -12,6 +12,17 @@ from brokers.health.analysis import analyze_snapshot
 from brokers.health.problem import Code
 from brokers.messages.unacked import HOW_TO_FREE
 from dashboard.accounts.rights import Rights
+from dashboard.common.queues.badges import (
+    BadgeInputs,
+    ConsumerPresence,
+    classify_consumer_presence,
+    flag_queues_with_old_backlog,
+    get_severity_weight,
+    load_worst_alert_severities,
+    select_badges,
+)
+from dashboard.common.queues.states import Badge, State
+from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.queries.problems.open_problems import list_problems_for_object
 from dashboard.queries.problems.problem import ProblemStatus
 from dashboard.queries.problems.rows import ProblemRow, build_problem_rows
@@ -21,17 +32,6 @@ from dashboard.queries.queue_page.read_consumers_and_bindings import (
     redact_queue_details_for_user,
 )
 from dashboard.queries.queue_page.state import QueueStateSummary
-from dashboard.queries.queue_page.visible_queue import VisibleQueue
-from dashboard.queries.queues.badges import (
-    BadgeInputs,
-    ConsumerPresence,
-    classify_consumer_presence,
-    flag_queues_with_old_backlog,
-    get_severity_weight,
-    load_worst_alert_severities,
-    select_badges,
-)
-from dashboard.queries.queues.states import Badge, State
 from dashboard.web import formats
 from dashboard.web.batch import can_share_results_with_many_pages, run_query_once_per_batch
 from dashboard.web.cells import Cell, Cells

@@ -13,8 +13,8 @@ from django.urls import reverse
 from brokers.readiness.changes import Change, UpgradeEffect
 from brokers.readiness.checks import AffectedKind, AffectedObject
 from brokers.readiness.releases import format_release
-from dashboard.queries.connections.urls import build_client_url
-from dashboard.queries.queues.urls import build_exchange_url, build_queue_url
+from dashboard.common.links.connections import build_client_url
+from dashboard.common.links.queues import build_exchange_url, build_queue_url
 from dashboard.queries.readiness.report import ReadinessStatus, Report
 
 _PREVIEW_ROWS: Final = 5

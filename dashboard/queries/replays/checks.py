@@ -17,7 +17,7 @@ from brokers.metrics.current_values import get_metric_value
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
-from dashboard.queries.metrics.facts import list_broker_states
+from dashboard.common.metrics.facts import list_broker_states
 from dashboard.web import formats
 from dashboard.web.wording import format_quantity
 

@@ -19,10 +19,10 @@ from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.watch.state import load_watch
 from dashboard.accounts.rights import Rights
 from dashboard.charts.standalone import StandaloneChart
+from dashboard.common.links.queues import build_dead_letters_url, build_queue_url
 from dashboard.queries.messages.archive import get_archive_url
 from dashboard.queries.messages.replay_outcome import Outcome, ReplayResult
 from dashboard.queries.messages.selected import get_failure_group_url
-from dashboard.queries.queues.urls import build_dead_letters_url, build_queue_url
 from dashboard.queries.replays.doubts import UnconfirmedMessageGroup, group_unconfirmed_messages
 from dashboard.queries.replays.dry_run import DryRunSummary, get_action_verb
 from dashboard.queries.replays.ledger import NOT_CONFIRMED, LedgerMessage, read_ledger_messages

@@ -23,9 +23,9 @@ from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.reviews.models import Entry, Review
 from brokers.reviews.snapshot import AccessSnapshot, Coverage
 from brokers.suggestions.limits import RECOMMENDED_AFTER_DAYS
+from dashboard.common.permission_changes import describe_change
 from dashboard.queries.access.findings import TITLES, WHY, get_finding_vhosts, split_open_and_accepted_findings
 from dashboard.queries.access.index import PermissionIndex
-from dashboard.queries.access_edits.descriptions import describe_change
 from dashboard.queries.access_edits.history import OUTSIDE
 from dashboard.queries.reviews.report_abilities import VhostAbilities
 

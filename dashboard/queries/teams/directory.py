@@ -19,10 +19,10 @@ from brokers.teams.models import Team
 from brokers.teams.ownership import get_user_team_ids, load_owners
 from dashboard.accounts.rights import Rights, Role
 from dashboard.accounts.rule_access import RuleAccess
-from dashboard.queries.metrics.facts import list_broker_states
-from dashboard.queries.queues.arrays import QueueRows
-from dashboard.queries.queues.owners import get_owner_column
-from dashboard.queries.queues.visible_queues import build_visible_queue_rows
+from dashboard.common.metrics.facts import list_broker_states
+from dashboard.common.queues.arrays import QueueRows
+from dashboard.common.queues.owners import get_owner_column
+from dashboard.common.queues.visible_queues import build_visible_queue_rows
 
 
 @dataclass(frozen=True)

@@ -12,8 +12,8 @@ from django.db.models import Count
 from brokers.alerts.models import Channel, Rule
 from brokers.teams.document import PatternDocument
 from brokers.teams.models import Membership, QueueProfile, Team
-from dashboard.queries.queues.arrays import Flags, QueueRows
-from dashboard.queries.queues.owners import get_owner_column
+from dashboard.common.queues.arrays import Flags, QueueRows
+from dashboard.common.queues.owners import get_owner_column
 from dashboard.queries.teams.directory import VisibleTeams
 
 

@@ -15,9 +15,9 @@ from brokers.rabbitmq.own_queues import is_own_queue
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectName
 from brokers.teams.suggestions import OwnerSuggester, QueueConsumer, Suggestion
-from dashboard.queries.on_demand import FetchResult, OnDemandReader, compute_cache_ttl_seconds
-from dashboard.queries.queues.arrays import Indices, QueueRows
-from dashboard.queries.queues.owners import get_owner_column
+from dashboard.common.on_demand import FetchResult, OnDemandReader, compute_cache_ttl_seconds
+from dashboard.common.queues.arrays import Indices, QueueRows
+from dashboard.common.queues.owners import get_owner_column
 from dashboard.queries.teams.directory import VisibleTeams
 
 # Ownership doesn't depend on the last few seconds, and assigning queues reloads the page each time.

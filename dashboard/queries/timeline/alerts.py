@@ -11,7 +11,7 @@ from brokers.alerts.models import Alert
 from brokers.alerts.occurrences import get_problem_identity_for_alert
 from brokers.problems.models import Occurrence
 from brokers.registry.slots import BATCH
-from dashboard.queries.alerts.problem_urls import get_alerts_url
+from dashboard.common.links.problems import get_alerts_url
 from dashboard.queries.timeline.event import Category, Event, Position
 from dashboard.queries.timeline.selection import EventScope, EventSelection, TimelineTarget
 

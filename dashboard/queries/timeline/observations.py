@@ -15,7 +15,7 @@ from brokers.access.records import Change, RecordKind
 from brokers.collect.models import BrokerEvent
 from brokers.collect.snapshot.events import EventKind
 from dashboard.accounts.rights import Role
-from dashboard.queries.access_edits.descriptions import describe_change
+from dashboard.common.permission_changes import describe_change
 from dashboard.queries.timeline.appearance import get_changed_object_url, get_label_and_icon
 from dashboard.queries.timeline.event import Category, Event, Position
 from dashboard.queries.timeline.selection import EventSelection

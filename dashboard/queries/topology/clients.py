@@ -9,7 +9,7 @@ from brokers.rabbitmq.management import Management
 from brokers.registry.models import Broker
 from brokers.topology.clients import Client, fetch_clients
 from brokers.usage.publishers import resolve_unknown_exchanges
-from dashboard.queries.on_demand import FIRST_PAINT_S, FetchResult, OnDemandReader, compute_cache_ttl_seconds
+from dashboard.common.on_demand import FIRST_PAINT_S, FetchResult, OnDemandReader, compute_cache_ttl_seconds
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -18,11 +18,11 @@ from brokers.topology.graph import Kind, Node
 from brokers.topology.reading import Topology
 from brokers.units.plurals import pluralize
 from dashboard.accounts.rights import Rights
-from dashboard.queries.metrics.facts import VisibleBrokerState
-from dashboard.queries.queues.badges import list_row_badges
-from dashboard.queries.queues.states import STATE_BADGES, get_state_by_rank, get_state_ranks
-from dashboard.queries.queues.urls import build_exchange_url, build_queue_list_url, build_queue_url
-from dashboard.queries.queues.visible_queues import build_visible_queue_rows
+from dashboard.common.links.queues import build_exchange_url, build_queue_list_url, build_queue_url
+from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.common.queues.badges import list_row_badges
+from dashboard.common.queues.states import STATE_BADGES, get_state_by_rank, get_state_ranks
+from dashboard.common.queues.visible_queues import build_visible_queue_rows
 from dashboard.queries.topology.diagram import NodeStyle
 from dashboard.web import formats
 from dashboard.web.wording import format_quantity

@@ -12,7 +12,7 @@ from brokers.topology.graph import Kind, format_binding_label
 from brokers.topology.inflow import find_inbound_routes
 from brokers.topology.journey import trace_message
 from brokers.topology.reading import Topology
-from dashboard.queries.metrics.facts import VisibleBrokerState
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.queries.topology.diagram import PathStep
 from dashboard.queries.topology.route import Route, Source, build_route, list_routes_into_queue
 from dashboard.web.forms.json_check import parse_headers_json

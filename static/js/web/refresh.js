@@ -1,7 +1,7 @@
 // Fetches the page again when its shape (the set of rows, notes and warnings) changes, and merges the differences.
 
 import { morph } from "./morph.js";
-import { isInteracting } from "../rows.js";
+import { isInteracting } from "../common/rows.js";
 
 // Throttles refreshes of a page whose shape changes constantly.
 const MIN_INTERVAL_MS = 2000;

@@ -1,0 +1,126 @@
+"""Issues and verifies the tokens that confirm destructive actions."""
+
+from __future__ import annotations
+
+import hashlib
+import secrets
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Final
+
+from brokers import clock
+from dashboard.accounts.audit import ActionRefusedError, Actor
+from dashboard.common.confirmations.allowance import Allowance, MoreThanConfirmedError
+from dashboard.common.confirmations.models import Confirmation
+from dashboard.common.confirmations.preview import Preview, format_message_count
+
+LIFETIME: Final = timedelta(hours=1)
+
+
+@dataclass(frozen=True, slots=True)
+class Consent:
+    """The confirmation that a user or API client sent with a destructive request.
+
+    An instance with default values means that nothing was confirmed.
+
+    - `token`: the confirmation token that was issued with the preview.
+    - `typed`: the text that the user typed in the confirmation dialog, or None if there was no dialog.
+    - `include_new`: whether messages that arrived after the preview may also be destroyed.
+    - `expected_messages`: the maximum number of messages that may be destroyed.
+    - `unchecked`: whether to proceed without a confirmation, for compatibility with older API clients and scripts.
+    """
+
+    token: str = ""
+    typed: str | None = None
+    include_new: bool = False
+    expected_messages: int | None = None
+    unchecked: bool = False
+
+    @property
+    def requires_message_count(self) -> bool:
+        """Whether messages must be counted before the action runs."""
+        return not self.unchecked or bool(self.token) or self.expected_messages is not None
+
+
+NO_CONSENT: Final = Consent()
+UNCHECKED: Final = Consent(unchecked=True)
+
+
+class ConfirmationRequiredError(ActionRefusedError):
+    """Raised if an action needs a confirmation before it can run.
+
+    If the user did confirm but the confirmation was rejected, `reason` explains why. `has_grown` is true if it was
+    rejected because the action would now destroy more than the user agreed to.
+    """
+
+    def __init__(self, preview: Preview, reason: str = "", *, has_grown: bool = False) -> None:
+        super().__init__(f"{reason or f'This needs a confirmation. {preview.summary}'} Nothing was changed.")
+        self.preview = preview
+        self.reason = reason
+        self.has_grown = has_grown
+
+
+def issue_confirmation_token(actor: Actor, preview: Preview) -> str:
+    """Return a single-use token that lets this user confirm the previewed action."""
+    now, token = clock.now(), secrets.token_hex(12)
+    Confirmation.objects.filter(expires_at__lt=now).delete()
+    Confirmation.objects.create(
+        token_digest=_hash_token(token),
+        user_id=actor.rights.user_id,
+        request_digest=preview.compute_digest(),
+        allowance=Allowance.from_losses(preview.losses).as_json(),
+        expires_at=now + LIFETIME,
+    )
+    return token
+
+
+def require_confirmation(actor: Actor, preview: Preview, consent: Consent) -> Allowance:
+    """Check that a destructive action was confirmed, and return the limits on what it may destroy.
+
+    Raises ConfirmationRequiredError if the confirmation is missing or invalid, for example because its token was
+    already used.
+
+    The limits are based on the message counts in `preview`. If those counts may be outdated, the caller must count
+    again and check the result against the limits.
+    """
+    expected, total = consent.expected_messages, preview.lost_message_count
+    if expected is not None and (total is None or total > expected):
+        reason = f"This would delete {format_message_count(total)}, but at most {expected:,} were expected."
+        raise ConfirmationRequiredError(preview, reason, has_grown=True)
+    if consent.token:
+        return _redeem_confirmation_token(actor, preview, consent)
+    if expected is not None:
+        # A count says nothing about consumers.
+        limits = {loss.key: (loss.messages, None) for loss in preview.losses}
+        return Allowance(dict(limits), spare=expected - preview.known_message_count)
+    if consent.unchecked:
+        return Allowance(unlimited=True)
+    if preview.needs_confirmation:
+        raise ConfirmationRequiredError(preview)
+    return Allowance.from_losses(preview.losses)
+
+
+def _redeem_confirmation_token(actor: Actor, preview: Preview, consent: Consent) -> Allowance:
+    rows = Confirmation.objects.filter(
+        token_digest=_hash_token(consent.token), user=actor.rights.user_id, expires_at__gte=clock.now()
+    )
+    row = rows.first()
+    # Of two requests with the same token, only one deletes the row.
+    if row is None or not rows.delete()[0]:
+        raise ConfirmationRequiredError(preview, "This confirmation has expired or was already used.")
+    if row.request_digest != preview.compute_digest():
+        raise ConfirmationRequiredError(preview, "The request has changed since the preview.")
+    allowance = Allowance.from_json(row.allowance)
+    if consent.include_new:
+        allowance.limits = dict.fromkeys(allowance.limits, (None, None))
+    try:
+        allowance.check_losses_within_limits(preview.losses)
+    except MoreThanConfirmedError as error:
+        raise ConfirmationRequiredError(preview, str(error), has_grown=True) from error
+    if consent.typed is not None and preview.typed and consent.typed.strip() != preview.typed.strip():
+        raise ConfirmationRequiredError(preview, f"Type {preview.typed} to confirm.")
+    return allowance
+
+
+def _hash_token(token: str) -> str:
+    return hashlib.sha256(token.encode(errors="replace")).hexdigest()

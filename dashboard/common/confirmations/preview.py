@@ -1,0 +1,149 @@
+"""Previews of the messages and consumers that an action would destroy."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Iterable
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Any, Final
+
+from brokers.registry.models import Broker
+from brokers.units.plurals import format_count_with_noun
+
+_LISTED: Final = 12
+
+
+class DestructiveAction(StrEnum):
+    """A type of action that the user must confirm.
+
+    Each type must have a test case in tests/common/confirmations/test_race.py.
+    """
+
+    OPERATION = "operation"
+    BULK_OPERATION = "bulk operation"
+    UNDO = "undo"
+    IMPORT = "import"
+    DELETE_DEAD_LETTERS = "delete dead letters"
+    REPLAY = "replay"
+    DELETE_ARCHIVED = "delete archived messages"
+    REMOVE_BROKER = "remove broker"
+    ACCESS_PLAN = "access plan"
+
+
+@dataclass(frozen=True, slots=True)
+class Loss:
+    """The number of messages and consumers that an action would remove from one queue or message archive.
+
+    Each count is an upper bound, or None if it is unknown. `detail` breaks the message count down for display, such as
+    "120 ready, 3 unacked".
+    """
+
+    broker: str
+    vhost: str
+    name: str
+    messages: int | None
+    consumers: int | None = 0
+    detail: str = ""
+    kind: str = "queue"
+
+    @property
+    def key(self) -> str:
+        """A unique key for the queue, used to compare its counts between two previews."""
+        return json.dumps([self.broker, self.vhost, self.kind, self.name])
+
+
+@dataclass(frozen=True, slots=True)
+class Preview:
+    """A description of a destructive action, which the user sees before confirming it.
+
+    - `request`: the action's parameters. If they, `kind` or `brokers` change, the user must confirm again.
+    - `title`: the action's name, such as "Purge orders".
+    - `typed`: the text that the user must type to confirm.
+    - `notes`: descriptions of the action's side effects.
+    - `undo`: an explanation of what can be undone.
+    - `always`: whether to ask for confirmation even if nothing would be destroyed.
+    - `vhost`: the vhost's name, if the action affects only one.
+    - `warning`: how the action affects messages that the user did not select.
+    """
+
+    kind: DestructiveAction
+    brokers: tuple[Broker, ...]
+    request: Any
+    title: str
+    losses: tuple[Loss, ...] = ()
+    typed: str = ""
+    notes: tuple[str, ...] = ()
+    undo: str = ""
+    always: bool = False
+    vhost: str = ""
+    warning: str = ""
+
+    @property
+    def lost_message_count(self) -> int | None:
+        """The maximum number of messages that the action would destroy, or None if any queue's count is unknown."""
+        return None if any(loss.messages is None for loss in self.losses) else self.known_message_count
+
+    @property
+    def known_message_count(self) -> int:
+        """The number of messages that the action would destroy, ignoring queues whose count is unknown."""
+        return sum(loss.messages or 0 for loss in self.losses)
+
+    @property
+    def needs_confirmation(self) -> bool:
+        return self.always or any(loss.messages != 0 or loss.consumers != 0 for loss in self.losses)
+
+    @property
+    def broker_names(self) -> str:
+        """The names of the brokers, separated by commas."""
+        return ", ".join(broker.name for broker in self.brokers)
+
+    @property
+    def display_vhost(self) -> str:
+        """The vhost to show in the confirmation dialog, if the action affects only one."""
+        vhosts = {loss.vhost for loss in self.losses}
+        return self.vhost or (vhosts.pop() if len(vhosts) == 1 else "")
+
+    @property
+    def summary(self) -> str:
+        """A sentence that states how many messages will be deleted, and on which broker."""
+        where = f" on {self.broker_names}" if self.brokers else ""
+        if self.brokers and {loss.kind for loss in self.losses} == {"archive"}:
+            where = f" from Warren’s archive of {self.broker_names}"
+        if self.lost_message_count == 0:
+            return f"No messages will be deleted{where}."
+        if self.lost_message_count is not None:
+            return f"Up to {format_message_count(self.lost_message_count)} will be deleted{where}."
+        known = f"{format_message_count(self.known_message_count)} and " if self.known_message_count else ""
+        return f"{known}{'an' if known else 'An'} unknown number of messages will be deleted{where}."
+
+    @property
+    def largest_losses(self) -> list[Loss]:
+        """The affected queues to list on the confirmation page.
+
+        Queues with an unknown message count come first, followed by those with the most messages.
+        """
+        return _sort_by_message_count(self.losses)[:_LISTED]
+
+    @property
+    def unlisted_losses(self) -> list[Loss]:
+        """The affected queues that don't fit in the list on the confirmation page."""
+        return _sort_by_message_count(self.losses)[_LISTED:]
+
+    def compute_digest(self) -> str:
+        """Return a hash that identifies the requested action.
+
+        The hash changes if a broker's settings are edited, because the settings might then point to a different server.
+        """
+        brokers = [(broker.pk, broker.revision) for broker in self.brokers]
+        return hashlib.sha256(json.dumps([self.kind, brokers, self.request], sort_keys=True).encode()).hexdigest()
+
+
+def format_message_count(count: int | None) -> str:
+    """Return "1 message", "1,200 messages" or "an unknown number of messages"."""
+    return "an unknown number of messages" if count is None else format_count_with_noun(count, "message")
+
+
+def _sort_by_message_count(losses: Iterable[Loss]) -> list[Loss]:
+    return sorted(losses, key=lambda loss: (loss.messages is not None, -(loss.messages or 0), -(loss.consumers or 0)))

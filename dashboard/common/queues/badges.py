@@ -1,0 +1,267 @@
+"""Chooses a queue's status badges from its state, backlog, open problems and firing alerts.
+
+A queue never gets a green badge while it has a problem.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from enum import IntEnum
+from functools import lru_cache
+
+import numpy as np
+
+from brokers.alerts.models import Alert, AlertPhase
+from brokers.health.analysis import analyze_snapshot
+from brokers.health.filling import CRITICAL_S
+from brokers.series.metrics import Kind
+from dashboard.common.queues.arrays import BrokerQueues, Flags, Floats, Indices, QueueRows
+from dashboard.common.queues.recent_steps import find_recent_actions
+from dashboard.common.queues.states import (
+    FAILURE_STATES,
+    STATE_BADGES,
+    Badge,
+    State,
+    get_state_by_rank,
+    get_state_rank,
+    get_state_ranks,
+)
+from dashboard.web.wording import format_quantity
+
+# Consumers that are this far behind are not keeping up, even if the backlog is no longer growing.
+_BEHIND_S = 30
+_WEIGHTS = {"critical": 3, "warning": 2, "notice": 1}
+_HEALTHY = frozenset({State.OK, State.IDLE, State.NEW})
+_CATCHING_UP = Badge("catching", "Catching up", "The backlog is shrinking.")
+_LAGGING = Badge("behind", "Lagging", "Consumers are behind, and the backlog is not shrinking.")
+DELETED = Badge("unknown", "Deleted", "The queue was just deleted. It will leave this list shortly.")
+_POLLED = Badge("notice", "Polled", "The queue has no consumers, but clients are fetching messages.")
+_BETWEEN_RUNS = Badge("queued", "Between runs", "Messages are waiting for the next poll or batch.")
+_UNUSED = Badge("idle", "No consumers", "The queue has no consumers and no backlog.")
+_ALERTS = {
+    1: Badge("notice", "Alert firing", "An alert is firing for this queue."),
+    2: Badge("warning", "Alert firing", "A warning alert is firing for this queue.", "warning"),
+    3: Badge("critical", "Alert firing", "A critical alert is firing for this queue.", "critical"),
+}
+
+
+class ConsumerPresence(IntEnum):
+    """How a queue is being consumed: by subscribers, by `basic.get` polling, or not at all.
+
+    A queue that nobody consumes from is `UNATTENDED` if it has messages, and `EMPTY` otherwise.
+    """
+
+    SUBSCRIBED = 0
+    EMPTY = 1
+    POLLED = 2
+    UNATTENDED = 3
+
+
+@dataclass(frozen=True, slots=True)
+class BadgeInputs:
+    """The backlog, consumer and alert data that is used to choose a queue's badges.
+
+    `alert` is the severity of the worst firing alert as a number, or 0 if no alert is firing.
+    """
+
+    is_behind: bool = False
+    growth: float = math.nan
+    full_in_s: float = math.nan
+    stuck: int = 0
+    alert: int = 0
+    is_failure_critical: bool = False
+    attendance: ConsumerPresence = ConsumerPresence.SUBSCRIBED
+
+
+def get_severity_weight(severity: str) -> int:
+    """Return a number for sorting severities. Higher is worse."""
+    return _WEIGHTS.get(severity, 0)
+
+
+def flag_queues_with_old_backlog(ready: Floats, lag_s: Floats) -> Floats:
+    """Return 1 for each queue with ready messages and at least 30 seconds of consumer lag, and 0 otherwise."""
+    return ((ready > 0) & (lag_s >= _BEHIND_S)).astype(np.float64)
+
+
+def classify_consumer_presence(metric: Callable[[str], Floats], is_stream: Flags) -> Floats:
+    """Classify each queue as subscribed, polled, empty or unattended. Streams always count as subscribed."""
+    # A peek counts as a delivery, so deliveries without acks only prove polling if the backlog is shrinking.
+    is_polled = (metric("ack_rate") > 0) | (metric("unacked") > 0)
+    is_polled |= (metric("deliver_rate") > 0) & (metric("growth") <= -1)
+    without = np.where(
+        metric("ready") > 0,
+        np.where(is_polled, ConsumerPresence.POLLED, ConsumerPresence.UNATTENDED),
+        ConsumerPresence.EMPTY,
+    )
+    return np.where((metric("consumers") == 0) & ~is_stream, without, ConsumerPresence.SUBSCRIBED).astype(np.float64)
+
+
+def select_badges(state: State, concerns: BadgeInputs) -> tuple[Badge, ...]:
+    """Return a queue's badges, worst first."""
+    if state is State.STALE:
+        return (STATE_BADGES[state],)
+    extra = []
+    own = [STATE_BADGES[state]]
+    if state in FAILURE_STATES and concerns.is_failure_critical:
+        own = [replace(own[0], icon="critical", edge="critical")]
+    if not math.isnan(concerns.full_in_s):
+        tone = "critical" if concerns.full_in_s <= CRITICAL_S else "warning"
+        minutes = max(1, round(concerns.full_in_s / 60))
+        extra.append(Badge(tone, f"Full in {minutes} min", "The queue is about to reach its length limit.", tone))
+    if concerns.stuck:
+        word = f"{format_quantity(concerns.stuck, 'consumer')} stuck"
+        if state is State.STALLED:
+            own = [replace(own[0], word=word)]
+        else:
+            says = "A consumer has reached its prefetch limit and is not acking."
+            extra.append(Badge("warning", word, says, "warning"))
+    if state is State.OK and concerns.attendance is ConsumerPresence.UNATTENDED:
+        own = [_BETWEEN_RUNS]
+    elif state is State.OK and concerns.is_behind:
+        own = [_CATCHING_UP if concerns.growth <= -1 else _LAGGING]
+    elif state in _HEALTHY and (extra or concerns.alert):
+        own = []
+    elif state is State.OK and concerns.attendance is not ConsumerPresence.SUBSCRIBED:
+        own = [_POLLED if concerns.attendance is ConsumerPresence.POLLED else _UNUSED]
+    alerts = [_ALERTS[concerns.alert]] if concerns.alert else []
+    # Among equals, the more specific badge comes first.
+    ordered = [*own, *extra, *alerts] if state in {State.DOWN, State.MINORITY} else [*extra, *own, *alerts]
+    return tuple(sorted(ordered, key=lambda badge: -get_severity_weight(badge.edge or badge.tone)))
+
+
+def list_row_badges(rows: QueueRows, chosen: Indices) -> list[tuple[Badge, ...]]:
+    """Return the badges of the given queues in a list."""
+    columns = (
+        get_state_ranks(rows),
+        _flag_lagging_queues(rows),
+        rows.get_metric("growth") <= -1,
+        _get_consumer_presence(rows),
+        *(_get_badge_input_column(rows, name) for name in ("filling", "stuck", "alerts", "critical_failures")),
+    )
+    inputs = np.array([column[chosen] for column in columns]).T
+    is_unknown = np.isnan(rows.get_metric("ready")[chosen]).tolist()
+    return [
+        (DELETED,) if unknown and _flag_deleted_queues(rows)[row] == 1 else _select_row_badges(own.tobytes())
+        for row, own, unknown in zip(chosen.tolist(), inputs, is_unknown, strict=True)
+    ]
+
+
+@lru_cache(maxsize=256)
+def _select_row_badges(inputs: bytes) -> tuple[Badge, ...]:
+    """The inputs are packed as bytes, because NaN doesn't equal itself and so can't be part of a cache key."""
+    rank, is_behind, is_shrinking, presence, full_in_s, stuck, alert, critical = np.frombuffer(inputs).tolist()
+    concerns = BadgeInputs(
+        is_behind=bool(is_behind),
+        growth=-is_shrinking,
+        full_in_s=full_in_s,
+        stuck=0 if math.isnan(stuck) else int(stuck),
+        alert=0 if math.isnan(alert) else int(alert),
+        is_failure_critical=critical == 1,
+        attendance=ConsumerPresence(int(presence)),
+    )
+    return select_badges(get_state_by_rank(int(rank)), concerns)
+
+
+def compute_urgency_sort_keys(rows: QueueRows) -> Floats:
+    """Return a sort key for each queue, based on its worst badge and then on its state."""
+    rank = get_state_ranks(rows)
+    by_rank = np.zeros(len(State) + 1)
+    for number in range(1, len(by_rank)):
+        badge = STATE_BADGES[get_state_by_rank(number)]
+        by_rank[number] = get_severity_weight(badge.edge or badge.tone)
+    full_in_s = _get_badge_input_column(rows, "filling")
+    concern = np.fmax.reduce(
+        [
+            np.where(
+                full_in_s <= CRITICAL_S,
+                get_severity_weight("critical"),
+                (full_in_s > 0) * get_severity_weight("warning"),
+            ),
+            (_get_badge_input_column(rows, "stuck") > 0) * get_severity_weight("warning"),
+            _get_badge_input_column(rows, "alerts"),
+            _get_badge_input_column(rows, "critical_failures") * get_severity_weight("critical"),
+            _flag_lagging_queues(rows) * (rank == get_state_rank(State.OK)),
+        ]
+    )
+    weight: Floats = np.maximum(by_rank[rank.astype(np.intp)], concern * rows.get_boolean_column("fresh"))
+    return weight * len(by_rank) + rank
+
+
+def _get_consumer_presence(rows: QueueRows) -> Floats:
+    return rows.get_or_compute_numeric_column(
+        "attendance",
+        lambda _: classify_consumer_presence(
+            rows.get_metric, rows.get_text_column("type").build_mask_of_matching_rows("stream".__eq__)
+        ),
+    )
+
+
+def _flag_deleted_queues(rows: QueueRows) -> Floats:
+    """Return 1 for each queue that Warren has just deleted, and NaN for the others."""
+
+    def flag_deleted_queues_on_broker(part: BrokerQueues) -> Floats:
+        names = find_recent_actions(part.broker_id, "queue.delete", part.snapshot.at_ms) if part.snapshot else {}
+        objects = zip(part.table.slots.tolist(), part.table.objects, strict=True) if names else ()
+        return _arrange_values_in_queue_order(
+            part, {slot: 1 for slot, queue in objects if (queue.vhost, queue.name) in names}
+        )
+
+    return rows.get_or_compute_numeric_column(
+        "deleted", lambda _: np.concatenate([flag_deleted_queues_on_broker(part) for part in rows.parts])
+    )
+
+
+def _flag_lagging_queues(rows: QueueRows) -> Floats:
+    return rows.get_or_compute_numeric_column(
+        "is_behind", lambda _: flag_queues_with_old_backlog(rows.get_metric("ready"), rows.get_metric("time_lag"))
+    )
+
+
+def _get_badge_input_column(rows: QueueRows, name: str) -> Floats:
+    """Return one of the values that determine badges, for each queue. Missing values are NaN.
+
+    `name` selects the value:
+    - "filling": the time until the queue is full.
+    - "stuck": the number of stuck consumers.
+    - "critical_failures": 1 if the queue has a critical failure.
+    - "alerts": the severity of the worst firing alert.
+    """
+
+    def build_column(_: QueueRows) -> Floats:
+        live = [(part, part.snapshot) for part in rows.parts if part.snapshot is not None and part.fresh]
+        if name == "alerts":
+            values = load_worst_alert_severities([part.broker_id for part, _ in live])
+        else:
+            values = {part.broker_id: getattr(analyze_snapshot(snapshot), name) for part, snapshot in live}
+        columns = [_arrange_values_in_queue_order(part, values.get(part.broker_id, {})) for part in rows.parts]
+        return np.concatenate(columns) if columns else np.empty(0)
+
+    return rows.get_or_compute_numeric_column(name, build_column)
+
+
+def _arrange_values_in_queue_order(part: BrokerQueues, by_slot: Mapping[int, float]) -> Floats:
+    if not by_slot:
+        return np.full(len(part.visible), np.nan)
+    column = np.full(len(part.table.slots), np.nan)
+    for slot, value in by_slot.items():
+        if (row := part.table.find_row(slot)) is not None:
+            column[row] = value
+    return column[part.visible]
+
+
+def load_worst_alert_severities(broker_ids: list[int], queue_name: str | None = None) -> dict[int, dict[int, int]]:
+    """Return the severity of each queue's worst firing alert, keyed by broker ID and queue ID.
+
+    Silenced and suppressed alerts are included.
+    """
+    phases = (AlertPhase.FIRING, AlertPhase.RECOVERING)
+    alerts = Alert.objects.filter(broker_id__in=broker_ids, kind=Kind.QUEUE.value, state__in=phases)
+    if queue_name is not None:
+        alerts = alerts.filter(object=queue_name)
+    worst: dict[int, dict[int, int]] = {}
+    for broker_id, slot, severity in alerts.values_list("broker_id", "slot", "severity"):
+        by_slot = worst.setdefault(broker_id, {})
+        by_slot[slot] = max(by_slot.get(slot, 1), get_severity_weight(severity))
+    return worst

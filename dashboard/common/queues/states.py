@@ -1,0 +1,328 @@
+"""Derives each queue's state from its metrics and from the state that RabbitMQ reports.
+
+The computation uses arrays to handle all queues at once.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+from functools import lru_cache
+
+import numpy as np
+
+from brokers.health.analysis import analyze_snapshot
+from brokers.lag.consumer_evidence import ConsumerStateMetrics
+from brokers.lag.exits.failure_state import FailureState
+from brokers.lag.state import ConsumerState
+from brokers.lag.uncounted import MissedTraffic
+from brokers.registry.details import DOWN, QueueDetail
+from dashboard.common.queues.arrays import Flags, Floats, QueueRows
+from dashboard.common.queues.evidence import describe_consumer_state
+from dashboard.web.cell_markup import TONES
+
+
+class State(StrEnum):
+    """A queue's state, as used in URLs and the API."""
+
+    DOWN = "down"
+    MINORITY = "minority"
+    LOSING = "losing"
+    FAILING = "failing"
+    LOOP = "redelivery_loop"
+    EXPIRING = "expiring"
+    STOPPED = "stopped"
+    STALLED = "stalled"
+    STARVED = "starved"
+    BEHIND = "behind"
+    PAUSED = "paused"
+    FLOW = "flow"
+    HOLDING = "holding"
+    STALE = "stale"
+    UNKNOWN = "unknown"
+    NEW = "new"
+    WAITING = "waiting"
+    OK = "ok"
+    IDLE = "idle"
+
+
+@dataclass(frozen=True, slots=True)
+class Badge:
+    """A badge that shows a queue's state, with its icon, label, description and border color."""
+
+    icon: str
+    word: str
+    says: str
+    edge: str = ""
+
+    @property
+    def tone(self) -> str:
+        """The color of the icon."""
+        return TONES[self.icon]
+
+
+STATE_BADGES: dict[State, Badge] = {
+    State.DOWN: Badge("critical", "Down", "RabbitMQ reports that the queue is not running.", "critical"),
+    State.MINORITY: Badge("critical", "No majority", "Most of the queue’s replicas are offline.", "critical"),
+    State.LOSING: Badge("critical", "Losing messages", "The queue is full and is losing messages.", "critical"),
+    State.FAILING: Badge("warning", "Failing", "Consumers are failing to process messages.", "warning"),
+    State.LOOP: Badge("warning", "Redelivery loop", "The same messages keep being redelivered.", "warning"),
+    State.EXPIRING: Badge("warning", "Messages expiring", "Messages are expiring before they are consumed.", "warning"),
+    State.STOPPED: Badge("stopped", "No consumers", "Messages are waiting, but the queue has no consumers.", "warning"),
+    State.STALLED: Badge("stalled", "Stalled", "The queue has consumers, but they are not acking.", "warning"),
+    State.STARVED: Badge("behind", "Limited by prefetch", "Consumers are slowed down by their prefetch limit."),
+    State.BEHIND: Badge("behind", "Falling behind", "Messages are arriving faster than they are consumed.", "warning"),
+    State.PAUSED: Badge("notice", "Paused", "The queue won’t deliver messages until it is resumed."),
+    State.FLOW: Badge("notice", "Flow control", "RabbitMQ is throttling publishers."),
+    State.HOLDING: Badge("dead", "Has dead letters", "This dead-letter queue contains messages."),
+    State.STALE: Badge("stale", "Stale", "The broker isn’t sending new data. These are the last known values."),
+    State.UNKNOWN: Badge("unknown", "Unknown", "The broker doesn’t report enough metrics for this queue."),
+    State.NEW: Badge("unknown", "Waiting for data", "Consumer rates aren’t available yet."),
+    State.WAITING: Badge("queued", "Delayed", "This queue holds messages until their delay expires."),
+    State.OK: Badge("ok", "Keeping up", "Consumers are keeping up with incoming messages."),
+    State.IDLE: Badge("idle", "Idle", "The queue is empty and has no traffic."),
+}
+# The states that describe how well consumers keep up. They are shown with supporting metrics.
+WITH_EVIDENCE = frozenset(
+    {
+        State.LOSING,
+        State.STOPPED,
+        State.STALLED,
+        State.STARVED,
+        State.BEHIND,
+        State.OK,
+        State.IDLE,
+    }
+)
+# Ranks the states by severity. Higher is worse.
+_RANKS = {state: len(STATE_BADGES) - number for number, state in enumerate(STATE_BADGES)}
+_BY_RANK = {rank: state for state, rank in _RANKS.items()}
+
+_CONSUMER_STATES = {
+    State.BEHIND: ConsumerState.FALLING_BEHIND,
+    State.STARVED: ConsumerState.STARVED,
+    State.STALLED: ConsumerState.STALLED,
+    State.STOPPED: ConsumerState.STOPPED,
+}
+FAILURE_STATES = {
+    State.FAILING: FailureState.FAILING,
+    State.LOOP: FailureState.REDELIVERY_LOOP,
+    State.EXPIRING: FailureState.EXPIRING,
+}
+_FLOWS = ("publish_rate", "deliver_rate", "ack_rate")
+
+
+def get_state_ranks(rows: QueueRows) -> Floats:
+    """Return a number for each queue's state, with higher numbers for worse states. The result is cached."""
+    return rows.get_or_compute_numeric_column("state", _rank_queue_states)
+
+
+def flag_queues_in_state(rows: QueueRows, state: str) -> Flags:
+    """Return a mask of the queues that are in the given state.
+
+    A full queue that is losing messages can match two states: "losing" and the state of its consumers, such as
+    "stalled".
+    """
+    matches: Flags = get_state_ranks(rows) == (get_state_rank(state) or 0)
+    consumer_state = _CONSUMER_STATES.get(State(state)) if state in set(State) else None
+    if consumer_state is not None:
+        named = _get_consumer_states(rows) == consumer_state
+        alone = (rows.get_metric("consumers") == 0) & (consumer_state == ConsumerState.STOPPED)
+        matches |= (get_state_ranks(rows) == _RANKS[State.LOSING]) & (named | alone)
+    return matches
+
+
+def _rank_queue_states(rows: QueueRows) -> Floats:
+    word = rows.get_text_column("word")
+    return compute_state_ranks(
+        StateInputs(
+            ready=rows.get_metric("ready"),
+            unacked=rows.get_metric("unacked"),
+            held_back=rows.get_metric("held_back"),
+            consumers=rows.get_metric("consumers"),
+            named=_get_consumer_states(rows),
+            still=_flag_queues_without_traffic(rows),
+            uncounted=rows.get_metric("uncounted") >= MissedTraffic.LEAVING,
+            defined=rows.get_text_column("type").build_mask_of_matching_rows(bool)
+            & ~rows.get_boolean_column("role_unknown"),
+            letters=rows.get_boolean_column("dead") | rows.get_boolean_column("named"),
+            waits=rows.get_boolean_column("waits"),
+            stream=rows.get_text_column("type").build_mask_of_matching_rows("stream".__eq__),
+            flow=word.build_mask_of_matching_rows("flow".__eq__),
+            paused=word.build_mask_of_matching_rows("paused".__eq__),
+            failure=_get_failure_states(rows),
+            losing=_flag_queues_losing_messages(rows),
+            minority=word.build_mask_of_matching_rows("minority".__eq__),
+            down=word.build_mask_of_matching_rows(DOWN.__contains__),
+            fresh=rows.get_boolean_column("fresh"),
+        )
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class StateInputs:
+    """The metrics and flags from which queue states are derived, as arrays with one value per queue.
+
+    - `named` is the state of the queue's consumers at the last poll.
+    - `still` is true if the queue has no traffic.
+    - `uncounted` is true if RabbitMQ doesn't count the queue's deliveries.
+    """
+
+    ready: Floats
+    unacked: Floats
+    held_back: Floats
+    consumers: Floats
+    named: Floats
+    still: Flags
+    uncounted: Flags
+    defined: Flags
+    letters: Flags
+    waits: Flags
+    stream: Flags
+    flow: Flags
+    paused: Flags
+    failure: Floats
+    losing: Flags
+    minority: Flags
+    down: Flags
+    fresh: Flags
+
+
+def compute_state_ranks(facts: StateInputs) -> Floats:
+    """Determine each queue's state, and return it as a number that is higher for worse states.
+
+    A state that RabbitMQ reports, such as down, takes precedence over the state of the consumers.
+    """
+    ready, named = facts.ready, facts.named
+    unnamed = np.isnan(named)
+    waiting = ready > 0
+    empty = (ready == 0) & (facts.unacked == 0)
+    alone = waiting & (facts.consumers == 0) & ~facts.letters & ~facts.stream
+    # Later assignments take precedence.
+    rank = np.full(len(ready), _RANKS[State.OK], dtype=np.float64)
+    rank[np.where(unnamed, empty & facts.still, named == ConsumerState.IDLE)] = _RANKS[State.IDLE]
+    rank[unnamed & ~(empty & facts.still)] = _RANKS[State.NEW]
+    rank[np.isnan(ready) | (unnamed & (facts.uncounted | (alone & ~facts.defined)))] = _RANKS[State.UNKNOWN]
+    # These messages are neither ready nor unacked, so they can't be consumed yet.
+    rank[empty & (facts.held_back > 0)] = _RANKS[State.WAITING]
+    # Workers hold delayed tasks until they are due.
+    rank[(named == ConsumerState.IDLE) & (facts.consumers > 0) & (facts.unacked > 0)] = _RANKS[State.WAITING]
+    rank[facts.letters & waiting] = _RANKS[State.HOLDING]
+    rank[facts.flow] = _RANKS[State.FLOW]
+    for state, consumer_state in _CONSUMER_STATES.items():
+        rank[named == consumer_state] = _RANKS[state]
+    # For a newly seen queue, all that is known is that it has no consumers.
+    rank[alone & unnamed & facts.defined] = _RANKS[State.STOPPED]
+    rank[alone & facts.waits] = _RANKS[State.WAITING]
+    # If messages expire because nobody consumes them, the cause is the more useful state.
+    is_explained = (rank == _RANKS[State.STOPPED]) & (facts.failure == FailureState.EXPIRING)
+    for state, failure in FAILURE_STATES.items():
+        rank[(facts.failure == failure) & ~is_explained] = _RANKS[state]
+    # LavinMQ's paused state, in which consumers intentionally receive nothing.
+    rank[facts.paused] = _RANKS[State.PAUSED]
+    rank[facts.losing] = _RANKS[State.LOSING]
+    rank[facts.minority] = _RANKS[State.MINORITY]
+    rank[facts.down] = _RANKS[State.DOWN]
+    rank[~facts.fresh] = _RANKS[State.STALE]
+    return rank
+
+
+def determine_queue_state(detail: QueueDetail, figures: Mapping[str, float], *, losing: bool = False) -> State:
+    """Return one queue's state from its metrics, using the same rules as the queue list."""
+    flows = [figures.get(name, np.nan) for name in _FLOWS]
+    # The rules compare counts only with zero, so few combinations remain, and their results can be cached.
+    counts = {name: figures.get(name, np.nan) for name in ("ready", "unacked", "held_back", "consumers")}
+    numbers = {
+        **{name: 1.0 if count > 0 else count for name, count in counts.items()},
+        "named": figures.get("consumer_state", np.nan),
+        "failure": figures.get("failure_state", np.nan),
+    }
+    return _determine_state(
+        # NaN matches in a cache key only if it is the same object.
+        **{name: np.nan if math.isnan(number) else number for name, number in numbers.items()},
+        still=0 in flows and not any(flow > 0 for flow in flows),
+        uncounted=figures.get("uncounted", np.nan) >= MissedTraffic.LEAVING,
+        defined=detail.type is not None and not detail.role_unknown,
+        letters=detail.is_dead_letter_queue,
+        waits=detail.waits,
+        stream=detail.type == "stream",
+        flow=detail.state == "flow",
+        paused=detail.state == "paused",
+        losing=losing,
+        minority=detail.state == "minority",
+        down=detail.state in DOWN,
+        fresh=True,
+    )
+
+
+@lru_cache(maxsize=256)
+def _determine_state(**inputs: float) -> State:
+    [rank] = compute_state_ranks(StateInputs(**{name: np.array([value]) for name, value in inputs.items()}))
+    return get_state_by_rank(int(rank))
+
+
+def explain_consumer_state(named: float, signs: ConsumerStateMetrics, detail: QueueDetail, full: str) -> str:
+    """Explain the state of a queue's consumers by quoting the relevant metrics.
+
+    `full` is an extra sentence to include if the queue is full, and is empty otherwise.
+    """
+    if full and named == ConsumerState.STOPPED:
+        # A full queue is not growing, whatever its publish rate.
+        return f"{full} No consumers."
+    if np.isnan(named) and detail.type is None and signs.consumers == 0 and signs.ready > 0:
+        return "No consumers. The queue’s settings are unknown, so Warren can’t determine whether it needs any."
+    if np.isnan(named) and detail.role_unknown and signs.consumers == 0 and signs.ready > 0:
+        return "No consumers. This may be a dead-letter queue, but Warren can’t read the exchanges or bindings."
+    return f"{describe_consumer_state(named, signs, stream=detail.type == 'stream')} {full}".strip()
+
+
+def get_state_by_rank(rank: int) -> State:
+    return _BY_RANK[rank]
+
+
+def get_state_rank(name: str) -> int | None:
+    """Return the rank of the state with this name, or None if there is no such state."""
+    return _RANKS[State(name)] if name in set(State) else None
+
+
+def _get_consumer_states(rows: QueueRows) -> Floats:
+    """Return the state of each queue's consumers.
+
+    A queue can look stalled while Warren itself is holding its messages, so such a queue gets NaN (unknown).
+    """
+    flags = [
+        np.isin(part.table.slots[part.visible], list(analyze_snapshot(part.snapshot).held) if part.snapshot else [])
+        for part in rows.parts
+    ]
+    named = rows.get_metric("consumer_state")
+    return np.where(np.concatenate(flags), np.nan, named) if flags else named
+
+
+def _get_failure_states(rows: QueueRows) -> Floats:
+    """Return each queue's `FailureState`, ignoring messages that expire on purpose."""
+    flags = [
+        np.isin(part.table.slots[part.visible], list(analyze_snapshot(part.snapshot).failures) if part.snapshot else [])
+        for part in rows.parts
+    ]
+    return np.where(np.concatenate(flags), rows.get_metric("failure_state"), 0.0) if flags else np.empty(0)
+
+
+def _flag_queues_losing_messages(rows: QueueRows) -> Flags:
+    flags = [np.isin(part.table.slots[part.visible], list(part.message_loss_rates)) for part in rows.parts]
+    return np.concatenate(flags) if flags else np.empty(0, dtype=np.bool_)
+
+
+def _flag_queues_without_traffic(rows: QueueRows) -> Flags:
+    """Return a mask of the idle queues, meaning those whose known message rates are all zero.
+
+    A queue with no known rates doesn't count as idle.
+    """
+    has_rate = np.zeros(len(rows), dtype=np.bool_)
+    moves = np.zeros(len(rows), dtype=np.bool_)
+    for name in _FLOWS:
+        figure = rows.get_metric(name)
+        has_rate |= ~np.isnan(figure)
+        moves |= figure > 0
+    return has_rate & ~moves
