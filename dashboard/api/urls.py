@@ -43,8 +43,6 @@ from dashboard.api import (
     rule_files,
     series,
     series_metrics,
-    team_files,
-    teams,
     timeline,
     topology,
     usage,
@@ -55,6 +53,7 @@ from dashboard.common.api import lists
 from dashboard.config.base_path import API_ROOT
 from dashboard.dashboards.api import router as dashboards_router
 from dashboard.lists.registry import LISTS
+from dashboard.teams.api import team_files, teams
 from dashboard.web.api.errors import ProblemError, build_error_response
 from dashboard.web.api.unknown_params import reject_unknown_params
 

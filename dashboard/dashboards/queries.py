@@ -20,7 +20,7 @@ from dashboard.charts.chart_url import ChartUrl, TopRanking
 from dashboard.dashboards.built_in import CLUSTER_KEY, TEAM_PREFIX, build_cluster_dashboard, build_team_dashboard
 from dashboard.dashboards.models import Dashboard, Panel
 from dashboard.queries.charts.visible_url import restrict_chart_url
-from dashboard.queries.teams.directory import VisibleTeams
+from dashboard.teams.queries.directory import VisibleTeams
 from dashboard.web.cells import hash_static_content
 from dashboard.web.ids import parse_id
 

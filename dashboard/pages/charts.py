@@ -50,7 +50,7 @@ from dashboard.queries.charts.series_list import (
     build_editor_rows,
     list_suggested_charts,
 )
-from dashboard.queries.teams.directory import VisibleTeams
+from dashboard.teams.queries.directory import VisibleTeams
 from dashboard.web.in_place import REFRESH_HEADER
 from dashboard.web.responses import CSV, build_download_response
 

@@ -63,7 +63,6 @@ from dashboard.pages import (
     queue,
     queue_access,
     queue_messages,
-    queue_owners,
     readiness,
     replay_doubts,
     replays,
@@ -74,10 +73,10 @@ from dashboard.pages import (
     scope,
     search,
     selection_actions,
-    teams,
     timeline,
     topology,
 )
+from dashboard.teams.views import queue_owners, teams
 from dashboard.web.time_range import views as time_range
 
 app_name = "pages"

@@ -17,8 +17,8 @@ from brokers.teams.patterns import PatternMatcher, QueuePattern
 from brokers.teams.suggestions import MatchReason, OwnerSuggester, QueueConsumer
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
-from dashboard.queries.teams.directory import VisibleTeams
-from dashboard.queries.teams.unowned import CONSUMERS, list_unowned_queues
+from dashboard.teams.queries.directory import VisibleTeams
+from dashboard.teams.queries.unowned import CONSUMERS, list_unowned_queues
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.waiting import wait_until
 

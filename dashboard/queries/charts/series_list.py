@@ -14,7 +14,7 @@ from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.queries.charts.cards import append_query_params
 from dashboard.queries.charts.chart_series import get_object_name
 from dashboard.queries.charts.page import ChartPage, build_chart_page_url
-from dashboard.queries.teams.directory import VisibleTeams
+from dashboard.teams.queries.directory import VisibleTeams
 from dashboard.web.formats import format_display_name
 
 # Charts are suggested for at most this many brokers.

@@ -26,13 +26,13 @@ from brokers.teams.pattern_warnings import list_pattern_warnings
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role
-from dashboard.actions import teams as acting
 from dashboard.common.metrics.facts import list_broker_states
 from dashboard.common.queues.owners import get_owner_column
 from dashboard.common.queues.visible_queue import find_queue
 from dashboard.common.queues.visible_queues import build_visible_queue_rows
 from dashboard.config.base_path import API_ROOT
-from dashboard.queries.teams.directory import VisibleTeams
+from dashboard.teams import actions as acting
+from dashboard.teams.queries.directory import VisibleTeams
 from dashboard.web.api.errors import ProblemError
 from dashboard.web.api.schemas import Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
 

@@ -18,7 +18,7 @@ from brokers.teams.suggestions import OwnerSuggester, QueueConsumer, Suggestion
 from dashboard.common.on_demand import FetchResult, OnDemandReader, compute_cache_ttl_seconds
 from dashboard.common.queues.arrays import Indices, QueueRows
 from dashboard.common.queues.owners import get_owner_column
-from dashboard.queries.teams.directory import VisibleTeams
+from dashboard.teams.queries.directory import VisibleTeams
 
 # Ownership doesn't depend on the last few seconds, and assigning queues reloads the page each time.
 _MIN_CACHE_S = 30.0

@@ -14,7 +14,7 @@ from brokers.teams.document import PatternDocument
 from brokers.teams.models import Membership, QueueProfile, Team
 from dashboard.common.queues.arrays import Flags, QueueRows
 from dashboard.common.queues.owners import get_owner_column
-from dashboard.queries.teams.directory import VisibleTeams
+from dashboard.teams.queries.directory import VisibleTeams
 
 
 @dataclass(frozen=True, slots=True)

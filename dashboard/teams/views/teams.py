@@ -19,11 +19,11 @@ from brokers.teams.teams_file import dump_teams
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import require_global_admin
 from dashboard.accounts.rights import get_request_rights
-from dashboard.actions import teams as acting
-from dashboard.forms.teams import MemberForm, PatternForm, TeamForm
-from dashboard.queries.teams import team_page as queries
-from dashboard.queries.teams.directory import VisibleTeams
-from dashboard.queries.teams.unowned import find_indexes_of_unowned_queues
+from dashboard.teams import actions as acting
+from dashboard.teams.forms import MemberForm, PatternForm, TeamForm
+from dashboard.teams.queries import team_page as queries
+from dashboard.teams.queries.directory import VisibleTeams
+from dashboard.teams.queries.unowned import find_indexes_of_unowned_queues
 from dashboard.web import formats
 from dashboard.web.forms.base import Form
 from dashboard.web.responses import build_download_response
