@@ -147,7 +147,7 @@ INSTALLED_APPS = [
     "brokers.teams",
     "dashboard",
     "dashboard.accounts",
-    "dashboard.annotations",
+    "dashboard.timeline.annotations",
     "dashboard.accounts.audit_log",
     "dashboard.backup",
     "dashboard.common.confirmations",

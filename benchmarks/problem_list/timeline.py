@@ -50,13 +50,13 @@ def _measure_reading(broker: Broker, queues: int, count: int) -> None:
     from brokers.series.metrics import Kind
     from dashboard.accounts.models import AuditEntry
     from dashboard.accounts.rights import Rights, Role, Scope
-    from dashboard.queries.timeline import (
+    from dashboard.timeline.models import AffectedObject, ObservedChange
+    from dashboard.timeline.queries import (
         TimelineTarget,
         list_changes_in_preceding_hour,
         list_chart_markers,
         read_timeline,
     )
-    from dashboard.timeline.models import AffectedObject, ObservedChange
     from tests.support.builders import SnapshotObject, append_snapshot, snapshot_queue
 
     seen = [snapshot_queue("shop", f"queue.{number}", ready=0) for number in range(queues)]

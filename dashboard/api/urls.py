@@ -43,17 +43,17 @@ from dashboard.api import (
     rule_files,
     series,
     series_metrics,
-    timeline,
     topology,
     usage,
 )
-from dashboard.api.annotations import router as annotations_router
 from dashboard.api.error_handlers import install_error_handlers
 from dashboard.common.api import lists
 from dashboard.config.base_path import API_ROOT
 from dashboard.dashboards.api import router as dashboards_router
 from dashboard.lists.registry import LISTS
 from dashboard.teams.api import team_files, teams
+from dashboard.timeline.api import timeline
+from dashboard.timeline.api.annotations import router as annotations_router
 from dashboard.web.api.errors import ProblemError, build_error_response
 from dashboard.web.api.unknown_params import reject_unknown_params
 

@@ -28,7 +28,7 @@ from dashboard.queries.charts.page import (
     build_chart_page_url,
     read_live_points,
 )
-from dashboard.queries.timeline import Event, TimelineTarget, list_chart_markers
+from dashboard.timeline.queries import Event, TimelineTarget, list_chart_markers
 from dashboard.web.batch import run_query_or_reuse_stale_result
 from dashboard.web.cells import View, hash_static_content
 from dashboard.web.formats import format_display_name

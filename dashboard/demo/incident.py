@@ -23,15 +23,15 @@ from brokers.registry.models import Broker
 from brokers.series.models import Snapshot
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_startup_actor
 from dashboard.actions import operations
-from dashboard.actions.annotations import add_note as add_annotation
-from dashboard.annotations.document import NoteDocument
-from dashboard.annotations.models import Annotation
 from dashboard.common.confirmations.contract import UNCHECKED
 from dashboard.demo import captures
 from dashboard.demo.chat import start_chat_server
 from dashboard.demo.history import extend_history_to_first_poll
 from dashboard.demo.seed import BROKER_NAME
 from dashboard.demo.topology import CAPTURE_POLICY, SHOP
+from dashboard.timeline.actions import add_note as add_annotation
+from dashboard.timeline.annotations.document import NoteDocument
+from dashboard.timeline.annotations.models import Annotation
 
 _LEO: Final = replace(get_startup_actor(), who="leo (demo)")
 _MAYA: Final = replace(get_startup_actor(), who="maya (demo)")

@@ -47,8 +47,8 @@ from dashboard.queries.queue_page.page import build_queue_page
 from dashboard.queries.replays.page import build_replay_page
 from dashboard.queries.replays.params import parse_page_number, parse_replay_filter
 from dashboard.queries.replays.replay_list import build_replay_list
-from dashboard.queries.timeline import TimelineTarget, list_chart_markers
-from dashboard.queries.timeline.version import hash_latest_timeline_events
+from dashboard.timeline.queries import TimelineTarget, list_chart_markers
+from dashboard.timeline.queries.version import hash_latest_timeline_events
 from dashboard.web.batch import run_query_or_reuse_stale_result
 from dashboard.web.cells import View
 from dashboard.web.ids import parse_id

@@ -28,9 +28,9 @@ from dashboard.notifying.recipients import Entry
 from dashboard.queries.problems.audience import Audience
 from dashboard.queries.problems.problem import Problem
 from dashboard.queries.problems.wording import describe_detection, get_advice, load_occurrence
-from dashboard.queries.timeline import Category, Event, TimelineTarget, list_changes_in_preceding_hour
 from dashboard.timeline.compare import CONSUMER_EXITED
 from dashboard.timeline.models import AffectedObject
+from dashboard.timeline.queries import Category, Event, TimelineTarget, list_changes_in_preceding_hour
 from dashboard.web import formats
 from dashboard.web.wording import format_truncated_list
 

@@ -29,8 +29,6 @@ from dashboard.charts.chart_url import (
 from dashboard.charts.series_csv import generate_series_csv
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.forms.chart_list import ListForm
-from dashboard.forms.chart_note import NoteForm
-from dashboard.pages import chart_notes
 from dashboard.queries.charts.cards import append_query_params
 from dashboard.queries.charts.object_picker import (
     PickerResult,
@@ -51,6 +49,8 @@ from dashboard.queries.charts.series_list import (
     list_suggested_charts,
 )
 from dashboard.teams.queries.directory import VisibleTeams
+from dashboard.timeline.forms.note import NoteForm
+from dashboard.timeline.views import notes as chart_notes
 from dashboard.web.in_place import REFRESH_HEADER
 from dashboard.web.responses import CSV, build_download_response
 

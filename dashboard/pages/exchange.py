@@ -14,9 +14,9 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Power, get_request_rights
-from dashboard.pages.timeline import build_activity_context
 from dashboard.queries.exchange.page import fetch_exchange_page
-from dashboard.queries.timeline import TimelineTarget
+from dashboard.timeline.queries import TimelineTarget
+from dashboard.timeline.views.timeline import build_activity_context
 
 
 @require_safe

@@ -25,7 +25,7 @@ from dashboard.queries.overview.charts import build_overview_charts, read_overvi
 from dashboard.queries.overview.page import build_overview, list_brokers_for_totals
 from dashboard.queries.overview.top_queues import rank_top_queues
 from dashboard.queries.problems.open_problems import list_open_problems
-from dashboard.queries.timeline import TimelineTarget, list_chart_markers
+from dashboard.timeline.queries import TimelineTarget, list_chart_markers
 from dashboard.web.batch import share_results_within_request
 
 

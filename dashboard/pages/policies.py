@@ -27,12 +27,12 @@ from dashboard.common.lists.page import find_inaccessible_vhosts
 from dashboard.common.metrics.facts import list_broker_states
 from dashboard.forms.policy import KEYS, PolicyForm, compute_policy_digest, policy_to_form_values
 from dashboard.pages.operations import flash_operation_result
-from dashboard.pages.timeline import build_activity_context
 from dashboard.queries.operations.navigation import list_allowed_vhosts
 from dashboard.queries.policies.preview import preview_policy_effects
 from dashboard.queries.policies.reading import Policies, fetch_policies
 from dashboard.queries.policies.rows import build_policy_rows
-from dashboard.queries.timeline import TimelineTarget
+from dashboard.timeline.queries import TimelineTarget
+from dashboard.timeline.views.timeline import build_activity_context
 from dashboard.web.in_place import get_dialog_parent_url
 from dashboard.web.tags.urls import link
 

@@ -26,7 +26,6 @@ from dashboard.common.queues.definition import build_definition_rows
 from dashboard.common.queues.fetch_queue import merge_fetched_queue_definition
 from dashboard.common.queues.visible_queue import VisibleQueue, find_queue
 from dashboard.pages.queue_header import build_header_context, get_allowed_actions
-from dashboard.pages.timeline import build_activity_context
 from dashboard.queries.charts.cards import read_chart_points_for_window
 from dashboard.queries.charts.deferred_markers import serialize_markers
 from dashboard.queries.queue_page.charts import (
@@ -48,7 +47,8 @@ from dashboard.queries.queue_page.read_consumers_and_bindings import (
 )
 from dashboard.queries.queue_page.similar_queues import suggest_similar_queues
 from dashboard.queries.queue_page.stream_readers import ReaderTable, build_reader_table
-from dashboard.queries.timeline import TimelineTarget, list_chart_markers
+from dashboard.timeline.queries import TimelineTarget, list_chart_markers
+from dashboard.timeline.views.timeline import build_activity_context
 from dashboard.web.batch import share_results_within_request
 from dashboard.web.in_place import get_dialog_parent_url
 

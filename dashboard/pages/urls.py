@@ -27,7 +27,6 @@ from dashboard.pages import (
     archive,
     auto_scans,
     broker_settings,
-    chart_notes,
     charts,
     cluster,
     collector,
@@ -73,10 +72,11 @@ from dashboard.pages import (
     scope,
     search,
     selection_actions,
-    timeline,
     topology,
 )
 from dashboard.teams.views import queue_owners, teams
+from dashboard.timeline.views import notes as chart_notes
+from dashboard.timeline.views import timeline
 from dashboard.web.time_range import views as time_range
 
 app_name = "pages"

@@ -21,7 +21,7 @@ let cachedJson = "";
 let marks = [];
 let fetched = null;
 
-/** Return the page's markers, in the format of `Event.marker` in dashboard/queries/timeline/event.py. */
+/** Return the page's markers, in the format of `Event.marker` in dashboard/timeline/queries/event.py. */
 function marksOfPage() {
   if (fetched) return fetched.markers;
   const json = document.getElementById(MARKS_ID)?.textContent ?? "[]";

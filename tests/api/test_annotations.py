@@ -8,7 +8,7 @@ from django.test.utils import CaptureQueriesContext
 
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
-from dashboard.annotations.models import Annotation
+from dashboard.timeline.annotations.models import Annotation
 from tests.api.conftest import Api, make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases

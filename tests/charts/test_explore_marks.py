@@ -13,7 +13,7 @@ from django.test import Client
 from brokers.alerts.models import Alert, Rule
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
-from dashboard.annotations.models import Annotation
+from dashboard.timeline.annotations.models import Annotation
 from tests.charts.conftest import signed_in
 from tests.charts.test_explore_page import DAY_MS, build_chart_url, format_series, make_polled_broker, now
 from tests.support.builders import make_user

@@ -14,8 +14,8 @@ from dashboard.accounts.audit import get_command_line_actor
 from dashboard.actions import operations
 from dashboard.actions.undo import preview_undo, undo_audit_entry
 from dashboard.common.confirmations.contract import UNCHECKED
-from dashboard.queries.timeline import TimelineTarget, read_timeline
 from dashboard.timeline.models import ObservedChange
+from dashboard.timeline.queries import TimelineTarget, read_timeline
 from dashboard.timeline.recorder import record_changes
 from tests.collect.conftest import read
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue

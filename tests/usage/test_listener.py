@@ -16,7 +16,7 @@ from brokers.usage.models import Observation, UsageState
 from brokers.usage.operations import UsageSource
 from brokers.usage.settings import disable_listener, enable_listener
 from dashboard.accounts.audit import get_command_line_actor
-from dashboard.queries.timeline import TimelineTarget, read_timeline
+from dashboard.timeline.queries import TimelineTarget, read_timeline
 from tests.support.lag_run import read_definitions, run_poll_now
 from tests.support.letters import register_test_broker
 from tests.support.waiting import wait_until

@@ -21,10 +21,10 @@ from brokers.problems.models import Occurrence, Source
 from brokers.registry.models import BrokerObject
 from brokers.registry.slots import BATCH
 from brokers.series.metrics import Kind
-from dashboard.annotations.models import Annotation
 from dashboard.problems.tracking import update_problem_records
 from dashboard.queries.messages.group_history import DEPLOY_WINDOW_MS
 from dashboard.queries.messages.selected import get_failure_group_url
+from dashboard.timeline.annotations.models import Annotation
 from dashboard.web import formats
 from dashboard.web.wording import format_quantity
 

@@ -21,7 +21,7 @@ from dashboard.queries.charts.cards import (
     read_chart_points_for_window,
 )
 from dashboard.queries.charts.series import ChartTarget
-from dashboard.queries.timeline import Event
+from dashboard.timeline.queries import Event
 from dashboard.web.cells import ChartPoints
 
 

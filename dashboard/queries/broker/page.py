@@ -30,7 +30,7 @@ from dashboard.queries.problems.page import build_top_problem_rows
 from dashboard.queries.problems.problem import Problem
 from dashboard.queries.problems.rows import build_live_problem_values
 from dashboard.queries.problems.summary import format_silenced_count, summarize_in_few_words
-from dashboard.queries.timeline import Category, Event, TimelineTarget, list_chart_markers, read_timeline
+from dashboard.timeline.queries import Category, Event, TimelineTarget, list_chart_markers, read_timeline
 from dashboard.web import formats
 from dashboard.web.cells import Cell, Cells, View, hash_static_content
 from dashboard.web.wording import describe_redelivery_percentage, format_quantity

@@ -16,7 +16,7 @@ from dashboard.queries.charts.latest_values import add_latest_values
 from dashboard.queries.charts.series import ChartTarget, is_series_cheap_to_read, read_series_with_rounded_timestamps
 from dashboard.queries.charts.usual import UsualRangeLegend, add_usual_range_bands, build_usual_range_legend
 from dashboard.queries.charts.window_start import get_earliest_chart_time_ms
-from dashboard.queries.timeline import Event
+from dashboard.timeline.queries import Event
 from dashboard.web import formats
 from dashboard.web.batch import run_query_once_per_batch
 from dashboard.web.cells import ChartPoints

@@ -5,7 +5,7 @@ Live updates carry the markers' version, and static/js/chart_marks.js fetches th
 
 from __future__ import annotations
 
-from dashboard.queries.timeline import Event
+from dashboard.timeline.queries import Event
 from dashboard.web.cells import Cell, Cells, hash_static_content
 
 

@@ -34,7 +34,7 @@ from dashboard.queries.charts.latest_values import add_latest_line_values
 from dashboard.queries.charts.series import read_many_series
 from dashboard.queries.charts.top_lists import ListMembers, find_list_members
 from dashboard.queries.charts.window_start import get_earliest_chart_time_ms
-from dashboard.queries.timeline import Event, TimelineTarget, list_chart_markers
+from dashboard.timeline.queries import Event, TimelineTarget, list_chart_markers
 from dashboard.web import formats
 from dashboard.web.cells import Cell, ChartPoints, View, hash_static_content
 from dashboard.web.time_range.window import MAX_POINTS, Window, parse_window, shift_window

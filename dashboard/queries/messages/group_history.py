@@ -12,9 +12,9 @@ from django.urls import reverse
 
 from brokers.clock import HOUR_MS
 from brokers.messages.models import FailureGroup, GroupEvent
-from dashboard.annotations.models import Annotation
 from dashboard.queries.messages.scan_status import datetime_from_ms
 from dashboard.queries.messages.selected import get_failure_group_url
+from dashboard.timeline.annotations.models import Annotation
 from dashboard.web import formats
 
 Kind = GroupEvent.Kind

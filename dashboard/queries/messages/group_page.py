@@ -31,12 +31,12 @@ from brokers.messages.scans.selection import SelectedMessages, Selection, select
 from brokers.registry.models import Broker
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Power, Rights
-from dashboard.annotations.models import Annotation
 from dashboard.common.confirmations.preview import format_message_count
 from dashboard.queries.messages.group_history import DEPLOY_WINDOW_MS, HistoryEntry, load_failure_group_events
 from dashboard.queries.messages.histogram import EventMarker, Histogram, build_histogram
 from dashboard.queries.messages.scan_status import datetime_from_ms
 from dashboard.queries.messages.selected import get_scan_messages_url
+from dashboard.timeline.annotations.models import Annotation
 from dashboard.web import formats
 
 SAMPLES: Final = 9

@@ -23,7 +23,7 @@ from dashboard.queries.problems.summary import (
     describe_empty_problem_list,
     format_problem_headline,
 )
-from dashboard.queries.timeline import Event, TimelineTarget, list_chart_markers, read_timeline
+from dashboard.timeline.queries import Event, TimelineTarget, list_chart_markers, read_timeline
 from dashboard.web.batch import run_query_or_reuse_stale_result
 from dashboard.web.cells import Cell, Cells, ChartPoints, View, hash_static_content
 

@@ -26,7 +26,7 @@ from dashboard.queries.alerts.rule_descriptions import has_boolean_metric
 from dashboard.queries.charts.latest_values import add_latest_line_values
 from dashboard.queries.charts.series import ChartTarget
 from dashboard.queries.problems.problem import Problem
-from dashboard.queries.timeline import Event
+from dashboard.timeline.queries import Event
 from dashboard.web import formats
 from dashboard.web.cells import ChartPoints
 from dashboard.web.time_range.window import Window

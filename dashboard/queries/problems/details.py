@@ -19,7 +19,7 @@ from dashboard.queries.problems.notified import describe_notifications
 from dashboard.queries.problems.problem import ProblemStatus
 from dashboard.queries.problems.rows import ProblemRow
 from dashboard.queries.problems.wording import get_advice, load_occurrence
-from dashboard.queries.timeline import Category, Event, TimelineTarget, list_changes_in_preceding_hour, read_timeline
+from dashboard.timeline.queries import Category, Event, TimelineTarget, list_changes_in_preceding_hour, read_timeline
 
 _CHANGES = frozenset({Category.CONFIGURATION, Category.MESSAGES, Category.NOTES})
 _MOST_FLAGS, _MOST_SINCE = 20, 4

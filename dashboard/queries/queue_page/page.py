@@ -33,7 +33,7 @@ from dashboard.queries.queue_page.dead_letter_queues import DeadLetterQueue, fin
 from dashboard.queries.queue_page.outcomes import OUTCOME_LABELS, build_outcome_cells
 from dashboard.queries.queue_page.state import QueueContext, QueueStateSummary, StateWithMetrics
 from dashboard.queries.queue_page.status import QueueStatus, build_queue_status
-from dashboard.queries.timeline import Event
+from dashboard.timeline.queries import Event
 from dashboard.web import formats
 from dashboard.web.cells import Cell, Cells, ChartPoints, View, hash_static_content
 from dashboard.web.time_range.window import Window

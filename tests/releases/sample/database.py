@@ -11,8 +11,8 @@ from django.db.migrations.recorder import MigrationRecorder
 
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
-from dashboard.annotations.models import Annotation
 from dashboard.backup.rows import select_models_to_back_up
+from dashboard.timeline.annotations.models import Annotation
 from tests.backup.filling import fill_empty_tables
 from tests.releases.sample import credentials, encrypted, history
 from tests.series.histories import BEGIN

@@ -3,9 +3,9 @@
 Pages should use this package instead of querying each kind of event themselves.
 """
 
-from dashboard.queries.timeline.event import Category, Event
-from dashboard.queries.timeline.read import list_changes_in_preceding_hour, list_chart_markers, read_timeline
-from dashboard.queries.timeline.selection import TimelineTarget
+from dashboard.timeline.queries.event import Category, Event
+from dashboard.timeline.queries.read import list_changes_in_preceding_hour, list_chart_markers, read_timeline
+from dashboard.timeline.queries.selection import TimelineTarget
 
 __all__ = [
     "Category",

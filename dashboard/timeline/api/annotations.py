@@ -13,11 +13,11 @@ from pydantic import Field
 from brokers import clock
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.api.broker_names import BrokerId, SentBrokerId
-from dashboard.actions import annotations as acting
-from dashboard.annotations.document import NoteDocument, validate_note
-from dashboard.annotations.models import LONGEST, Annotation
-from dashboard.annotations.visible_notes import get_note_or_404, list_visible_note_ids
 from dashboard.config.base_path import API_ROOT
+from dashboard.timeline import actions as acting
+from dashboard.timeline.annotations.document import NoteDocument, validate_note
+from dashboard.timeline.annotations.models import LONGEST, Annotation
+from dashboard.timeline.annotations.visible_notes import get_note_or_404, list_visible_note_ids
 from dashboard.web.api import timestamps
 from dashboard.web.api.errors import ProblemError
 from dashboard.web.api.schemas import Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp

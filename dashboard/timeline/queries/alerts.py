@@ -12,8 +12,8 @@ from brokers.alerts.occurrences import get_problem_identity_for_alert
 from brokers.problems.models import Occurrence
 from brokers.registry.slots import BATCH
 from dashboard.common.links.problems import get_alerts_url
-from dashboard.queries.timeline.event import Category, Event, Position
-from dashboard.queries.timeline.selection import EventScope, EventSelection, TimelineTarget
+from dashboard.timeline.queries.event import Category, Event, Position
+from dashboard.timeline.queries.selection import EventScope, EventSelection, TimelineTarget
 
 
 def read_alert_events(selection: EventSelection) -> Iterator[Event]:

@@ -16,8 +16,8 @@ from brokers.registry.details import QueueDetail, VhostDetail
 from brokers.registry.models import Broker, BrokerObject
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights, Role
-from dashboard.queries.timeline.event import Category
 from dashboard.timeline.models import AffectedObject
+from dashboard.timeline.queries.event import Category
 from dashboard.timeline.state import POLICY_KINDS
 
 Detail = TypeVar("Detail", QueueDetail, VhostDetail)

@@ -7,7 +7,7 @@ from collections.abc import Collection
 from django import forms
 from django.http import QueryDict
 
-from dashboard.queries.timeline import Category
+from dashboard.timeline.queries import Category
 from dashboard.web.forms import fields
 from dashboard.web.forms.base import Form
 

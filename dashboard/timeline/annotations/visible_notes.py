@@ -7,7 +7,7 @@ from django.http import Http404
 
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights, Role
-from dashboard.annotations.models import Annotation
+from dashboard.timeline.annotations.models import Annotation
 
 
 def get_note_or_404(rights: Rights, note_id: int) -> Annotation:

@@ -11,12 +11,12 @@ from typing import Final
 
 from brokers.clock import DAY_MS, HOUR_MS
 from dashboard.accounts.rights import Rights
-from dashboard.queries.timeline.actions import read_audit_log_events
-from dashboard.queries.timeline.alerts import read_alert_events
-from dashboard.queries.timeline.event import Category, Event, Position
-from dashboard.queries.timeline.notes import read_notes
-from dashboard.queries.timeline.observations import read_access_changes, read_node_events, read_observed_changes
-from dashboard.queries.timeline.selection import EventSelection, TimelineTarget, convert_targets_to_scopes
+from dashboard.timeline.queries.actions import read_audit_log_events
+from dashboard.timeline.queries.alerts import read_alert_events
+from dashboard.timeline.queries.event import Category, Event, Position
+from dashboard.timeline.queries.notes import read_notes
+from dashboard.timeline.queries.observations import read_access_changes, read_node_events, read_observed_changes
+from dashboard.timeline.queries.selection import EventSelection, TimelineTarget, convert_targets_to_scopes
 
 ALL: Final = frozenset(Category)
 # An object's activity omits events that concern its whole vhost or broker.

@@ -10,11 +10,11 @@ from brokers import clock
 from brokers.nul_characters import replace_nul_characters
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.accounts.rights import Rights
-from dashboard.actions import annotations as acting
-from dashboard.annotations.document import INVALID_END, INVALID_START, NoteDocument, validate_note
-from dashboard.annotations.models import LONGEST, Annotation
-from dashboard.annotations.visible_notes import can_change_notes
 from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.timeline import actions as acting
+from dashboard.timeline.annotations.document import INVALID_END, INVALID_START, NoteDocument, validate_note
+from dashboard.timeline.annotations.models import LONGEST, Annotation
+from dashboard.timeline.annotations.visible_notes import can_change_notes
 from dashboard.web.formats import format_display_name
 from dashboard.web.forms import fields
 from dashboard.web.forms.base import Form

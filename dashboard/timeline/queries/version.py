@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from dashboard.accounts.rights import Rights
-from dashboard.queries.timeline.read import read_timeline
-from dashboard.queries.timeline.selection import TimelineTarget
+from dashboard.timeline.queries.read import read_timeline
+from dashboard.timeline.queries.selection import TimelineTarget
 from dashboard.web.cells import hash_static_content
 
 

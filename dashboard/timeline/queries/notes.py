@@ -10,10 +10,10 @@ from typing import Final
 from django.db.models import Q
 from django.urls import reverse
 
-from dashboard.annotations.models import Annotation
-from dashboard.annotations.visible_notes import can_change_notes
-from dashboard.queries.timeline.event import Category, Event, Position
-from dashboard.queries.timeline.selection import EventSelection
+from dashboard.timeline.annotations.models import Annotation
+from dashboard.timeline.annotations.visible_notes import can_change_notes
+from dashboard.timeline.queries.event import Category, Event, Position
+from dashboard.timeline.queries.selection import EventSelection
 
 _ICONS: Final = {"deploy": "deploy", "rollback": "rollback", "incident": "alert", "note": "book"}
 

@@ -16,11 +16,11 @@ from dashboard.accounts.audit_log.queries import VisibleAuditEntry, build_visibl
 from dashboard.accounts.audit_log.queries import search as audit_queries
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Role
-from dashboard.queries.timeline.appearance import get_changed_object_url, get_label_and_icon
-from dashboard.queries.timeline.event import Category, Event, Position
-from dashboard.queries.timeline.selection import MESSAGE_ACTIONS, EventScope, EventSelection
 from dashboard.timeline.compare import describe_difference, format_change_title
 from dashboard.timeline.models import AffectedObject
+from dashboard.timeline.queries.appearance import get_changed_object_url, get_label_and_icon
+from dashboard.timeline.queries.event import Category, Event, Position
+from dashboard.timeline.queries.selection import MESSAGE_ACTIONS, EventScope, EventSelection
 from dashboard.timeline.state import POLICY_KINDS
 
 _ACCESS_AREAS: Final = frozenset({"user", "permission", "topic_permission", "user_limit", "access"})

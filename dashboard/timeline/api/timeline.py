@@ -11,9 +11,9 @@ from pydantic import Field
 from dashboard.accounts.api.auth import get_api_rights
 from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.accounts.guards import get_broker_or_404
-from dashboard.queries.timeline import Category, Event, TimelineTarget, read_timeline
-from dashboard.queries.timeline.event import Position
-from dashboard.queries.timeline.read import ALL, OF_OBJECTS
+from dashboard.timeline.queries import Category, Event, TimelineTarget, read_timeline
+from dashboard.timeline.queries.event import Position
+from dashboard.timeline.queries.read import ALL, OF_OBJECTS
 from dashboard.web.api import timestamps
 from dashboard.web.api.errors import ProblemError
 from dashboard.web.api.schemas import Moment, format_timestamp

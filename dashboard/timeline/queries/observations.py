@@ -16,10 +16,10 @@ from brokers.collect.models import BrokerEvent
 from brokers.collect.snapshot.events import EventKind
 from dashboard.accounts.rights import Role
 from dashboard.common.permission_changes import describe_change
-from dashboard.queries.timeline.appearance import get_changed_object_url, get_label_and_icon
-from dashboard.queries.timeline.event import Category, Event, Position
-from dashboard.queries.timeline.selection import EventSelection
 from dashboard.timeline.models import AffectedObject, ObservedChange
+from dashboard.timeline.queries.appearance import get_changed_object_url, get_label_and_icon
+from dashboard.timeline.queries.event import Category, Event, Position
+from dashboard.timeline.queries.selection import EventSelection
 
 FOUND: Final = "Found on the broker"
 # The text after the broker's name: the current wording, followed by the wordings that earlier releases stored.

@@ -12,8 +12,8 @@ from django.views.decorators.http import require_http_methods
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import get_request_rights
-from dashboard.actions import annotations as acting
-from dashboard.annotations.visible_notes import can_change_notes, get_note_or_404
+from dashboard.timeline import actions as acting
+from dashboard.timeline.annotations.visible_notes import can_change_notes, get_note_or_404
 from dashboard.web.in_place import get_dialog_parent_url
 
 
