@@ -16,10 +16,10 @@ if TYPE_CHECKING:
     from brokers.jobs.running_job import RunningJob
 
 _JOB_MODULES = {
-    "operations.many": "dashboard.actions.batch_operations",
-    "operations.undo": "dashboard.actions.undo",
+    "operations.many": "dashboard.operations.actions.batch_operations",
+    "operations.undo": "dashboard.operations.actions.undo",
     "definitions.import": "dashboard.actions.definitions_import",
-    "operations.check": "dashboard.actions.outcome_checks",
+    "operations.check": "dashboard.operations.actions.outcome_checks",
 }
 _FAILURE_SIGNALS = {
     "brokers.messages.scans.signals": "queue_scanned",

@@ -24,7 +24,7 @@ from brokers.registry.models import Broker
 from dashboard.actions.access_changes import audit_applied_steps
 from dashboard.common.confirmations.allowance import Allowance, MoreThanConfirmedError
 from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
-from dashboard.queries.operations.losses import count_messages_at_risk, count_messages_lost_by_deleting_vhost
+from dashboard.operations.queries.losses import count_messages_at_risk, count_messages_lost_by_deleting_vhost
 
 # Warnings that mean the plan could lock Warren or every administrator out of the broker.
 _LOCKS_OUT: Final = frozenset({"own_user", "last_administrator"})

@@ -12,11 +12,11 @@ from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.rights import Power
-from dashboard.actions.operations import require_permission
 from dashboard.common import failures
 from dashboard.common.confirmations.contract import NO_CONSENT, Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Preview
-from dashboard.queries.operations.losses import count_messages_at_risk
+from dashboard.operations.actions.operations import require_permission
+from dashboard.operations.queries.losses import count_messages_at_risk
 
 _ENDED = "This connection is already closed."
 

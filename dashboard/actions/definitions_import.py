@@ -25,14 +25,14 @@ from dashboard.accounts.audit import ActionRefusedError, ActionSource, Actor, Au
 from dashboard.accounts.guards import PermissionTarget, require_role
 from dashboard.accounts.rights import Role
 from dashboard.actions.definitions_run import DefinitionsImporter, ImportResult, format_change_count, format_object_name
-from dashboard.actions.steps import StepRunner
 from dashboard.common import failures
 from dashboard.common.confirmations.allowance import Allowance
 from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Preview
-from dashboard.queries.operations.losses import count_messages_lost_by_steps
-from dashboard.queries.operations.queue_counter import QueueCounter
-from dashboard.queries.operations.side_effects import find_side_effects
+from dashboard.operations.actions.steps import StepRunner
+from dashboard.operations.queries.losses import count_messages_lost_by_steps
+from dashboard.operations.queries.queue_counter import QueueCounter
+from dashboard.operations.queries.side_effects import find_side_effects
 
 KIND: Final = "definitions.import"
 # An import of more objects runs as a job.

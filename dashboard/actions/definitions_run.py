@@ -16,8 +16,8 @@ from brokers.rabbitmq.secrets import hide_secrets
 from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction
 from dashboard.actions.definitions import fetch_definitions_for_comparison
-from dashboard.actions.monitoring_access import grant_monitoring_access
-from dashboard.actions.steps import StepRunner
+from dashboard.operations.actions.monitoring_access import grant_monitoring_access
+from dashboard.operations.actions.steps import StepRunner
 
 _MAX_FAILURES: Final = 100
 

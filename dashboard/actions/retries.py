@@ -10,10 +10,10 @@ from brokers.topology.retry import RetryPlan
 from brokers.topology.retry_trial import RetryTestResult, plan_temporary_retry_setup, run_retry_test
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.operation_permissions import get_requirements
-from dashboard.actions.operations import OperationResult
-from dashboard.actions.steps import StepRunner
 from dashboard.common.confirmations.allowance import Allowance
 from dashboard.common.failures import explain_broker_error
+from dashboard.operations.actions.operations import OperationResult
+from dashboard.operations.actions.steps import StepRunner
 
 
 def set_up_delayed_retries(actor: Actor, broker: Broker, retry: RetryPlan) -> OperationResult:

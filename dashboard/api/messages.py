@@ -26,11 +26,12 @@ from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
 from dashboard.accounts.rights import Power
-from dashboard.actions import archive, operations
+from dashboard.actions import archive
 from dashboard.actions import messages as acting
 from dashboard.actions.reveal import get_masked_or_unmasked_content_reader
 from dashboard.api import message_schemas as shapes
 from dashboard.common.confirmations.api import PreviewOut
+from dashboard.operations.actions import operations
 from dashboard.web.api.errors import ProblemError
 from dashboard.web.api.raw_path import decode_path_segment
 from dashboard.web.api.schemas import Page, build_json_response, build_page

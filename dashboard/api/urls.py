@@ -32,8 +32,6 @@ from dashboard.api import (
     message_search,
     messages,
     openapi,
-    operations,
-    policies,
     probe,
     problem_list,
     queues,
@@ -51,6 +49,7 @@ from dashboard.common.api import lists
 from dashboard.config.base_path import API_ROOT
 from dashboard.dashboards.api import router as dashboards_router
 from dashboard.lists.registry import LISTS
+from dashboard.operations.api import operations, policies
 from dashboard.teams.api import team_files, teams
 from dashboard.timeline.api import timeline
 from dashboard.timeline.api.annotations import router as annotations_router

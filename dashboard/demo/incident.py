@@ -22,13 +22,13 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
 from brokers.series.models import Snapshot
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_startup_actor
-from dashboard.actions import operations
 from dashboard.common.confirmations.contract import UNCHECKED
 from dashboard.demo import captures
 from dashboard.demo.chat import start_chat_server
 from dashboard.demo.history import extend_history_to_first_poll
 from dashboard.demo.seed import BROKER_NAME
 from dashboard.demo.topology import CAPTURE_POLICY, SHOP
+from dashboard.operations.actions import operations
 from dashboard.timeline.actions import add_note as add_annotation
 from dashboard.timeline.annotations.document import NoteDocument
 from dashboard.timeline.annotations.models import Annotation

@@ -10,6 +10,7 @@ from django.views.decorators.http import require_safe
 
 from brokers.rabbitmq.permissions.model import User
 from dashboard.accounts.rights import get_request_rights
+from dashboard.operations.queries.vhost import fetch_vhost_settings
 from dashboard.pages.access import build_csv_download, get_access_or_error_page
 from dashboard.pages.access_findings import build_findings_context
 from dashboard.queries.access.csv_export import (
@@ -20,7 +21,6 @@ from dashboard.queries.access.usage import get_user_activity
 from dashboard.queries.access.user_in_vhost import find_permitted_objects
 from dashboard.queries.access.user_or_vhost import build_user_permission_table, build_vhost_permission_table
 from dashboard.queries.access.visible_permissions import VisibleAccess
-from dashboard.queries.operations.vhost import fetch_vhost_settings
 
 
 @require_safe

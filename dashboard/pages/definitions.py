@@ -35,9 +35,9 @@ from dashboard.actions import definitions as acting
 from dashboard.actions import definitions_import as importing
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
+from dashboard.operations.queries.navigation import list_allowed_vhosts
 from dashboard.queries.definitions.report import iter_report_lines
 from dashboard.queries.definitions.rows import DifferenceRow, get_selected_differences, group_rows_by_status
-from dashboard.queries.operations.navigation import list_allowed_vhosts
 from dashboard.web.responses import build_download_response
 
 _FILE, _BACKUP, _BROKER = "file", "copy", "broker"

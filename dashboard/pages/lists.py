@@ -24,7 +24,7 @@ from dashboard.common.lists.page import build_list_page
 from dashboard.lists.dead_letters.listing import DEAD_LETTERS
 from dashboard.lists.queues.columns import serialize_column_selection
 from dashboard.lists.registry import LISTS
-from dashboard.pages import selected_rows
+from dashboard.operations.views import selected_rows
 from dashboard.pages.group_overview import build_group_overview
 from dashboard.web.responses import CSV, build_download_response
 

@@ -17,12 +17,12 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import get_request_rights
-from dashboard.actions import operations as acting
 from dashboard.common.links.queues import build_queue_list_url, build_queue_url
 from dashboard.common.metrics.facts import list_broker_states
 from dashboard.forms.new_queue import NewQueueForm
-from dashboard.pages.operations import flash_operation_result
-from dashboard.queries.operations.navigation import list_allowed_vhosts
+from dashboard.operations.actions import operations as acting
+from dashboard.operations.queries.navigation import list_allowed_vhosts
+from dashboard.operations.views.operations import flash_operation_result
 from dashboard.queries.operations.new_queue import preview_new_queue
 
 _DECLARE = OPERATIONS["queue.declare"]

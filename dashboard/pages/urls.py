@@ -6,6 +6,8 @@ from dashboard.accounts.audit_log import views as audit
 from dashboard.accounts.views import member_credentials, security, sso
 from dashboard.accounts.views import members as users
 from dashboard.dashboards import urls as dashboards
+from dashboard.operations.views import jobs as operation_jobs
+from dashboard.operations.views import operations, policies
 from dashboard.pages import (
     access,
     access_edits,
@@ -49,11 +51,8 @@ from dashboard.pages import (
     message_export,
     message_search,
     new_queue,
-    operation_jobs,
-    operations,
     overview,
     pins,
-    policies,
     problem_actions,
     problems,
     publish,

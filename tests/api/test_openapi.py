@@ -17,7 +17,7 @@ from pydantic import BaseModel, WithJsonSchema
 
 from brokers.registry.credentials import SECRETS
 from dashboard.api import urls
-from dashboard.api.operations import CONFIRMATION_FIELDS
+from dashboard.operations.api.operations import CONFIRMATION_FIELDS
 from tests.api.conftest import Api
 
 pytestmark = pytest.mark.django_db

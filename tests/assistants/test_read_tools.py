@@ -21,9 +21,9 @@ from brokers.series.metrics import Kind
 from dashboard.accounts import tokens
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import AuditEntry, Role, User
-from dashboard.actions import operations
 from dashboard.assistants import server
 from dashboard.assistants.tools import _CODES, _describe_metric
+from dashboard.operations.actions import operations
 from tests.alerts.histories import make_rule
 from tests.collect.conftest import Poll, read, register, tick
 from tests.problems.support import queue_without_consumers, store_advice, store_poll

@@ -19,9 +19,9 @@ from brokers.rabbitmq.operations.operation import Step
 from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.audit import get_startup_actor
 from dashboard.accounts.models import Role
-from dashboard.actions import operations
 from dashboard.common.confirmations.contract import UNCHECKED
-from dashboard.queries.operations.losses import count_messages_at_risk
+from dashboard.operations.actions import operations
+from dashboard.operations.queries.losses import count_messages_at_risk
 from tests.auto_scans.site import Site
 from tests.gateway.test_permissions import GatewayClient
 from tests.support.builders import make_user

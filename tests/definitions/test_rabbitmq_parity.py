@@ -8,8 +8,9 @@ import pytest
 
 from brokers.topology import definition_backups
 from dashboard.accounts.audit import get_command_line_actor
-from dashboard.actions import definitions, definitions_import, undo
+from dashboard.actions import definitions, definitions_import
 from dashboard.common.confirmations.contract import Consent
+from dashboard.operations.actions import undo
 from tests.definitions.conftest import (
     PASSWORD,
     Namespace,

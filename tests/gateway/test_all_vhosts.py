@@ -8,7 +8,7 @@ from django.test import Client
 
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import AuditEntry, Role
-from dashboard.actions.monitoring_access import grant_monitoring_access
+from dashboard.operations.actions.monitoring_access import grant_monitoring_access
 from tests.gateway.test_permissions import GatewayClient
 from tests.support.builders import make_user
 from tests.support.waiting import wait_until

@@ -13,8 +13,8 @@ from dashboard.accounts.audit import ActionSource, Actor
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.models import AuditEntry, Grant, Power, Role
 from dashboard.accounts.rights import load_rights
-from dashboard.actions import operations
 from dashboard.gateway.routes import _ROUTES, RouteRequirement
+from dashboard.operations.actions import operations
 from tests.support.builders import make_user
 from tests.support.letters import register_test_broker
 from tests.support.pages import read_html

@@ -14,9 +14,9 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts import undo_log
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.accounts.models import AuditEntry, AuditStep, Role
-from dashboard.actions import operations
-from dashboard.actions.undo import undo_audit_entry
 from dashboard.common.confirmations.contract import UNCHECKED, ConfirmationRequiredError
+from dashboard.operations.actions import operations
+from dashboard.operations.actions.undo import undo_audit_entry
 from tests.support.builders import make_user
 from tests.support.letters import register_test_broker
 from tests.support.pages import Page, signed_in

@@ -4,8 +4,8 @@ import pytest
 
 from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.models import Role
-from dashboard.api.extra_fields import find_intended_field
 from dashboard.common.confirmations.api import CONFIRMATION_FIELDS
+from dashboard.operations.api.extra_fields import find_intended_field
 from tests.api.conftest import make_api_client
 from tests.replays.conftest import shop, watched_broker
 from tests.support.builders import make_user

@@ -18,15 +18,15 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry import connections as broker_connections
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import AuditEntry, Role
-from dashboard.actions import outcome_checks, step_report, steps
-from dashboard.actions.batch_operations import Batch, Selection, run_bulk_operation
-from dashboard.actions.undo import undo_audit_entry
 from dashboard.common.confirmations.contract import (
     NO_CONSENT,
     ConfirmationRequiredError,
     Consent,
     issue_confirmation_token,
 )
+from dashboard.operations.actions import outcome_checks, step_report, steps
+from dashboard.operations.actions.batch_operations import Batch, Selection, run_bulk_operation
+from dashboard.operations.actions.undo import undo_audit_entry
 from tests.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.letters import register_test_broker, run_job_inline

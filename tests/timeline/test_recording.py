@@ -11,9 +11,9 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.structs import Consumer, Exchange, Queue, QueueRef, Vhost
 from brokers.series.metrics import Kind
 from dashboard.accounts.audit import get_command_line_actor
-from dashboard.actions import operations
-from dashboard.actions.undo import preview_undo, undo_audit_entry
 from dashboard.common.confirmations.contract import UNCHECKED
+from dashboard.operations.actions import operations
+from dashboard.operations.actions.undo import preview_undo, undo_audit_entry
 from dashboard.timeline.models import ObservedChange
 from dashboard.timeline.queries import TimelineTarget, read_timeline
 from dashboard.timeline.recorder import record_changes

@@ -1,1 +1,0 @@
-"""Previews the effects of broker operations before they run."""

@@ -11,8 +11,8 @@ import pika
 import pytest
 
 from brokers.jobs.models import LIVE, Job
-from dashboard.actions import step_report
 from dashboard.common.confirmations.preview import DestructiveAction
+from dashboard.operations.actions import step_report
 from tests.common.confirmations.race import QUEUE, Case, Scene
 from tests.support.letters import run_job_inline
 from tests.support.pages import Page

@@ -17,11 +17,11 @@ from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.accounts.models import Role
-from dashboard.actions import operations
 from dashboard.common.confirmations.contract import ConfirmationRequiredError, Consent, issue_confirmation_token
 from dashboard.common.confirmations.models import Confirmation
-from dashboard.queries.operations.losses import count_messages_at_risk, count_messages_lost_by_deleting_vhost
-from dashboard.queries.operations.queue_counter import QueueCounter
+from dashboard.operations.actions import operations
+from dashboard.operations.queries.losses import count_messages_at_risk, count_messages_lost_by_deleting_vhost
+from dashboard.operations.queries.queue_counter import QueueCounter
 from tests.api.conftest import make_api_client
 from tests.support.builders import append_snapshot, make_user, snapshot_queue
 from tests.support.dashboard_server import free_port

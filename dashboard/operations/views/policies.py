@@ -20,17 +20,17 @@ from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Rights, get_request_rights
-from dashboard.actions import operations as acting
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
 from dashboard.common.lists.page import find_inaccessible_vhosts
 from dashboard.common.metrics.facts import list_broker_states
-from dashboard.forms.policy import KEYS, PolicyForm, compute_policy_digest, policy_to_form_values
-from dashboard.pages.operations import flash_operation_result
-from dashboard.queries.operations.navigation import list_allowed_vhosts
-from dashboard.queries.policies.preview import preview_policy_effects
-from dashboard.queries.policies.reading import Policies, fetch_policies
-from dashboard.queries.policies.rows import build_policy_rows
+from dashboard.operations.actions import operations as acting
+from dashboard.operations.forms.policy import KEYS, PolicyForm, compute_policy_digest, policy_to_form_values
+from dashboard.operations.queries.navigation import list_allowed_vhosts
+from dashboard.operations.queries.policies.preview import preview_policy_effects
+from dashboard.operations.queries.policies.reading import Policies, fetch_policies
+from dashboard.operations.queries.policies.rows import build_policy_rows
+from dashboard.operations.views.operations import flash_operation_result
 from dashboard.timeline.queries import TimelineTarget
 from dashboard.timeline.views.timeline import build_activity_context
 from dashboard.web.in_place import get_dialog_parent_url
@@ -87,7 +87,7 @@ def policy_list(request: HttpRequest, broker_id: int) -> HttpResponse:
         "queue": queue,
         "matches": policies.list_matching_policies(queue) if queue and vhost else (),
     }
-    return render(request, "policies/list.html", context)
+    return render(request, "operations/policies/list.html", context)
 
 
 @require_safe
@@ -112,7 +112,7 @@ def policy_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         **build_activity_context(request, TimelineTarget(broker.pk, vhost, kind, name)),
     }
     status = HTTPStatus.OK if row or policies.problem else HTTPStatus.NOT_FOUND
-    return render(request, "policies/page.html", context, status=status)
+    return render(request, "operations/policies/page.html", context, status=status)
 
 
 @require_http_methods(["GET", "POST"])
@@ -178,7 +178,7 @@ def edit_policy(request: HttpRequest, broker_id: int) -> HttpResponse:
         else:
             context["preview_problem"] = str(error)
     status = HTTPStatus.UNPROCESSABLE_ENTITY if request.method == "POST" else HTTPStatus.OK
-    return render(request, "policies/edit.html", context, status=status)
+    return render(request, "operations/policies/edit.html", context, status=status)
 
 
 def _get_initial_and_existing_policy(

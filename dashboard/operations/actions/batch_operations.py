@@ -18,18 +18,23 @@ from brokers.registry.models import Broker
 from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction
 from dashboard.accounts.undo_log import has_undo
-from dashboard.actions import step_report
-from dashboard.actions.operations import OperationResult, add_default_close_reason, audit_operation, require_permission
-from dashboard.actions.step_report import OperationTotals, State, get_job_error_formatter, run_steps
-from dashboard.actions.steps import StepRunner
 from dashboard.common import failures
 from dashboard.common.confirmations.allowance import Allowance
 from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Preview
-from dashboard.queries.operations.effects import describe_whether_undo_is_possible
-from dashboard.queries.operations.losses import count_messages_lost_by_steps
-from dashboard.queries.operations.queue_counter import QueueCounter
-from dashboard.queries.operations.side_effects import SideEffects, find_side_effects
+from dashboard.operations.actions import step_report
+from dashboard.operations.actions.operations import (
+    OperationResult,
+    add_default_close_reason,
+    audit_operation,
+    require_permission,
+)
+from dashboard.operations.actions.step_report import OperationTotals, State, get_job_error_formatter, run_steps
+from dashboard.operations.actions.steps import StepRunner
+from dashboard.operations.queries.effects import describe_whether_undo_is_possible
+from dashboard.operations.queries.losses import count_messages_lost_by_steps
+from dashboard.operations.queries.queue_counter import QueueCounter
+from dashboard.operations.queries.side_effects import SideEffects, find_side_effects
 
 KIND: Final = "operations.many"
 # The audit log lists this many names.

@@ -21,13 +21,13 @@ from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Rights, get_request_rights
-from dashboard.actions.batch_operations import Batch, Selection, run_bulk_operation
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import create_confirmation_prompt, parse_posted_confirmation
 from dashboard.common.lists.listing import Listing
 from dashboard.common.metrics.facts import list_broker_states
-from dashboard.forms.operation import OperationForm
-from dashboard.pages.operations import build_job_url, build_undo_url
+from dashboard.operations.actions.batch_operations import Batch, Selection, run_bulk_operation
+from dashboard.operations.forms.operation import OperationForm
+from dashboard.operations.views.operations import build_job_url, build_undo_url
 
 # The number of names that the confirmation lists.
 _NAMED = 12

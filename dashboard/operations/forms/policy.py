@@ -17,7 +17,7 @@ from brokers.rabbitmq.operations.setting_units import SETTING_UNITS, parse_setti
 from brokers.rabbitmq.structs import Policy
 from brokers.units.counts import parse_count
 from brokers.units.numbers import format_number
-from dashboard.queries.policies.rows import APPLIES_TO
+from dashboard.operations.queries.policies.rows import APPLIES_TO
 from dashboard.web.forms.base import Form
 from dashboard.web.forms.fields import Name, OpenChoice, WholeNumber
 

@@ -33,18 +33,18 @@ from dashboard.accounts.audit import ActionOutcome, ActionRefusedError, Actor, r
 from dashboard.accounts.audit_log.queries import search as audit_queries
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.undo_log import RETENTION, UndoStep, decrypt_undo_steps
-from dashboard.actions import step_report
-from dashboard.actions.operations import OperationResult, audit_operation, require_permission
-from dashboard.actions.step_report import OperationTotals, State, get_job_error_formatter, run_steps
-from dashboard.actions.steps import StepRunner
 from dashboard.common import failures
 from dashboard.common.confirmations.allowance import Allowance
 from dashboard.common.confirmations.contract import NO_CONSENT, Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Preview, format_message_count
-from dashboard.queries.operations.effects import format_name_list
-from dashboard.queries.operations.losses import count_messages_lost_by_steps
-from dashboard.queries.operations.queue_counter import QueueCounter
-from dashboard.queries.operations.side_effects import find_side_effects
+from dashboard.operations.actions import step_report
+from dashboard.operations.actions.operations import OperationResult, audit_operation, require_permission
+from dashboard.operations.actions.step_report import OperationTotals, State, get_job_error_formatter, run_steps
+from dashboard.operations.actions.steps import StepRunner
+from dashboard.operations.queries.effects import format_name_list
+from dashboard.operations.queries.losses import count_messages_lost_by_steps
+from dashboard.operations.queries.queue_counter import QueueCounter
+from dashboard.operations.queries.side_effects import find_side_effects
 from dashboard.timeline.compare import describe_difference
 from dashboard.timeline.state import POLICY_KINDS
 

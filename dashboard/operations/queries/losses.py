@@ -15,8 +15,8 @@ from brokers.rabbitmq.operations.operation import Record, Step
 from brokers.registry.models import Broker
 from brokers.units.plurals import pluralize
 from dashboard.common.confirmations.preview import Loss
-from dashboard.queries.operations.policy_losses import build_policy_edit, count_messages_lost_by_policy_edits
-from dashboard.queries.operations.queue_counter import QueueCount, QueueCounter
+from dashboard.operations.queries.policy_losses import build_policy_edit, count_messages_lost_by_policy_edits
+from dashboard.operations.queries.queue_counter import QueueCount, QueueCounter
 
 # For more queues than this, one list of the vhost is faster than a request for each.
 _READ_SINGLY: Final = 20

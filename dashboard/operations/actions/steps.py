@@ -26,8 +26,8 @@ from dashboard.accounts.undo_log import UndoStep, decrypt_undo_steps, encrypt_un
 from dashboard.common.confirmations.allowance import Allowance
 from dashboard.common.confirmations.preview import Loss
 from dashboard.common.queues.active_replay import check_no_active_replay
-from dashboard.queries.operations.losses import count_messages_lost_by_steps
-from dashboard.queries.operations.queue_counter import QueueCounter
+from dashboard.operations.queries.losses import count_messages_lost_by_steps
+from dashboard.operations.queries.queue_counter import QueueCounter
 from dashboard.timeline.own_changes import delete_affected_object_records, record_affected_objects
 
 State = AuditStep.State

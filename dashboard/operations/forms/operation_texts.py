@@ -13,7 +13,7 @@ from typing import Any
 from brokers.rabbitmq.operations.documents import build_body_to_recreate_object, get_field_value
 from brokers.rabbitmq.operations.operation import Field, FieldKind, InvalidValuesError, Operation, Record
 from brokers.rabbitmq.secrets import MASK, hide_secrets
-from dashboard.forms.operation import YES, OperationForm
+from dashboard.operations.forms.operation import YES, OperationForm
 
 
 def format_settings_for_form(operation: Operation, record: Record) -> dict[str, str]:

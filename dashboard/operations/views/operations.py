@@ -24,9 +24,6 @@ from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import get_request_rights
-from dashboard.actions import operations as acting
-from dashboard.actions import undo as undoing
-from dashboard.actions.outcome_checks import OutcomePendingError
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import (
     create_confirmation_prompt,
@@ -34,11 +31,14 @@ from dashboard.common.confirmations.views import (
     render_confirmation_page,
 )
 from dashboard.common.metrics.facts import list_broker_states
-from dashboard.forms.operation import OperationForm
-from dashboard.pages.operation_form_state import FormState
-from dashboard.queries.operations.effects import describe_whether_undo_is_possible
-from dashboard.queries.operations.navigation import get_operation_target_url, get_success_url, list_allowed_vhosts
-from dashboard.queries.operations.suggestions import suggest_form_field_values
+from dashboard.operations.actions import operations as acting
+from dashboard.operations.actions import undo as undoing
+from dashboard.operations.actions.outcome_checks import OutcomePendingError
+from dashboard.operations.forms.operation import OperationForm
+from dashboard.operations.queries.effects import describe_whether_undo_is_possible
+from dashboard.operations.queries.navigation import get_operation_target_url, get_success_url, list_allowed_vhosts
+from dashboard.operations.queries.suggestions import suggest_form_field_values
+from dashboard.operations.views.form_state import FormState
 from dashboard.web.in_place import get_dialog_parent_url
 from dashboard.web.responses import sanitize_local_path
 

@@ -16,19 +16,19 @@ from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, a
 from dashboard.accounts.guards import PermissionTarget
 from dashboard.accounts.models import AuditStep
 from dashboard.accounts.operation_permissions import can_run_operation, get_requirements
-from dashboard.actions import outcome_checks
-from dashboard.actions.monitoring_access import grant_monitoring_access
-from dashboard.actions.steps import StepRunner, UnverifiedChangeError, check_change_is_safe
 from dashboard.common import failures
 from dashboard.common.confirmations.contract import NO_CONSENT, Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Preview, format_message_count
-from dashboard.queries.operations.effects import (
+from dashboard.operations.actions import outcome_checks
+from dashboard.operations.actions.monitoring_access import grant_monitoring_access
+from dashboard.operations.actions.steps import StepRunner, UnverifiedChangeError, check_change_is_safe
+from dashboard.operations.queries.effects import (
     describe_deletion_side_effects,
     describe_policy_caveats,
     describe_whether_undo_is_possible,
 )
-from dashboard.queries.operations.losses import count_messages_lost_by_steps
-from dashboard.queries.operations.queue_counter import QueueCounter
+from dashboard.operations.queries.losses import count_messages_lost_by_steps
+from dashboard.operations.queries.queue_counter import QueueCounter
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,7 +14,7 @@ from brokers.rabbitmq.operations.documents import explain_why_not_restorable
 from brokers.rabbitmq.operations.lookups import get_binding_identity
 from brokers.rabbitmq.operations.operation import Record, Step
 from brokers.units.plurals import format_count_with_noun
-from dashboard.queries.operations.effects import format_name_list
+from dashboard.operations.queries.effects import format_name_list
 
 
 @dataclass(slots=True)

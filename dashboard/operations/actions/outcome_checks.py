@@ -13,8 +13,8 @@ from brokers.rabbitmq.operations.calls import Change
 from brokers.rabbitmq.operations.operation import Step, describe_changed_object
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction
-from dashboard.actions.steps import StepRunner, UnverifiedChangeError, has_object_changed
 from dashboard.common.confirmations.allowance import Allowance
+from dashboard.operations.actions.steps import StepRunner, UnverifiedChangeError, has_object_changed
 
 KIND: Final = "operations.check"
 CHECK_FOR_S: Final = 300

@@ -16,10 +16,10 @@ from brokers.rabbitmq.operations.operation import Field, InvalidValuesError, Ope
 from brokers.rabbitmq.secrets import hide_secrets
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor
-from dashboard.actions import operations
 from dashboard.common.confirmations.contract import Consent
 from dashboard.common.confirmations.preview import Preview
-from dashboard.forms import operation_texts as forms
+from dashboard.operations.actions import operations
+from dashboard.operations.forms import operation_texts as forms
 
 
 @dataclass(slots=True)

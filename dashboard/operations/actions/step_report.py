@@ -11,8 +11,8 @@ from brokers.jobs.running_job import RunningJob
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.operation import Step
 from dashboard.accounts.models import AuditStep
-from dashboard.actions.steps import StepRunner
 from dashboard.common.confirmations.preview import format_message_count
+from dashboard.operations.actions.steps import StepRunner
 
 State = AuditStep.State
 # More steps than this run in a job.

@@ -1,0 +1,1 @@
+"""Previews the effects of broker operations before they run."""
