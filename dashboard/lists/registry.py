@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from dashboard.common.lists.listing import Listing
-from dashboard.lists.connections.channels import CHANNELS
-from dashboard.lists.connections.listing import CONNECTIONS
+from dashboard.connections.lists.channels import CHANNELS
+from dashboard.connections.lists.listing import CONNECTIONS
 from dashboard.lists.dead_letters.listing import DEAD_LETTERS
 from dashboard.lists.exchanges import EXCHANGES
 from dashboard.lists.queues.listing import QUEUES

@@ -17,7 +17,7 @@ from brokers.lag.state import ConsumerState
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404, require_permission
 from dashboard.accounts.rights import Power, get_request_rights
-from dashboard.actions import clients, newest_only
+from dashboard.actions import newest_only
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
 from dashboard.common.links.queues import build_queue_list_url, build_queue_url
@@ -25,6 +25,7 @@ from dashboard.common.metrics.facts import list_broker_states
 from dashboard.common.queues.definition import build_definition_rows
 from dashboard.common.queues.fetch_queue import merge_fetched_queue_definition
 from dashboard.common.queues.visible_queue import VisibleQueue, find_queue
+from dashboard.connections import actions as clients
 from dashboard.pages.queue_header import build_header_context, get_allowed_actions
 from dashboard.queries.charts.cards import read_chart_points_for_window
 from dashboard.queries.charts.deferred_markers import serialize_markers

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dashboard.accounts.audit_log import views as audit
 from dashboard.accounts.views import member_credentials, security, sso
 from dashboard.accounts.views import members as users
+from dashboard.connections.views import connection, publishers
 from dashboard.dashboards import urls as dashboards
 from dashboard.operations.views import jobs as operation_jobs
 from dashboard.operations.views import operations, policies
@@ -33,7 +34,6 @@ from dashboard.pages import (
     cluster,
     collector,
     components,
-    connection,
     content_settings,
     dead_letter_override,
     definitions,
@@ -57,7 +57,6 @@ from dashboard.pages import (
     problems,
     publish,
     publish_file,
-    publishers,
     queue,
     queue_access,
     queue_messages,

@@ -25,7 +25,7 @@ DESTINATIONS = {
     "dashboard/install/shared_settings.py": [None],
     "dashboard/config/keys/registry.py": ["mfa.Authenticator.data"],
     "dashboard/pages/replays.py": [None],
-    "dashboard/queries/connections/handles.py": [None],
+    "dashboard/connections/queries/handles.py": [None],
     "dashboard/common/metrics/cell_keys.py": [None],
     "dashboard/accounts/second_factor/adapter.py": ["mfa.Authenticator.data"],
     "dashboard/accounts/second_factor/forms.py": [None],

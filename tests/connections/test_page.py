@@ -8,7 +8,7 @@ from pika.exceptions import ConnectionClosedByBroker
 
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role, User
-from dashboard.queries.connections.handles import hash_connection_name
+from dashboard.connections.queries.handles import hash_connection_name
 from tests.collect.conftest import Poll, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user

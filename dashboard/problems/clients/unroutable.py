@@ -16,10 +16,16 @@ from brokers.registry.models import Broker
 from brokers.registry.slots import KnownObject
 from brokers.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 from brokers.series.metrics import Kind
+from dashboard.connections.queries.publishers.drop_counts import (
+    Drops,
+    ExchangeCounts,
+    Interval,
+    count_drops,
+    fetch_channel_counters,
+)
 from dashboard.problems.checks import CheckResult, load_check_state
 from dashboard.problems.clients import drop_causes
 from dashboard.problems.clients.drop_causes import Deletion, Routing
-from dashboard.problems.clients.drop_counts import Drops, ExchangeCounts, Interval, count_drops, fetch_channel_counters
 from dashboard.problems.clients.queues import find_queues_of_user, pair_with_vhost
 from dashboard.problems.clients.reading import clean_name, get_api, quote_names, report_failed_request
 from dashboard.web import formats

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from django.utils.crypto import constant_time_compare
 
-from dashboard.queries.connections.handles import hash_connection_name
+from dashboard.connections.queries.handles import hash_connection_name
 from dashboard.queries.queue_page.consumer_rows import ConsumerRow
 
 

@@ -30,7 +30,7 @@ from brokers.registry.models import Broker
 from dashboard.common.queues.definition import SettingRow, build_setting_rows, format_arguments
 from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.common.queues.work import get_queue_work
-from dashboard.queries.connections.handles import hash_connection_name
+from dashboard.connections.queries.handles import hash_connection_name
 from dashboard.queries.queue_page.consumer_rows import (
     ConsumerRow,
     add_channel_stats,

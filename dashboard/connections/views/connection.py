@@ -16,8 +16,8 @@ from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import get_request_rights
 from dashboard.common.links.connections import build_client_url
-from dashboard.queries.connections.page import build_connection_tiles, fetch_connection_page
-from dashboard.queries.connections.reading import CONNECTED
+from dashboard.connections.queries.page import build_connection_tiles, fetch_connection_page
+from dashboard.connections.queries.reading import CONNECTED
 
 
 @require_safe
@@ -44,7 +44,7 @@ def connection_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         "may_close": can_run_operation(rights, OPERATIONS["connection.close"], broker.pk, connection.vhost),
         "client_url": build_client_url(broker.pk, connection.client),
     }
-    return render(request, "pages/connection.html", context)
+    return render(request, "connections/connection.html", context)
 
 
 def _render_connection_not_found_page(request: HttpRequest, broker: Broker, *, is_known: bool) -> HttpResponse:
@@ -54,7 +54,9 @@ def _render_connection_not_found_page(request: HttpRequest, broker: Broker, *, i
     read, and the page says that instead.
     """
     status = HTTPStatus.NOT_FOUND if is_known else HTTPStatus.OK
-    return render(request, "pages/connection_missing.html", {"broker": broker, "is_known": is_known}, status=status)
+    return render(
+        request, "connections/connection_missing.html", {"broker": broker, "is_known": is_known}, status=status
+    )
 
 
 urlpatterns: list[URLPattern] = [path("brokers/<id:broker_id>/connection", connection_page, name="connection")]

@@ -18,7 +18,7 @@ from brokers.registry.slots import KnownObject
 from brokers.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 from brokers.series.metrics import Kind
 from dashboard.common.on_demand import FetchResult, OnDemandReader, compute_cache_ttl_seconds
-from dashboard.problems.clients.drop_counts import count_drops, fetch_channel_counters
+from dashboard.connections.queries.publishers.drop_counts import count_drops, fetch_channel_counters
 
 # Each queue's bindings take one request.
 _MOST_QUEUES = 20

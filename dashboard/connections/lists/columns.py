@@ -12,7 +12,7 @@ from dashboard.common.lists.columns import Column, Floats, StaticCell
 from dashboard.common.lists.listing import build_broker_column
 from dashboard.common.lists.selection import compute_ranks
 from dashboard.common.metrics import cell_builders
-from dashboard.lists.connections.rows import ConnectionRowData, ConnectionRows
+from dashboard.connections.lists.rows import ConnectionRowData, ConnectionRows
 from dashboard.web import formats
 from dashboard.web.cells import Cell
 

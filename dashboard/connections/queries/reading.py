@@ -15,7 +15,7 @@ from brokers.rabbitmq.clients import ClientConnection, summarize_connections
 from brokers.rabbitmq.management import Management
 from brokers.registry.models import Broker
 from dashboard.common.on_demand import FetchResult, OnDemandReader, compute_cache_ttl_seconds
-from dashboard.queries.connections.handles import hash_connection_name
+from dashboard.connections.queries.handles import hash_connection_name
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -9,9 +9,9 @@ from dataclasses import dataclass, field
 from brokers.registry.models import Broker
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.on_demand import FetchResult
-from dashboard.queries.connections.reading import CONNECTED
-from dashboard.queries.publishers.clients import PublisherRow, list_publishers
-from dashboard.queries.publishers.exchanges import PUBLISH_FAILURES, PublishFailure
+from dashboard.connections.queries.publishers.clients import PublisherRow, list_publishers
+from dashboard.connections.queries.publishers.exchanges import PUBLISH_FAILURES, PublishFailure
+from dashboard.connections.queries.reading import CONNECTED
 
 
 @dataclass(slots=True)

@@ -20,9 +20,9 @@ from dashboard.common.lists.selection import Selection, compute_sort_order
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.on_demand import FIRST_PAINT_S, PATIENCE_S
-from dashboard.lists.connections.columns import COLUMNS as CONNECTION_COLUMNS
-from dashboard.lists.connections.columns import build_text_sort_function
-from dashboard.lists.connections.rows import ConnectionRowData, ConnectionRows, fetch_connections_by_broker
+from dashboard.connections.lists.columns import COLUMNS as CONNECTION_COLUMNS
+from dashboard.connections.lists.columns import build_text_sort_function
+from dashboard.connections.lists.rows import ConnectionRowData, ConnectionRows, fetch_connections_by_broker
 from dashboard.web.cells import Cell, Cells
 
 _NOT_REPORTED = "RabbitMQ has not reported statistics for this channel yet."

@@ -17,7 +17,7 @@ from dashboard.common.lists.columns import Floats
 from dashboard.common.lists.listing import BrokerRowData
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.on_demand import PATIENCE_S
-from dashboard.queries.connections.reading import CONNECTED, FetchedConnections
+from dashboard.connections.queries.reading import CONNECTED, FetchedConnections
 
 _RANKS = {ClientState.RUNNING: 0, ClientState.FLOW: 2, ClientState.BLOCKED: 3}
 _FULL = 1

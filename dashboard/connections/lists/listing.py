@@ -26,9 +26,9 @@ from dashboard.common.lists.query import (
 from dashboard.common.lists.selection import Selection, compute_sort_order
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.on_demand import FIRST_PAINT_S
-from dashboard.lists.connections.columns import COLUMNS, build_text_sort_function
-from dashboard.lists.connections.rows import ConnectionRowData, ConnectionRows, fetch_connection_rows, group_by_client
-from dashboard.queries.connections.reading import CONNECTED
+from dashboard.connections.lists.columns import COLUMNS, build_text_sort_function
+from dashboard.connections.lists.rows import ConnectionRowData, ConnectionRows, fetch_connection_rows, group_by_client
+from dashboard.connections.queries.reading import CONNECTED
 from dashboard.web import formats
 from dashboard.web.cells import Cell, Cells
 

@@ -13,7 +13,7 @@ from brokers.topology.clients import Client
 from brokers.usage.publishers import resolve_unknown_exchanges
 from dashboard.common.links.connections import build_client_url, build_connection_url
 from dashboard.common.metrics.facts import VisibleBrokerState
-from dashboard.queries.connections.reading import FetchedConnections
+from dashboard.connections.queries.reading import FetchedConnections
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ from brokers import clock
 from dashboard.accounts.guards import build_broker_not_found_error
 from dashboard.accounts.rights import get_request_rights
 from dashboard.common.metrics.facts import list_broker_states
-from dashboard.queries.publishers.page import fetch_publishers_page
+from dashboard.connections.queries.publishers.page import fetch_publishers_page
 
 _ROWS = 50
 
@@ -31,7 +31,7 @@ def publishers_page(request: HttpRequest, broker_id: int | None = None) -> HttpR
         "clients": Paginator(page.clients, _ROWS).get_page(request.GET.get("page")),
         "has_several_brokers": len(all_facts) > 1,
     }
-    return render(request, "publishers/page.html", context)
+    return render(request, "connections/publishers/page.html", context)
 
 
 urlpatterns: list[URLPattern] = [
