@@ -103,8 +103,8 @@ def measure_panels(broker_id: int, queues: SyntheticQueues) -> None:
 def time_panels(span: str, now_ms: int, *, with_points: bool) -> tuple[float, float]:
     """Return the CPU milliseconds that building all panels takes in this thread, and in the background."""
     from dashboard.accounts.rights import Rights, Role, Scope
-    from dashboard.charts.chart_url import parse_chart_url
-    from dashboard.queries.charts.page import build_chart_page, read_live_points
+    from dashboard.charts.plots.chart_url import parse_chart_url
+    from dashboard.charts.queries.page import build_chart_page, read_live_points
     from dashboard.web.batch import Batch
 
     rights = Rights(scopes=frozenset({Scope(Role.VIEWER)}))

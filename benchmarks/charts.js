@@ -1,6 +1,6 @@
 // Times the drawing of a chart as pages do it, and of one line by plotly alone, in ms.
 
-import { drawChart } from "/static/js/chart_draw.js";
+import { drawChart } from "/static/js/charts/draw.js";
 
 const Plotly = globalThis.Plotly;
 

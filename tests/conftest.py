@@ -18,7 +18,7 @@ from django.db.models.signals import post_migrate
 from brokers import by_broker
 from brokers.series import snapshots
 from dashboard.accounts.api import streaming
-from dashboard.queries.charts import series as chart_series
+from dashboard.charts.queries import series as chart_series
 from tests.support import brokers, only_here
 from tests.support.brokers import TestBroker
 from tests.support.examples import scale_examples

@@ -15,7 +15,7 @@ from brokers.readiness.checks import AffectedKind
 from brokers.readiness.releases import format_release
 from dashboard.accounts.api.auth import get_api_rights
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
-from dashboard.api.series_rows import encode_csv, escape_spreadsheet_formula
+from dashboard.charts.api.series_rows import encode_csv, escape_spreadsheet_formula
 from dashboard.queries.readiness.report import (
     BrokerUnreadableError,
     InvalidUpgradeTargetError,

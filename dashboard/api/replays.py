@@ -42,7 +42,7 @@ from dashboard.api.replay_schemas import (
     serialize_ledger_entry,
     serialize_replay,
 )
-from dashboard.api.series_rows import encode_csv, escape_spreadsheet_formula
+from dashboard.charts.api.series_rows import encode_csv, escape_spreadsheet_formula
 from dashboard.common.confirmations.api import PreviewOut
 from dashboard.common.confirmations.contract import issue_confirmation_token
 from dashboard.config.base_path import API_ROOT

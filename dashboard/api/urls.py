@@ -39,15 +39,14 @@ from dashboard.api import (
     replays,
     retention,
     rule_files,
-    series,
-    series_metrics,
     topology,
     usage,
 )
 from dashboard.api.error_handlers import install_error_handlers
+from dashboard.charts.api import series, series_metrics
+from dashboard.charts.dashboards.api import router as dashboards_router
 from dashboard.common.api import lists
 from dashboard.config.base_path import API_ROOT
-from dashboard.dashboards.api import router as dashboards_router
 from dashboard.lists.registry import LISTS
 from dashboard.operations.api import operations, policies
 from dashboard.teams.api import team_files, teams

@@ -23,18 +23,18 @@ from django.utils import timezone
 from brokers import clock
 from brokers.alerts.models import Change
 from dashboard.accounts.rights import Rights
-from dashboard.charts.chart_url import ChartUrl, parse_chart_url
+from dashboard.charts.dashboards.page import build_live_dashboard_view
+from dashboard.charts.plots.chart_url import ChartUrl, parse_chart_url
+from dashboard.charts.queries.page import build_chart_page, build_live_update_for_chart
 from dashboard.common.lists.page import build_list_page
 from dashboard.common.metrics.data_age import build_stale_data_warning, load_brokers_with_status_fields
 from dashboard.common.queues.visible_queue import find_queue
-from dashboard.dashboards.page import build_live_dashboard_view
 from dashboard.lists.registry import LISTS
 from dashboard.live.refused import SubscriptionRefused, build_broker_not_found_error
 from dashboard.live.snapshot_watcher import JOBS
 from dashboard.queries.alerts.live import build_live_update_for_alerts
 from dashboard.queries.broker.charts import read_live_broker_chart_points
 from dashboard.queries.broker.page import build_broker_page
-from dashboard.queries.charts.page import build_chart_page, build_live_update_for_chart
 from dashboard.queries.collector.page import build_collector_page
 from dashboard.queries.overview.charts import read_live_overview_points
 from dashboard.queries.overview.page import Overview, build_overview

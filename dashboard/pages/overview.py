@@ -17,10 +17,10 @@ from brokers.collect.models import PollState
 from dashboard.accounts.audit import act, get_request_actor
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404
 from dashboard.accounts.rights import Role, get_request_rights
+from dashboard.charts.queries.deferred_markers import serialize_markers
 from dashboard.common.links.connections import build_publishers_url
 from dashboard.common.links.menu_pages import TIMELINE
 from dashboard.common.scope import Scope
-from dashboard.queries.charts.deferred_markers import serialize_markers
 from dashboard.queries.overview.charts import build_overview_charts, read_overview_points
 from dashboard.queries.overview.page import build_overview, list_brokers_for_totals
 from dashboard.queries.overview.top_queues import rank_top_queues

@@ -18,6 +18,8 @@ from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404, require_permission
 from dashboard.accounts.rights import Power, get_request_rights
 from dashboard.actions import newest_only
+from dashboard.charts.queries.cards import read_chart_points_for_window
+from dashboard.charts.queries.deferred_markers import serialize_markers
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
 from dashboard.common.links.queues import build_queue_list_url, build_queue_url
@@ -27,8 +29,6 @@ from dashboard.common.queues.fetch_queue import merge_fetched_queue_definition
 from dashboard.common.queues.visible_queue import VisibleQueue, find_queue
 from dashboard.connections import actions as clients
 from dashboard.pages.queue_header import build_header_context, get_allowed_actions
-from dashboard.queries.charts.cards import read_chart_points_for_window
-from dashboard.queries.charts.deferred_markers import serialize_markers
 from dashboard.queries.queue_page.charts import (
     CHART_KEYS,
     build_queue_chart_target,

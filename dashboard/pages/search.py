@@ -10,8 +10,8 @@ from django.views.decorators.http import require_safe
 
 from brokers import clock
 from dashboard.accounts.rights import get_request_rights
+from dashboard.charts.dashboards.queries import Viewer
 from dashboard.common.scope import Scope, parse_scope_from_url
-from dashboard.dashboards.queries import Viewer
 from dashboard.queries.find.entry import PaletteEntry
 from dashboard.queries.find.objects import search_objects
 from dashboard.queries.find.palette import Palette

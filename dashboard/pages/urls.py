@@ -5,8 +5,9 @@ from __future__ import annotations
 from dashboard.accounts.audit_log import views as audit
 from dashboard.accounts.views import member_credentials, security, sso
 from dashboard.accounts.views import members as users
+from dashboard.charts import views as charts
+from dashboard.charts.dashboards import urls as dashboards
 from dashboard.connections.views import connection, publishers
-from dashboard.dashboards import urls as dashboards
 from dashboard.operations.views import jobs as operation_jobs
 from dashboard.operations.views import operations, policies
 from dashboard.pages import (
@@ -30,7 +31,6 @@ from dashboard.pages import (
     archive,
     auto_scans,
     broker_settings,
-    charts,
     cluster,
     collector,
     components,

@@ -24,7 +24,7 @@ from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts import tokens
 from dashboard.accounts.models import AuditEntry, Role, User
-from dashboard.dashboards.models import Dashboard
+from dashboard.charts.dashboards.models import Dashboard
 from dashboard.timeline.annotations.models import Annotation
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 

@@ -21,10 +21,15 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.api import streaming
 from dashboard.accounts.api.streaming import BrokenOffError
 from dashboard.accounts.models import Grant, Role
-from dashboard.api import series_rows
-from dashboard.api.series_objects import ObjectName, SeriesObjects
-from dashboard.api.series_request import SeriesFormat, SeriesRequest
-from dashboard.api.series_rows import SeriesExport, escape_spreadsheet_formula, generate_export, split_into_chunks
+from dashboard.charts.api import series_rows
+from dashboard.charts.api.series_objects import ObjectName, SeriesObjects
+from dashboard.charts.api.series_request import SeriesFormat, SeriesRequest
+from dashboard.charts.api.series_rows import (
+    SeriesExport,
+    escape_spreadsheet_formula,
+    generate_export,
+    split_into_chunks,
+)
 from tests.api.conftest import Api, check_problem, make_api_client
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user
 from tests.support.cases import all_cases

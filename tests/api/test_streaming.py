@@ -15,8 +15,8 @@ from asgiref.testing import ApplicationCommunicator
 from brokers.registry.models import Broker
 from dashboard.accounts.api import streaming
 from dashboard.accounts.api.streaming import BrokenOffError
-from dashboard.api import series
 from dashboard.asgi import application
+from dashboard.charts.api import series
 from tests.api.conftest import Api
 
 pytestmark = pytest.mark.django_db(transaction=True)

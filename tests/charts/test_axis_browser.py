@@ -31,19 +31,19 @@ pytestmark = pytest.mark.browser
 def test_axis_labels_use_the_metric_unit(
     bare_page: Callable[..., Page], kind: str, top: float, texts: list[str]
 ) -> None:
-    page = bare_page("", script="chart_axis.js")
+    page = bare_page("", script="charts/axis.js")
     axis = page.evaluate(
-        "async ([kind, top]) => (await import('/static/js/chart_axis.js')).axisFor(kind, top, 1)", [kind, top]
+        "async ([kind, top]) => (await import('/static/js/charts/axis.js')).axisFor(kind, top, 1)", [kind, top]
     )
     assert axis["texts"] == texts
     assert axis["end"] >= top
 
 
 def test_values_never_round_to_zero_or_100_percent(bare_page: Callable[..., Page]) -> None:
-    page = bare_page("", script="chart_words.js")
+    page = bare_page("", script="charts/words.js")
     texts = page.evaluate(
         """async () => {
-            const { formatter } = await import('/static/js/chart_words.js');
+            const { formatter } = await import('/static/js/charts/words.js');
             return [0, 0.0004, 0.054, 0.5, 0.9996, 1].map(formatter('share')).concat(formatter('flow')(0.000278));
         }"""
     )
@@ -51,12 +51,12 @@ def test_values_never_round_to_zero_or_100_percent(bare_page: Callable[..., Page
 
 
 def test_time_axis_handles_dst_changes_and_phones(bare_page: Callable[..., Page]) -> None:
-    page = bare_page("", script="chart_time.js")
+    page = bare_page("", script="charts/time.js")
 
     def list_labels(start: str, hours: float) -> list[str]:
         return page.evaluate(
             """async ([start, hours]) => {
-                const { listTimeTicks } = await import('/static/js/chart_time.js');
+                const { listTimeTicks } = await import('/static/js/charts/time.js');
                 const range = { start: Date.parse(start), end: Date.parse(start) + hours * 36e5 };
                 return listTimeTicks({ zone: 'Europe/Berlin', range }, 254).map((tick) => tick.text);
             }""",

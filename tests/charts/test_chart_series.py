@@ -11,8 +11,8 @@ import pytest
 from brokers.registry.models import Broker
 from brokers.series import snapshots as reading
 from brokers.series.metrics import Kind
-from dashboard.queries.charts import series as chart_series
-from dashboard.queries.charts.series import ChartTarget, is_series_cheap_to_read, read_chart_series
+from dashboard.charts.queries import series as chart_series
+from dashboard.charts.queries.series import ChartTarget, is_series_cheap_to_read, read_chart_series
 from dashboard.web.time_range.window import build_rolling_window
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 

@@ -10,8 +10,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from brokers.series.metrics import Kind
-from dashboard.charts.chart_metrics import get_chartable_metrics
-from dashboard.charts.chart_url import (
+from dashboard.charts.plots.chart_metrics import get_chartable_metrics
+from dashboard.charts.plots.chart_url import (
     BYS,
     COMPARES,
     MOST_SERIES,

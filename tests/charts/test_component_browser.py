@@ -14,11 +14,11 @@ from django.utils.html import json_script
 from playwright.sync_api import Page, expect
 
 from brokers.series.metrics import Kind
-from dashboard.charts.chart_axes import ChartLine, build_chart_definition
-from dashboard.charts.chart_metrics import get_chartable_metrics
-from dashboard.charts.figures import Axis, ChartDefinition, Trace, get_series_color
-from dashboard.charts.standalone import StandaloneChart
-from dashboard.queries.charts.cards import ChartCard
+from dashboard.charts.plots.chart_axes import ChartLine, build_chart_definition
+from dashboard.charts.plots.chart_metrics import get_chartable_metrics
+from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace, get_series_color
+from dashboard.charts.plots.standalone import StandaloneChart
+from dashboard.charts.queries.cards import ChartCard
 from dashboard.web.cells import ChartPoints
 from dashboard.web.time_range.window import Window
 from tests.live.conftest import bare_page
@@ -49,11 +49,11 @@ def show(bare_page: Show) -> Show:
     def show_cards(*cards: ChartCard | StandaloneChart) -> Page:
         config = {"start": START, "end": TIMES[-1], "now": TIMES[-1], "span": 300_000, "range": "5m"}
         picker = json_script(config | {"params": {}, "replaces": []}, "time-config")
-        page = bare_page(f"{picker}<main>{render(*cards)}</main>", script="chart_words.js")
+        page = bare_page(f"{picker}<main>{render(*cards)}</main>", script="charts/words.js")
         for name in ("tokens", "base", "charts", "plotly", "plots"):
             page.add_style_tag(path=Path(__file__).parents[2] / f"static/css/{name}.css")
         page.add_script_tag(path=Path(plotly.__file__).parent / "package_data" / "plotly.min.js")
-        page.evaluate("async () => { globalThis.charts = (await import('/static/js/charts.js')).chartsByKey; }")
+        page.evaluate("async () => { globalThis.charts = (await import('/static/js/charts/charts.js')).chartsByKey; }")
         expect(page.locator(".js-plotly-plot")).to_have_count(len(cards))
         return page
 
@@ -164,7 +164,7 @@ def test_png_export_labels_each_axis_with_its_unit(show: Show) -> None:
     url = page.evaluate("""async () => {
         const { toImage } = Plotly;
         Plotly.toImage = (image, options) => toImage(globalThis.image = image, options);
-        return (await import('/static/js/chart_image.js')).renderChartImage(charts.get('explore'), 'Title');
+        return (await import('/static/js/charts/image.js')).renderChartImage(charts.get('explore'), 'Title');
     }""")
     assert url.startswith("data:image/png")
     titles = page.evaluate("[image.layout.yaxis.title.text, image.layout.yaxis2.title.text]")

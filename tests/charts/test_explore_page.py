@@ -18,7 +18,7 @@ from brokers.collect.models import PollState
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
-from dashboard.charts.chart_url import ChartSeries
+from dashboard.charts.plots.chart_url import ChartSeries
 from tests.charts.conftest import signed_in
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.cases import all_cases

@@ -6,14 +6,14 @@ import re
 from pathlib import Path
 
 from brokers.series.metrics import RATES, Kind, list_readable_metric_names
-from dashboard.charts.figures import (
+from dashboard.charts.plots.figures import (
     Axis,
     ChartDefinition,
     get_broker_chart_definitions,
     get_queue_chart_definitions,
     list_metrics_in_charts,
 )
-from dashboard.charts.plotly_styles import get_style_ids
+from dashboard.charts.plots.plotly_styles import get_style_ids
 from tests.support.cases import all_cases
 
 ROOT = Path(__file__).resolve().parents[2]

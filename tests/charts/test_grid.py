@@ -6,7 +6,12 @@ import numpy as np
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from dashboard.charts.grid import align_to_grid, build_time_grid, get_length_without_trailing_nans, select_polled_times
+from dashboard.charts.plots.grid import (
+    align_to_grid,
+    build_time_grid,
+    get_length_without_trailing_nans,
+    select_polled_times,
+)
 
 STEP = 5_000
 

@@ -17,9 +17,9 @@ from brokers.series import snapshots
 from brokers.series.metrics import Kind
 from brokers.teams.models import Team
 from dashboard.accounts.rights import Rights, Role, Scope
-from dashboard.charts.chart_url import parse_chart_url
-from dashboard.queries.charts.page import build_chart_card, build_chart_page, read_live_points
-from dashboard.queries.charts.visible_url import restrict_chart_url
+from dashboard.charts.plots.chart_url import parse_chart_url
+from dashboard.charts.queries.page import build_chart_card, build_chart_page, read_live_points
+from dashboard.charts.queries.visible_url import restrict_chart_url
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker
 from tests.support.waiting import wait_until
 
@@ -120,7 +120,7 @@ def test_large_broker_shows_current_leaders_until_it_is_ranked(monkeypatch, capl
         return history
 
     monkeypatch.setattr(rolling_ranking, "read_ranking_values", read_slowly)
-    monkeypatch.setattr("dashboard.queries.charts.top_lists._MOST_RANKED_AT_ONCE", 1)
+    monkeypatch.setattr("dashboard.charts.queries.top_lists._MOST_RANKED_AT_ONCE", 1)
     assert (list_names(top), build(top).count_note) == (["now"], "1 of 2 queues by current value (ranking…)")
     may_read.set()
     wait_until(lambda: list_names(top) == ["earlier"], 30, "the ranking is retried and finishes")

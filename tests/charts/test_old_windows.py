@@ -12,7 +12,7 @@ from brokers.series import upkeep
 from brokers.series.metrics import Kind
 from brokers.series.retention import Retention, set_retention
 from dashboard.accounts.models import Role
-from dashboard.charts.chart_url import ChartSeries
+from dashboard.charts.plots.chart_url import ChartSeries
 from tests.series.histories import BEGIN, HOUR, MINUTE
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 

@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 from numpy.typing import NDArray
 
-from dashboard.charts.figures import PALETTE_SIZE, get_series_color
+from dashboard.charts.plots.figures import PALETTE_SIZE, get_series_color
 
 pytestmark = pytest.mark.parametrize("theme", ["light", "dark"])
 TOKENS = (Path(__file__).parents[2] / "static/css/tokens.css").read_text()

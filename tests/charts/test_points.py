@@ -10,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from brokers.series.read import Series
-from dashboard.charts.figures import WAITING
-from dashboard.charts.points import build_chart_points
+from dashboard.charts.plots.figures import WAITING
+from dashboard.charts.plots.points import build_chart_points
 from dashboard.web.cells import to_json_values
 
 floats = st.floats(allow_nan=True, allow_infinity=True)

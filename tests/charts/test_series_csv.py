@@ -9,7 +9,7 @@ import numpy as np
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dashboard.charts.series_csv import generate_series_csv
+from dashboard.charts.plots.series_csv import generate_series_csv
 from dashboard.web.csv_format import escape_spreadsheet_formula, format_csv_number
 from tests.support.cases import all_cases
 

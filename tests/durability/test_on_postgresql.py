@@ -24,7 +24,7 @@ _STORED = [
     "tests/registry/test_slots.py",
     *(f"tests/alerts/test_{name}.py" for name in ("composing", "delivery", "failing_channels")),
     "tests/collect/test_claims.py",
-    "tests/dashboards/test_dashboards.py",
+    "tests/charts/dashboards/test_dashboards.py",
     "tests/jobs/test_leases.py",
     "tests/jobs/test_lifecycle.py",
     "tests/live/test_snapshot_watcher.py",

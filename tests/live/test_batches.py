@@ -14,10 +14,10 @@ from brokers.lag.state import ConsumerState
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights, Role, Scope
+from dashboard.charts.queries import series
 from dashboard.live.frames import FrameCache
 from dashboard.live.refused import SubscriptionRefused
 from dashboard.live.views import build_permission_cache_key, compute_view
-from dashboard.queries.charts import series
 from dashboard.web.batch import LARGE, Batch, run_query_or_reuse_stale_result
 from dashboard.web.cells import Cell, View
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, snapshot_queue

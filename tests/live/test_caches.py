@@ -18,11 +18,11 @@ from brokers.series.latest_snapshot import get_latest_snapshot
 from brokers.series.metrics import Kind
 from brokers.series.read import Series
 from dashboard.accounts.rights import Rights, Role, Scope
+from dashboard.charts.queries.packed_series import pack_series
 from dashboard.common.lists.cell_cache import MAX_CELLS, CellCache
 from dashboard.lists.queues.columns import CHOOSABLE
 from dashboard.live.threads import Turns
 from dashboard.live.views import compute_view
-from dashboard.queries.charts.packed_series import pack_series
 from dashboard.web.batch import Batch
 from dashboard.web.cells import Cell, View
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, snapshot_queue

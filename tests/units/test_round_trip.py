@@ -58,7 +58,7 @@ WHOLE = {
     "brokers.messages.peek_descriptions:_format_duration": "ms",
     "brokers.units.durations:format_rule_duration": "ms",
     "dashboard.accounts.throttle:format_wait_time": "s",
-    "dashboard.charts.points:_format_interval": "ms",
+    "dashboard.charts.plots.points:_format_interval": "ms",
     "dashboard.cli.reports:format_message_count": "messages",
     "dashboard.common.confirmations.preview:format_message_count": "messages",
     "dashboard.lists.dead_letters.descriptions:_format_ttl": "ms",
@@ -159,10 +159,10 @@ def test_printed_times() -> None:
 @pytest.mark.browser
 def test_values_printed_by_javascript(bare_page: Callable[..., Page]) -> None:
     units = {"flow": "/s", "bytes": "bytes", "seconds": "s", "share": "ratio", "count": "messages"}
-    printed = bare_page("", script="chart_axis.js").evaluate(
+    printed = bare_page("", script="charts/axis.js").evaluate(
         """async ([kinds, values]) => {
-            const { formatter } = await import('/static/js/chart_words.js');
-            const { axisFor } = await import('/static/js/chart_axis.js');
+            const { formatter } = await import('/static/js/charts/words.js');
+            const { axisFor } = await import('/static/js/charts/axis.js');
             const { duration } = await import('/static/js/web/duration.js');
             return JSON.stringify(values.flatMap((value) => kinds.flatMap((kind) => {
                 const { ticks, texts } = axisFor(kind, value, 1);

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from brokers.usual.method import MARGIN_STEPS, compute_ratio_to_usual_bound, compute_usual_range
-from dashboard.queries.charts.usual import format_usual_range
+from dashboard.charts.queries.usual import format_usual_range
 
 STEPS = 2 * MARGIN_STEPS + 1
 

@@ -11,9 +11,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.alerts.compiled_rule import STALENESS, CompiledRule
-from dashboard.charts.chart_metrics import get_chartable_metrics
-from dashboard.charts.figures import Axis, ChartDefinition, Trace, get_series_color
-from dashboard.charts.standalone import StandaloneChart, Threshold
+from dashboard.charts.plots.chart_metrics import get_chartable_metrics
+from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace, get_series_color
+from dashboard.charts.plots.standalone import StandaloneChart, Threshold
 from dashboard.queries.alerts.thresholds import format_axis_label, get_metric_label, round_threshold
 from dashboard.web import formats
 from dashboard.web.cells import ChartPoints

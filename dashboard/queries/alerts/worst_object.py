@@ -20,7 +20,7 @@ from brokers.registry.slots import ObjectIndex
 from brokers.series.metrics import Kind
 from brokers.series.top import By
 from brokers.usual.read import get_usual_range_for_objects
-from dashboard.charts.explore_url import build_explore_url
+from dashboard.charts.plots.explore_url import build_explore_url
 from dashboard.queries.alerts.rule_chart import RuleChart, build_rule_chart
 from dashboard.web.formats import format_display_name
 

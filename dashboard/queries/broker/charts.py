@@ -11,16 +11,16 @@ from django.urls import reverse
 
 from brokers.series.metrics import Kind
 from brokers.units.plurals import pluralize
-from dashboard.charts.chart_url import ChartSeries
-from dashboard.charts.figures import ChartDefinition, get_broker_chart_definitions, list_metrics_in_charts
-from dashboard.common.metrics.facts import VisibleBrokerState
-from dashboard.queries.charts.cards import (
+from dashboard.charts.plots.chart_url import ChartSeries
+from dashboard.charts.plots.figures import ChartDefinition, get_broker_chart_definitions, list_metrics_in_charts
+from dashboard.charts.queries.cards import (
     Charts,
     build_chart_cards,
     read_chart_points_for_live_update,
     read_chart_points_for_window,
 )
-from dashboard.queries.charts.series import ChartTarget
+from dashboard.charts.queries.series import ChartTarget
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.timeline.queries import Event
 from dashboard.web.cells import ChartPoints
 

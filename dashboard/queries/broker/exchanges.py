@@ -13,13 +13,13 @@ from numpy.typing import NDArray
 from brokers.metrics.current_values import get_metric_column
 from brokers.metrics.registry import get_metric_definition
 from brokers.series.metrics import Kind
-from dashboard.charts.chart_url import ChartSeries, ChartUrl, TopRanking
+from dashboard.charts.plots.chart_url import ChartSeries, ChartUrl, TopRanking
+from dashboard.charts.queries.page import build_chart_page_url
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.cell_keys import build_exchange_key
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.metrics.metric_cells import explain_why_metric_is_unknown
 from dashboard.common.metrics.read_time import add_read_time_to_tooltip, get_metric_last_read_time_ms
-from dashboard.queries.charts.page import build_chart_page_url
 from dashboard.web.cells import Cell, Cells
 
 # The page lists this many exchanges and shows a count of the rest.

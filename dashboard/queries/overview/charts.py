@@ -12,15 +12,20 @@ from numpy.typing import NDArray
 
 from brokers.metrics.read import Series
 from brokers.series.metrics import Kind
-from dashboard.charts.chart_url import ChartUrl, TopRanking
-from dashboard.charts.figures import Axis, ChartDefinition, Trace, get_series_color
-from dashboard.charts.grid import align_to_grid, build_time_grid, get_length_without_trailing_nans, select_polled_times
-from dashboard.charts.points import describe_resolution
+from dashboard.charts.plots.chart_url import ChartUrl, TopRanking
+from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace, get_series_color
+from dashboard.charts.plots.grid import (
+    align_to_grid,
+    build_time_grid,
+    get_length_without_trailing_nans,
+    select_polled_times,
+)
+from dashboard.charts.plots.points import describe_resolution
+from dashboard.charts.queries.cards import ChartCard, Charts, append_query_params, serialize_points
+from dashboard.charts.queries.latest_values import add_latest_line_values, sum_over_brokers
+from dashboard.charts.queries.series import ChartTarget, read_many_series
+from dashboard.charts.queries.window_start import get_earliest_chart_time_ms
 from dashboard.common.metrics.facts import VisibleBrokerState
-from dashboard.queries.charts.cards import ChartCard, Charts, append_query_params, serialize_points
-from dashboard.queries.charts.latest_values import add_latest_line_values, sum_over_brokers
-from dashboard.queries.charts.series import ChartTarget, read_many_series
-from dashboard.queries.charts.window_start import get_earliest_chart_time_ms
 from dashboard.queries.overview.confirms import (
     build_confirm_chart_url,
     define_confirm_chart,

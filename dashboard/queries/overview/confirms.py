@@ -6,11 +6,11 @@ import glob
 from collections.abc import Sequence
 
 from brokers.series.metrics import Kind
-from dashboard.charts.chart_url import ChartSeries, ChartUrl, TopRanking
-from dashboard.charts.figures import DASHED, DOTTED, Axis, ChartDefinition, Trace
+from dashboard.charts.plots.chart_url import ChartSeries, ChartUrl, TopRanking
+from dashboard.charts.plots.figures import DASHED, DOTTED, Axis, ChartDefinition, Trace
+from dashboard.charts.queries.series import ChartTarget
 from dashboard.common.links.connections import build_publishers_url
 from dashboard.common.metrics.facts import VisibleBrokerState
-from dashboard.queries.charts.series import ChartTarget
 
 _RATES = ("publish_rate", "confirm_rate", "nack_rate", "return_rate", "drop_rate")
 _NO_NACKS = "RabbitMQ doesn’t count nacks. The estimate requires current rates from the Prometheus plugin."

@@ -10,8 +10,8 @@ from django.utils import timezone
 from brokers import clock
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
+from dashboard.charts.queries.deferred_markers import build_marker_version_cells
 from dashboard.common.metrics.facts import VisibleBrokerState
-from dashboard.queries.charts.deferred_markers import build_marker_version_cells
 from dashboard.queries.overview.broker_rows import BrokerRow, build_broker_row, build_broker_row_cells
 from dashboard.queries.overview.headline_values import build_headline_metric_cells
 from dashboard.queries.overview.top_queues import TopQueues, rank_top_queues

@@ -7,9 +7,9 @@ from collections.abc import Callable, Sequence
 from django.utils.text import slugify
 
 from brokers.probe.load.runs import LoadTestRun
-from dashboard.charts.chart_axes import get_axis_floor
-from dashboard.charts.figures import Axis, ChartDefinition, Trace, get_series_color
-from dashboard.charts.standalone import StandaloneChart
+from dashboard.charts.plots.chart_axes import get_axis_floor
+from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace, get_series_color
+from dashboard.charts.plots.standalone import StandaloneChart
 from dashboard.web.cells import ChartPoints
 
 Points = Sequence[tuple[float, float | None]]

@@ -16,9 +16,9 @@ from brokers.probe.step_statistics import compute_percentile, compute_step_media
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
-from dashboard.charts.explore_url import build_explore_url
-from dashboard.charts.figures import Axis, ChartDefinition, Trace, get_series_color
-from dashboard.charts.standalone import StandaloneChart
+from dashboard.charts.plots.explore_url import build_explore_url
+from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace, get_series_color
+from dashboard.charts.plots.standalone import StandaloneChart
 from dashboard.web import formats
 from dashboard.web.cells import ChartPoints
 from dashboard.web.wording import format_milliseconds

@@ -9,17 +9,13 @@ import msgspec
 from django.urls import reverse
 
 from brokers.series.metrics import Kind
-from dashboard.charts.chart_url import ChartSeries, ChartUrl
-from dashboard.charts.figures import ChartDefinition, get_queue_chart_definitions, list_metrics_in_charts
+from dashboard.charts.plots.chart_url import ChartSeries, ChartUrl
+from dashboard.charts.plots.figures import ChartDefinition, get_queue_chart_definitions, list_metrics_in_charts
+from dashboard.charts.queries.cards import ChartCard, Charts, read_chart_points_for_live_update
+from dashboard.charts.queries.series import ChartTarget
+from dashboard.charts.queries.usual import build_usual_range_legend
+from dashboard.charts.queries.window_start import get_earliest_chart_time_ms
 from dashboard.common.queues.visible_queue import VisibleQueue
-from dashboard.queries.charts.cards import (
-    ChartCard,
-    Charts,
-    read_chart_points_for_live_update,
-)
-from dashboard.queries.charts.series import ChartTarget
-from dashboard.queries.charts.usual import build_usual_range_legend
-from dashboard.queries.charts.window_start import get_earliest_chart_time_ms
 from dashboard.web.cells import ChartPoints
 from dashboard.web.time_range.window import parse_window
 

@@ -14,6 +14,9 @@ from brokers.metrics.current_values import get_metric_value
 from brokers.rabbitmq.errors import build_grant_command
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
+from dashboard.charts.queries.deferred_markers import build_marker_version_cells
+from dashboard.charts.queries.series import ChartTarget, read_chart_series
+from dashboard.charts.queries.usual import build_usual_range_captions
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.queues.definition import DefinitionRow, SettingRow, build_definition_rows, build_setting_rows
@@ -22,9 +25,6 @@ from dashboard.common.queues.overflow import describe_full_queue
 from dashboard.common.queues.states import determine_queue_state
 from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.queries.attention.state_start import find_when_queues_entered_states
-from dashboard.queries.charts.deferred_markers import build_marker_version_cells
-from dashboard.queries.charts.series import ChartTarget, read_chart_series
-from dashboard.queries.charts.usual import build_usual_range_captions
 from dashboard.queries.queue_page import metric_tiles
 from dashboard.queries.queue_page import state as queue_state
 from dashboard.queries.queue_page.alert_rules import QueueThreshold, list_queue_thresholds

@@ -18,7 +18,7 @@ from brokers.messages.models import LedgerPage
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.watch.state import load_watch
 from dashboard.accounts.rights import Rights
-from dashboard.charts.standalone import StandaloneChart
+from dashboard.charts.plots.standalone import StandaloneChart
 from dashboard.common.links.queues import build_dead_letters_url, build_queue_url
 from dashboard.queries.messages.archive import get_archive_url
 from dashboard.queries.messages.replay_outcome import Outcome, ReplayResult

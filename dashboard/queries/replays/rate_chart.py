@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from dashboard.charts.figures import Axis, ChartDefinition, Trace
-from dashboard.charts.standalone import StandaloneChart, Threshold
+from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace
+from dashboard.charts.plots.standalone import StandaloneChart, Threshold
 from dashboard.web.cells import ChartPoints
 
 _FIGURE = ChartDefinition("rate", "Rate", "messages/s", Axis.FLOW, (Trace("sent", "Sent", "--s-publish"),), floor=1)

@@ -112,7 +112,7 @@ class Event:
 
     @property
     def chart_marker(self) -> dict[str, object]:
-        """The chart marker data for static/js/chart_marks.js."""
+        """The chart marker data for static/js/charts/marks.js."""
         return {
             "at": self.at_ms,
             "end": self.end_ms,

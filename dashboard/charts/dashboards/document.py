@@ -1,0 +1,94 @@
+"""The schema of a dashboard in a YAML file. Brokers and teams are named, so a file works on any Warren."""
+
+from __future__ import annotations
+
+from difflib import get_close_matches
+from typing import Annotated, Literal, Self
+
+from pydantic import AfterValidator, BaseModel, ConfigDict, Field, model_validator
+
+from brokers.alerts.document import Duration, Line
+from brokers.series.metrics import Kind
+from brokers.series.top import By
+from dashboard.charts.dashboards.models import MAX_PANELS, NAME_LENGTH
+from dashboard.charts.plots.chart_metrics import get_chartable_metrics
+from dashboard.charts.plots.chart_url import LONGEST, MOST_SERIES
+
+_Title = Annotated[Line, Field(max_length=NAME_LENGTH), AfterValidator(str.strip)]
+_BrokerText = Annotated[str, Field(max_length=LONGEST)]
+# The fields that identify an object of each kind, besides its broker.
+IDENTITY = {
+    Kind.BROKER: (),
+    Kind.NODE: ("name",),
+    Kind.VHOST: ("vhost",),
+    Kind.EXCHANGE: ("vhost", "name"),
+    Kind.QUEUE: ("vhost", "name"),
+}
+
+
+class _Document(BaseModel):
+    model_config = ConfigDict(extra="forbid")
+
+
+class SeriesDocument(_Document):
+    """A metric of one object. With `top`, `pattern` or `team`, a metric of the highest-ranking objects."""
+
+    metric: str
+    kind: Kind = Kind.QUEUE
+    broker: _BrokerText | None = None
+    vhost: _BrokerText | None = None
+    name: _BrokerText | None = None
+    pattern: _BrokerText | None = None
+    team: _BrokerText | None = None
+    top: Annotated[int, Field(ge=1, le=MOST_SERIES)] | None = None
+    by: By = "max"
+    order: Literal["highest", "lowest"] = "highest"
+    skip: Literal["dlq"] | None = None
+
+    @property
+    def is_top_list(self) -> bool:
+        return bool(self.top or self.pattern or self.team)
+
+    @model_validator(mode="after")
+    def _check_fields(self) -> Self:
+        metrics = get_chartable_metrics(self.kind)
+        if self.metric not in metrics:
+            typed = self.metric[:80].lower()
+            containing = [name for name in metrics if typed in name]
+            closest = ", ".join(get_close_matches(typed, containing, cutoff=0) or get_close_matches(typed, metrics))
+            advice = f"Similar names: {closest}." if closest else "The manual lists all metrics."
+            raise ValueError(f"Unknown {self.kind} metric “{self.metric:.80}”. {advice}")
+        given = {field for field in ("broker", "vhost", "name") if getattr(self, field) is not None}
+        if not self.is_top_list:
+            if given != {"broker", *IDENTITY[self.kind]}:
+                fields = ", ".join(f"`{field}`" for field in ("broker", *IDENTITY[self.kind]))
+                raise ValueError(f"For one {self.kind}, set exactly {fields}. For several, set `top` or `pattern`.")
+        elif "name" in given:
+            raise ValueError("A list has no `name`. Use `pattern`.")
+        elif "vhost" in given and self.kind not in {Kind.QUEUE, Kind.EXCHANGE}:
+            raise ValueError("Only lists of queues and exchanges can have a `vhost`.")
+        elif self.team and self.kind in {Kind.NODE, Kind.BROKER}:
+            raise ValueError("Only lists of queues, exchanges and vhosts can have a `team`.")
+        return self
+
+
+class PanelDocument(_Document):
+    """One chart."""
+
+    title: _Title = ""
+    series: list[SeriesDocument] = Field(min_length=1)
+    compare: Literal["day", "week"] | None = None
+    step: Duration = 0
+
+
+class DashboardDocument(_Document):
+    """A dashboard, with its panels in order."""
+
+    name: _Title
+    panels: list[PanelDocument] = Field(max_length=MAX_PANELS)
+
+    @model_validator(mode="after")
+    def _check_name(self) -> Self:
+        if not self.name:
+            raise ValueError("Enter a name.")
+        return self

@@ -1,0 +1,317 @@
+"""Parses and builds the Charts page URL, which holds the whole state of the chart.
+
+- `s=ready:queue:1:%2F:orders` adds one series. The parts are the metric, object type, broker ID, vhost and name. Names
+  are percent-encoded.
+- `top=10:ready:mean:queue:1:%2F` adds a list, here the 10 queues with the most ready messages on average. The broker
+  can be `*`, the vhost is optional, and `:name=PATTERN`, `:team=ID`, `:order=lowest` and `:skip=dlq` can follow.
+- `compare=day` or `compare=week` overlays the same period from yesterday or last week.
+- `range=…` or `from=…&to=…` sets the time range.
+- `step=…` requests a longer interval between points, in seconds.
+- `panel=…` identifies the dashboard panel that is being edited.
+
+The URL is untrusted input. Invalid parameters produce error messages, not exceptions.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import TypeVar
+from urllib.parse import quote, unquote, urlencode
+
+from brokers.series.metrics import Kind
+from brokers.series.top import By
+from brokers.units.quantities import parse_whole_quantity
+from dashboard.charts.plots.chart_metrics import get_chartable_metrics
+from dashboard.web.ids import parse_id
+from dashboard.web.time_range.window import parse_url_time_ms
+
+Part = TypeVar("Part")
+MOST_SERIES = 10
+MOST_TOPS = 3
+LONGEST = 4_000
+COMPARES = {"day": ("yesterday", 1), "week": ("last week", 7)}
+BYS: dict[By, str] = {"mean": "average", "max": "maximum", "min": "minimum", "last": "last value"}
+RANKED = (Kind.QUEUE, Kind.EXCHANGE, Kind.VHOST, Kind.NODE, Kind.BROKER)
+LONGEST_PATTERN = 255
+ALL_BROKERS = "*"
+_LONGEST_PANEL = 40
+_LIST_OPTIONS = ("name=", "team=", "order=", "skip=")
+_WITH_VHOST = frozenset({Kind.QUEUE, Kind.EXCHANGE})
+
+
+@dataclass(frozen=True, slots=True)
+class ChartSeries:
+    """Identifies one line in a chart: a metric of a queue, exchange, vhost, node or broker.
+
+    Fields that don't apply are empty. For example, a node has no `vhost`.
+    """
+
+    measure: str
+    kind: Kind
+    broker_id: int
+    vhost: str = ""
+    name: str = ""
+
+    @property
+    def url_param_value(self) -> str:
+        """The value of the `s` URL parameter."""
+        return ":".join(
+            (
+                self.measure,
+                self.kind.value,
+                str(self.broker_id),
+                _percent_encode(self.vhost),
+                _percent_encode(self.name),
+            )
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class TopRanking:
+    """A list of the objects that match a vhost, a name pattern and a team, limited to the `number` highest or lowest.
+
+    If `broker_id` or `vhost` is None, the list covers all that the viewer can access. `team` is a team's ID.
+    """
+
+    number: int
+    measure: str
+    by: By
+    kind: Kind
+    broker_id: int | None
+    vhost: str | None = None
+    pattern: str = ""
+    team: int | None = None
+    lowest: bool = False
+    skip_dlq: bool = False
+
+    @property
+    def url_param_value(self) -> str:
+        """The value of the `top` URL parameter."""
+        parts = [str(self.number), self.measure, self.by, self.kind.value, str(self.broker_id or ALL_BROKERS)]
+        parts += [] if self.vhost is None else [_percent_encode(self.vhost)]
+        parts += [f"name={quote(self.pattern, safe='*')}"] if self.pattern else []
+        parts += [] if self.team is None else [f"team={self.team}"]
+        parts += ["order=lowest"] if self.lowest else []
+        parts += ["skip=dlq"] if self.skip_dlq else []
+        return ":".join(parts)
+
+
+@dataclass(frozen=True, slots=True)
+class ChartUrl:
+    """A parsed Charts page URL. `problems` has an error message for each invalid parameter."""
+
+    sources: tuple[ChartSeries, ...] = ()
+    tops: tuple[TopRanking, ...] = ()
+    compare: str = ""
+    # The URL parameters that define the time window.
+    window: Mapping[str, str] | None = None
+    step_s: int = 0
+    problems: tuple[str, ...] = ()
+    panel: str = ""
+
+    @property
+    def broker_ids(self) -> frozenset[int] | None:
+        """The IDs of the charted brokers, or None if a list covers all brokers."""
+        ids = [top.broker_id for top in self.tops] + [source.broker_id for source in self.sources]
+        return None if None in ids else frozenset(filter(None, ids))
+
+    @property
+    def window_params(self) -> dict[str, str]:
+        """The URL parameters of the time window."""
+        return dict(self.window or {})
+
+    @property
+    def params(self) -> list[tuple[str, str]]:
+        """The URL parameters, excluding the time window."""
+        pairs = [("s", source.url_param_value) for source in self.sources]
+        pairs += [("top", top.url_param_value) for top in self.tops]
+        pairs += [("compare", self.compare)] if self.compare else []
+        pairs += [("step", str(self.step_s))] if self.step_s else []
+        pairs += [("panel", self.panel)] if self.panel else []
+        return pairs
+
+    def query(self, window: Mapping[str, str] | None = None) -> str:
+        """Return this chart's query string, optionally with a different time window."""
+        return urlencode([*self.params, *(self.window_params if window is None else window).items()])
+
+    def with_comparison(self, compare: str) -> ChartUrl:
+        """Return a copy that compares the chart with the previous "day" or "week", or with nothing if `compare`
+        is "".
+        """
+        return replace(self, compare=compare)
+
+    def with_series(self, source: ChartSeries) -> ChartUrl:
+        """Return a copy with a series appended."""
+        return self if source in self.sources else replace(self, sources=(*self.sources, source))
+
+    def without_series(self, source: ChartSeries) -> ChartUrl:
+        """Return a copy with a series removed."""
+        return replace(self, sources=tuple(other for other in self.sources if other != source))
+
+    def with_top_ranking(self, top: TopRanking) -> ChartUrl:
+        """Return a copy of the URL that also charts a top-N ranking."""
+        return self if top in self.tops else replace(self, tops=(*self.tops, top))
+
+    def without_top_ranking(self, top: TopRanking) -> ChartUrl:
+        """Return a copy of the URL without the given top-N ranking."""
+        return replace(self, tops=tuple(other for other in self.tops if other != top))
+
+
+def parse_chart_url(params: Mapping[str, Sequence[str]], zone: dt.tzinfo = dt.UTC) -> ChartUrl:
+    """Parse the Charts page's URL parameters.
+
+    If the `from` or `to` parameter has no UTC offset, it is interpreted in the time zone `zone`.
+    """
+    problems: list[str] = []
+    sources = _parse_repeated_param(params.get("s", ()), _parse_series, problems)
+    tops = _parse_repeated_param(params.get("top", ()), parse_top_ranking, problems)
+    if len(sources) > MOST_SERIES:
+        problems.append(
+            f"A chart can have at most {MOST_SERIES} series. The last {len(sources) - MOST_SERIES} are not shown."
+        )
+    if len(tops) > MOST_TOPS:
+        problems.append(f"A chart can have at most {MOST_TOPS} lists. The last {len(tops) - MOST_TOPS} are not shown.")
+    compare = _get_last_param_value(params, "compare")
+    if compare and compare not in COMPARES:
+        problems.append("Invalid comparison. You can compare with yesterday or last week.")
+        compare = ""
+    step = _parse_step_seconds(_get_last_param_value(params, "step"))
+    if step is None:
+        problems.append("The step must be a whole number of seconds. Using the default step.")
+        step = 0
+    window = {name: _get_last_param_value(params, name) for name in ("range", "from", "to") if params.get(name)}
+    window |= {
+        name: normalize_timestamp(window[name], zone, latest=name == "to") for name in ("from", "to") if name in window
+    }
+    panel = _get_last_param_value(params, "panel")[:_LONGEST_PANEL]
+    return ChartUrl(
+        tuple(sources[:MOST_SERIES]), tuple(tops[:MOST_TOPS]), compare, window, step, tuple(problems), panel
+    )
+
+
+def normalize_timestamp(text: str, zone: dt.tzinfo, *, latest: bool = False) -> str:
+    """Convert a time to Unix milliseconds. Invalid text is returned unchanged, for `parse_window` to report."""
+    try:
+        return str(parse_url_time_ms(text, zone, latest=latest))
+    except ValueError:
+        return text
+
+
+def _parse_step_seconds(text: str) -> int | None:
+    """Return the step, 0 for the default, or None if the text is invalid."""
+    try:
+        step = parse_whole_quantity(text, "seconds")
+    except ValueError:
+        return None if text else 0
+    return step if 0 < step < 10**8 else None
+
+
+def _parse_repeated_param(texts: Sequence[str], parse: Callable[[list[str]], Part], problems: list[str]) -> list[Part]:
+    """Parse each value of a repeated URL parameter, and return the distinct results.
+
+    An invalid value is skipped, and its error message is appended to `problems`.
+    """
+    parts: list[Part] = []
+    for text in (text.encode("utf-8", "replace").decode() for text in texts[:100]):
+        try:
+            if len(text) > LONGEST or "\x00" in text or "%00" in text:
+                raise ValueError("The URL contains a name that RabbitMQ does not allow.")
+            part = parse(text.split(":"))
+        except ValueError as error:
+            problems.append(str(error))
+        else:
+            if part not in parts:
+                parts.append(part)
+    return parts
+
+
+def _parse_series(parts: list[str]) -> ChartSeries:
+    if len(parts) != 5:
+        raise ValueError("Invalid series in the URL. The format is metric:kind:broker:vhost:name.")
+    measure, kind_text, broker, vhost, name = parts
+    kind = _parse_kind(kind_text, tuple(Kind))
+    _validate_metric(measure, kind)
+    source = ChartSeries(measure, kind, _parse_broker_id(broker), unquote(vhost), unquote(name))
+    has_vhost, has_name = kind in {*_WITH_VHOST, Kind.VHOST}, kind in {*_WITH_VHOST, Kind.NODE}
+    if (source.vhost and not has_vhost) or (source.name and not has_name):
+        raise ValueError(f"Invalid {kind.value} series in the URL: too many names.")
+    return source
+
+
+def parse_top_ranking(parts: list[str]) -> TopRanking:
+    """Parse the colon-separated parts of a `top` parameter. Raises ValueError with a message for the user."""
+    filters = dict(part.split("=", 1) for part in parts[5:] if part.startswith(_LIST_OPTIONS))
+    parts = parts[:5] + [part for part in parts[5:] if not part.startswith(_LIST_OPTIONS)]
+    if len(parts) not in {5, 6}:
+        raise ValueError("Invalid list in the URL. The format is number:metric:by:kind:broker:vhost.")
+    number, measure, by, kind_text, broker = parts[:5]
+    kind = _parse_kind(kind_text, RANKED)
+    _validate_metric(measure, kind)
+    ranked_by = next((ranking for ranking in BYS if ranking == by), None)
+    if ranked_by is None:
+        raise ValueError(f"A list can be ranked by {', '.join(BYS)}.")
+    if not (number.isascii() and number.isdigit() and len(number) <= 4 and 1 <= int(number) <= MOST_SERIES):
+        raise ValueError(f"A list must have 1 to {MOST_SERIES} series.")
+    vhost = unquote(parts[5]) if len(parts) == 6 and kind in _WITH_VHOST else None
+    broker_id = None if broker == ALL_BROKERS else _parse_broker_id(broker)
+    pattern = unquote(filters.get("name", ""))
+    if len(pattern) > LONGEST_PATTERN:
+        raise ValueError(f"A name pattern can have at most {LONGEST_PATTERN} characters.")
+    team = _parse_team_id(filters["team"], kind) if "team" in filters else None
+    if filters.get("order") not in {None, "highest", "lowest"}:
+        raise ValueError("A list’s order must be highest or lowest.")
+    if filters.get("skip") not in {None, "dlq"}:
+        raise ValueError("A list can only skip dead-letter queues. Use skip=dlq.")
+    lowest, skip_dlq = filters.get("order") == "lowest", "skip" in filters and kind is Kind.QUEUE
+    return TopRanking(int(number), measure, ranked_by, kind, broker_id, vhost, pattern, team, lowest, skip_dlq)
+
+
+def _parse_team_id(text: str, kind: Kind) -> int:
+    if kind in {Kind.NODE, Kind.BROKER}:
+        raise ValueError(f"Teams don’t own {kind.value}s.")
+    team_id = parse_id(text)
+    if not team_id:
+        raise ValueError(f"There is no team “{_truncate(text)}”.")
+    return team_id
+
+
+def _parse_kind(text: str, possible: Sequence[Kind]) -> Kind:
+    if text not in possible:
+        raise ValueError(f"Unknown kind “{_truncate(text)}”. Use one of: {', '.join(possible)}.")
+    return Kind(text)
+
+
+def _validate_metric(name: str, kind: Kind) -> None:
+    if name not in get_chartable_metrics(kind):
+        raise ValueError(f"{_A[kind]} has no metric “{_truncate(name)}”.")
+
+
+def _parse_broker_id(text: str) -> int:
+    broker_id = parse_id(text)
+    if not broker_id:
+        raise ValueError(f"There is no broker “{_truncate(text)}”.")
+    return broker_id
+
+
+def _get_last_param_value(params: Mapping[str, Sequence[str]], name: str) -> str:
+    values = params.get(name) or ("",)
+    return values[-1]
+
+
+def _percent_encode(text: str) -> str:
+    return quote(text, safe="")
+
+
+def _truncate(text: str) -> str:
+    return text if len(text) <= 40 else f"{text[:39]}…"
+
+
+_A = {
+    Kind.BROKER: "A broker",
+    Kind.NODE: "A node",
+    Kind.VHOST: "A vhost",
+    Kind.EXCHANGE: "An exchange",
+    Kind.QUEUE: "A queue",
+}

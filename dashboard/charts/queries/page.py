@@ -1,0 +1,376 @@
+"""Builds the chart that a URL describes, for the Charts page or a dashboard panel."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import zip_longest
+from urllib.parse import urlencode
+
+import msgspec
+import numpy as np
+from django.urls import reverse
+from numpy.typing import NDArray
+
+from dashboard.accounts.rights import Rights
+from dashboard.charts.plots.chart_axes import KEY, ChartLine, build_chart_definition, describe_omitted_series
+from dashboard.charts.plots.chart_metrics import NEVER
+from dashboard.charts.plots.chart_url import COMPARES, MOST_SERIES, ChartSeries, ChartUrl
+from dashboard.charts.plots.figures import ChartDefinition
+from dashboard.charts.plots.grid import (
+    align_to_grid,
+    build_time_grid,
+    get_length_without_trailing_nans,
+    select_polled_times,
+)
+from dashboard.charts.plots.points import describe_resolution, get_min_max_band
+from dashboard.charts.plots.series_csv import Column
+from dashboard.charts.queries.cards import ChartCard, Charts, serialize_points
+from dashboard.charts.queries.chart_series import (
+    ReadableSeries,
+    build_chart_lines,
+    describe_missing_broker,
+    resolve_requested_series,
+)
+from dashboard.charts.queries.labels import add_legend_details, format_chart_title
+from dashboard.charts.queries.latest_values import add_latest_line_values
+from dashboard.charts.queries.series import read_many_series
+from dashboard.charts.queries.top_lists import ListMembers, find_list_members
+from dashboard.charts.queries.window_start import get_earliest_chart_time_ms
+from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
+from dashboard.timeline.queries import Event, TimelineTarget, list_chart_markers
+from dashboard.web import formats
+from dashboard.web.cells import Cell, ChartPoints, View, hash_static_content
+from dashboard.web.time_range.window import MAX_POINTS, Window, parse_window, shift_window
+
+# The poll interval to assume for a chart without a broker.
+_CADENCE_MS = 5_000
+# Polls of a broker are always further apart than this.
+_EACH_POLL_MS = 500
+
+
+@dataclass(frozen=True, slots=True)
+class ChartPage:
+    """The data for the Charts page: the series, the time window and any error messages."""
+
+    address: ChartUrl
+    series: tuple[ReadableSeries, ...]
+    lines: tuple[ChartLine, ...]
+    figure: ChartDefinition
+    window: Window
+    # How far back the comparison period lies, or 0 if there is no comparison.
+    shift_ms: int
+    cadence_ms: int
+    brokers: tuple[VisibleBrokerState, ...]
+    problems: tuple[str, ...]
+    marks: tuple[Event, ...] = ()
+    lists: tuple[ListMembers, ...] = ()
+
+    @property
+    def url_params_with_top_n_expanded(self) -> ChartUrl:
+        """The chart's URL parameters, with each list replaced by its current members, for permalinks and exports."""
+        return replace(self.address, sources=tuple(series.source for series in self.series), tops=(), panel="")
+
+    @property
+    def count_note(self) -> str:
+        """A note such as `10 of 37 queues` if more objects match than are shown, or else ""."""
+        return ", ".join(dict.fromkeys(members.count_text for members in self.lists if members.is_truncated))
+
+    @property
+    def count_key(self) -> str:
+        return f"{self.figure.key}.count"
+
+    @property
+    def cells(self) -> dict[str, Cell]:
+        """The count as a live value. Otherwise, every temporary queue would cause the page to be rendered again."""
+        return {self.count_key: Cell(self.count_note)} if self.count_note else {}
+
+    @property
+    def empty_note(self) -> str:
+        """Why the chart's lists have no members, or "" if the chart has a series."""
+        if self.series or not self.lists:
+            return ""
+        kinds = " or ".join(dict.fromkeys(f"{members.top.kind.value}s" for members in self.lists))
+        if self.window.is_rolling:
+            return f"No {kinds} match. New matches appear automatically."
+        return f"No matching {kinds} have data in this time range."
+
+    @property
+    def timeline_targets(self) -> list[TimelineTarget]:
+        """The objects whose events are marked on the chart."""
+        sources = sorted((series.source for series in self.series), key=repr)
+        return [TimelineTarget(source.broker_id, source.vhost, source.kind, source.name) for source in sources]
+
+    @property
+    def line_and_series_pairs(self) -> list[tuple[ChartLine, ReadableSeries]]:
+        """The lines that are drawn on the chart, each paired with its series."""
+        keys = {trace.metric for trace in self.figure.traces}
+        return [(line, series) for line, series in zip(self.lines, self.series, strict=True) if line.key in keys]
+
+    @property
+    def content_hash(self) -> str:
+        """A hash of the page's content, excluding the data points. If the hash changes, the page is rendered again."""
+        brokers = [(facts.id, facts.condition, facts.reason_sentence) for facts in self.brokers]
+        # Sorted, because members that only swap ranks need no new page.
+        lines = sorted((line.key, line.name) for line in self.lines)
+        return hash_static_content(lines, bool(self.count_note), self.empty_note, self.problems, self.marks, brokers)
+
+
+def build_chart_page(
+    rights: Rights,
+    address: ChartUrl,
+    zone: dt.tzinfo,
+    now_ms: int,
+    *,
+    key: str = KEY,
+    title: str = "",
+    with_marks: bool = True,
+    wait_for_ranking: bool = False,
+    members: Sequence[ChartSeries] = (),
+    brokers: Sequence[VisibleBrokerState] | None = None,
+) -> ChartPage:
+    """Resolve a chart's series and lists for one viewer. Pass a saved chart through `restrict_chart_url` first.
+
+    - `key`: identifies the chart on its page.
+    - `wait_for_ranking`: rank a large broker now. A live page's refresh needs this, because its updates may come from
+      another process that has finished ranking.
+    - `members`: list members that an earlier call chose.
+    - `brokers`: the result of `list_broker_states`, if the caller has it.
+    """
+    ids = replace(address, sources=(*address.sources, *members)).broker_ids
+    brokers = list_broker_states(rights, now_ms, ids) if brokers is None else brokers
+    facts = {broker.id: broker for broker in brokers if ids is None or broker.id in ids}
+    cadence_ms = max((int(broker.cadence_s * 1000) for broker in facts.values()), default=_CADENCE_MS)
+    oldest = min(
+        (at for broker_id in facts if (at := get_earliest_chart_time_ms(broker_id)) is not None),
+        default=None,
+    )
+    window = parse_window(address.window_params, now_ms, oldest, max(cadence_ms, address.step_s * 1000))
+    room = (MOST_SERIES - len(address.sources)) // max(1, len(address.tops))
+    lists = _fit_lists(
+        [find_list_members(rights, facts, top, window, room=room, wait=wait_for_ranking) for top in address.tops],
+        address.sources,
+    )
+    listed = dict.fromkeys(members) | {source: slot for one in lists for source, slot in one.slots.items()}
+    readable, problems = resolve_requested_series(rights, facts, address.sources, listed)
+    lines = build_chart_lines(readable, {source for one in lists for source in one.ambiguous})
+    shift_ms = compute_comparison_offset_ms(address.compare, window.end_ms, zone) if address.compare else 0
+    figure = build_chart_definition(lines, then=COMPARES[address.compare][0] if address.compare else "")
+    by_key = {line.key: series for line, series in zip(lines, readable, strict=True)}
+    figure = msgspec.structs.replace(
+        figure,
+        key=key,
+        title=title or format_chart_title(readable, address),
+        traces=tuple(add_legend_details(trace, by_key[trace.metric], facts) for trace in figure.traces),
+    )
+    sentences = (
+        *address.problems,
+        _build_step_too_small_warning(address, window),
+        *(
+            describe_missing_broker(broker_id)
+            for top in address.tops
+            if (broker_id := top.broker_id) and broker_id not in facts
+        ),
+        *problems,
+        describe_omitted_series(lines),
+    )
+    chart = ChartPage(
+        address=address,
+        series=tuple(readable),
+        lines=tuple(lines),
+        figure=figure,
+        window=window,
+        shift_ms=shift_ms,
+        cadence_ms=cadence_ms,
+        brokers=tuple(facts.values()),
+        problems=tuple(dict.fromkeys(filter(None, sentences))),
+        lists=lists,
+    )
+    if not with_marks:
+        return chart
+    past_ms = None if window.is_rolling else window.end_ms
+    return replace(chart, marks=list_chart_markers(rights, chart.timeline_targets, past_ms))
+
+
+def _fit_lists(lists: Sequence[ListMembers], sources: Sequence[ChartSeries]) -> tuple[ListMembers, ...]:
+    """Shorten the lists evenly, so that they fit on one chart with its individual series."""
+    by_rank = (source for row in zip_longest(*(one.slots for one in lists)) for source in row if source)
+    shown = set(list(dict.fromkeys((*sources, *by_rank)))[:MOST_SERIES])
+    return tuple(
+        replace(one, slots={source: slot for source, slot in one.slots.items() if source in shown}) for one in lists
+    )
+
+
+def compute_comparison_offset_ms(compare: str, end_ms: int, zone: dt.tzinfo) -> int:
+    """Return the milliseconds between `end_ms` and the same local time a day or a week earlier.
+
+    `compare` selects the day or the week. Daylight saving time changes are taken into account.
+    """
+    end = dt.datetime.fromtimestamp(end_ms / 1000, zone)
+    before = (end.replace(tzinfo=None) - dt.timedelta(days=COMPARES[compare][1])).replace(tzinfo=zone)
+    return end_ms - int(before.timestamp() * 1000) if before.timestamp() > 0 else 0
+
+
+@dataclass(frozen=True, slots=True)
+class Points:
+    """A chart's data points and the interval between them (`step_ms`).
+
+    `resolution_ms` is the resolution of the stored history that the points were read from. It is 0 for raw data, which
+    has a value for every poll.
+    """
+
+    points: ChartPoints
+    step_ms: int
+    resolution_ms: int
+
+
+def read_chart_points(chart: ChartPage) -> Points:
+    """Return the points of all the chart's series, aligned to one time grid."""
+    window, drawn = chart.window.rounded_window, chart.line_and_series_pairs
+    subjects = [readable.subject for _, readable in drawn]
+    read = read_many_series(subjects, window)
+    resolution_ms = max((series.resolution_ms for series in read), default=0)
+    if not window.is_rolling and resolution_ms > window.step_ms:
+        # Only coarser rollups are still stored, so use their resolution as the step.
+        window = replace(window, step_ms=resolution_ms).rounded_window
+        read = read_many_series(subjects, window)
+    at_ms = build_time_grid(window.start_ms, window.end_ms, window.step_ms)
+    if not chart.shift_ms:
+        at_ms = select_polled_times(at_ms, [series.times_ms for series in read], window.step_ms)
+    columns: dict[str, NDArray[np.float64]] = {}
+    lines: list[NDArray[np.float64]] = []
+    for (line, readable), series in zip(drawn, read, strict=True):
+        where, name = align_to_grid(series.times_ms, at_ms, window.step_ms), readable.source.measure
+        columns[line.key] = where.resample(series.values[name])
+        lines.append(columns[line.key])
+        columns |= {f"{line.key}:{part}": where.resample(column) for part, column in get_min_max_band(series, name)}
+    if chart.shift_ms:
+        before = read_many_series(subjects, shift_window(window, chart.shift_ms))
+        for (line, readable), series in zip(drawn, before, strict=True):
+            where = align_to_grid(series.times_ms + chart.shift_ms, at_ms, window.step_ms)
+            columns[f"{line.key}:then"] = where.resample(series.values[readable.source.measure])
+    # A live chart ends at its newest point, unless a comparison series may extend beyond that point.
+    upto = get_length_without_trailing_nans(lines) if window.is_rolling and not chart.shift_ms else len(at_ms)
+    points = ChartPoints(at_ms[:upto], {key: column[:upto] for key, column in columns.items()})
+    points = add_latest_line_values(points, {line.key: series.subject for line, series in drawn}, window)
+    return Points(points, window.step_ms, resolution_ms)
+
+
+def build_chart_card(chart: ChartPage, zone: str) -> ChartCard:
+    """Build the chart's card. The browser fetches its points, so that they don't delay the page."""
+    return ChartCard(
+        figure=chart.figure,
+        label=f"{chart.figure.title}: {', '.join(line.name for line, _ in chart.line_and_series_pairs)}",
+        points=None,
+        window=chart.window,
+        points_url=_build_points_url(chart),
+        zone=zone,
+        cadence_ms=chart.cadence_ms,
+        explore_url=build_chart_page_url(replace(chart.address, panel=""), chart.window.query),
+        is_custom=True,
+    )
+
+
+def _build_points_url(chart: ChartPage) -> str:
+    """Return the URL of the chart's points. It names the lists' members, so that it returns the lines on the page."""
+    series = [("member" if one.is_listed else "s", one.source.url_param_value) for one in chart.series]
+    options = replace(chart.address, sources=(), tops=(), panel="").params
+    return f"{reverse('pages:charts_points')}?{urlencode([*series, *options, ('key', chart.figure.key)])}"
+
+
+def build_charts_for_page(chart: ChartPage, zone: str) -> Charts:
+    """Build the Charts page's card, whose legend can remove series."""
+    traces = tuple(
+        trace
+        if series.is_listed
+        else msgspec.structs.replace(
+            trace, remove_url=build_chart_page_url(chart.address.without_series(series.source))
+        )
+        for trace, (_, series) in zip(chart.figure.traces, chart.line_and_series_pairs, strict=True)
+    )
+    removable = replace(chart, figure=msgspec.structs.replace(chart.figure, traces=traces))
+    card = build_chart_card(removable, zone)
+    return Charts(
+        cards={KEY: card},
+        window=chart.window,
+        points_url=card.points_url,
+        marks=chart.marks,
+    )
+
+
+def build_points_response(chart: ChartPage) -> dict[str, object]:
+    """Return the chart's points as JSON data."""
+    points = read_chart_points(chart)
+    return serialize_points(
+        chart.window, points.step_ms, _describe_resolution(chart, points), {chart.figure.key: points.points}
+    )
+
+
+def read_columns_for_export(chart: ChartPage) -> list[Column]:
+    """Return the name, timestamps and values of each series for export.
+
+    If the chart is detailed enough to show individual polls, each poll is exported with its exact timestamp.
+    """
+    # The same window as the chart's points, each of which covers a whole step.
+    drawn = chart.window.rounded_window
+    exact = replace(drawn, range="", step_ms=_EACH_POLL_MS if drawn.step_ms <= chart.cadence_ms else drawn.step_ms)
+    columns: list[Column] = []
+    names = [_format_column_name(readable) for readable in chart.series]
+    subjects = [readable.subject for readable in chart.series]
+    for readable, name, series in zip(chart.series, names, read_many_series(subjects, exact), strict=True):
+        columns.append((name, series.times_ms, series.values[readable.source.measure]))
+    if chart.shift_ms:
+        then = COMPARES[chart.address.compare][0]
+        before = read_many_series(subjects, shift_window(exact, chart.shift_ms))
+        for readable, name, series in zip(chart.series, names, before, strict=True):
+            values = series.values[readable.source.measure]
+            columns.append((f"{name}, {then}", series.times_ms + chart.shift_ms, values))
+    return columns
+
+
+def _format_column_name(series: ReadableSeries) -> str:
+    where = f" ({series.location})" if series.location != series.of else ""
+    return f"{series.source.measure} {series.of}{where}"
+
+
+def build_live_update_for_chart(chart: ChartPage) -> View:
+    """Return the data for a chart's live update. It has no points if the chart shows a fixed time window."""
+    at_ms = max((facts.at_ms or 0 for facts in chart.brokers), default=0)
+    return View(cells=chart.cells, charts=read_live_points(chart), at_ms=at_ms, shape=chart.content_hash)
+
+
+def read_live_points(chart: ChartPage) -> dict[str, ChartPoints]:
+    """Return the chart's entry for `View.charts`. An empty chart or a fixed time window has none."""
+    is_live = chart.window.is_rolling and chart.figure.traces
+    return {chart.figure.key: read_chart_points(chart).points} if is_live else {}
+
+
+def build_chart_page_url(address: ChartUrl, window: Mapping[str, str] | None = None) -> str:
+    """Return the URL of the Charts page for a chart, optionally with a different time window."""
+    query = address.query(window)
+    return f"{reverse('pages:charts')}?{query}" if query else reverse("pages:charts")
+
+
+def _describe_resolution(chart: ChartPage, points: Points) -> str:
+    lines = {line.key for line, _ in chart.line_and_series_pairs}
+    if all(np.isnan(points.points.columns[key]).all() for key in lines):
+        never = any(line.measure.missing == NEVER for line, _ in chart.line_and_series_pairs)
+        return (
+            "no data for this time range, or the backlog was not shrinking" if never else "no data for this time range"
+        )
+    words = describe_resolution(chart.window.step_ms, points.resolution_ms, chart.cadence_ms)
+    before = [values for key, values in points.points.columns.items() if key.endswith(":then")]
+    if before and np.isnan(before).all():
+        words += f"; no data for {COMPARES[chart.address.compare][0]}"
+    return words
+
+
+def _build_step_too_small_warning(address: ChartUrl, window: Window) -> str:
+    if not address.step_s or address.step_s * 1000 >= window.step_ms:
+        return ""
+    return (
+        f"A step of {formats.format_duration(address.step_s)} is too small. "
+        f"A chart can have at most {MAX_POINTS} points, and "
+        f"one point per poll. Using a step of {formats.format_duration(window.step_ms / 1000)}."
+    )

@@ -1,0 +1,52 @@
+"""Removes the names that a viewer may not see from a chart that another user saved."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from brokers.series.metrics import Kind
+from dashboard.accounts.rights import Rights, Role
+from dashboard.charts.plots.chart_metrics import get_chartable_metrics
+from dashboard.charts.plots.chart_url import ChartSeries, ChartUrl, TopRanking
+from dashboard.charts.queries.list_candidates import can_see_metric, find_candidates
+from dashboard.common.metrics.facts import list_broker_states
+
+
+def restrict_chart_url(rights: Rights, address: ChartUrl, now_ms: int) -> ChartUrl:
+    """Return the chart without the series and lists that the viewer may not see.
+
+    A pattern or a team can reveal a name too. If such a list also covers hidden vhosts, it is kept only while it
+    matches a visible object, so call this again for each live update.
+    """
+    if rights.has_role(Role.VIEWER):
+        return address
+    return replace(
+        address,
+        sources=tuple(source for source in address.sources if _can_see_series(rights, source)),
+        tops=tuple(top for top in address.tops if _can_see_list(rights, top, now_ms)),
+        # Parse errors quote the URL.
+        problems=(),
+    )
+
+
+def _can_see_series(rights: Rights, source: ChartSeries) -> bool:
+    if source.kind is Kind.BROKER and source.measure in get_chartable_metrics(Kind.VHOST):
+        return rights.can_see_broker(source.broker_id)
+    if source.kind in {Kind.BROKER, Kind.NODE}:
+        return rights.can_see_whole_broker(source.broker_id)
+    return rights.can_see_vhost(source.broker_id, source.vhost)
+
+
+def _can_see_list(rights: Rights, top: TopRanking, now_ms: int) -> bool:
+    if rights.has_role(Role.VIEWER, top.broker_id, top.vhost):
+        return True
+    brokers = [
+        broker
+        for broker in list_broker_states(rights, now_ms)
+        if top.broker_id in {None, broker.id}
+        and (top.vhost is None or any(vhost.name == top.vhost for vhost in broker.vhosts))
+        and can_see_metric(broker, top.kind, top.measure)
+    ]
+    if top.pattern or top.team is not None:
+        return any(len(find_candidates(rights, broker, top).slots) for broker in brokers)
+    return bool(brokers)
