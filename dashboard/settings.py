@@ -210,7 +210,7 @@ TEMPLATES = [
                 "live": "dashboard.common.metrics.tags",
                 "message_pane": "dashboard.templatetags.message_pane",
                 "names": "dashboard.web.tags.names",
-                "notifications": "dashboard.templatetags.notifications",
+                "notifications": "dashboard.alerts.tags",
                 "permission_levels": "dashboard.templatetags.permission_levels",
                 "problems": "dashboard.templatetags.problems",
                 "rows": "dashboard.common.lists.tags",

@@ -18,7 +18,7 @@ from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.actions import problems as acting
-from dashboard.api.alert_schemas import Acknowledgement, SilenceItem, serialize_silence
+from dashboard.alerts.api.schemas import Acknowledgement, SilenceItem, serialize_silence
 from dashboard.config.base_path import API_ROOT
 from dashboard.queries.problems.details import build_problem_details
 from dashboard.queries.problems.filters import Filters, filter_by_owner

@@ -14,14 +14,14 @@ from dashboard.accounts.api import members, sessions, sso, tokens
 from dashboard.accounts.api.auth import Person
 from dashboard.accounts.api.broker_names import allow_broker_name_in_url
 from dashboard.accounts.audit_log import api as audit
+from dashboard.alerts.api import alerts, rule_files
+from dashboard.alerts.api import channels as alert_channels
+from dashboard.alerts.api import rules as alert_rules
 from dashboard.api import (
     access,
     access_checks,
     access_reviews,
     access_trials,
-    alert_channels,
-    alert_rules,
-    alerts,
     auto_scans,
     brokers,
     content,
@@ -38,7 +38,6 @@ from dashboard.api import (
     readiness,
     replays,
     retention,
-    rule_files,
     topology,
     usage,
 )

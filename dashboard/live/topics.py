@@ -23,6 +23,7 @@ from django.utils import timezone
 from brokers import clock
 from brokers.alerts.models import Change
 from dashboard.accounts.rights import Rights
+from dashboard.alerts.queries.live import build_live_update_for_alerts
 from dashboard.charts.dashboards.page import build_live_dashboard_view
 from dashboard.charts.plots.chart_url import ChartUrl, parse_chart_url
 from dashboard.charts.queries.page import build_chart_page, build_live_update_for_chart
@@ -32,7 +33,6 @@ from dashboard.common.queues.visible_queue import find_queue
 from dashboard.lists.registry import LISTS
 from dashboard.live.refused import SubscriptionRefused, build_broker_not_found_error
 from dashboard.live.snapshot_watcher import JOBS
-from dashboard.queries.alerts.live import build_live_update_for_alerts
 from dashboard.queries.broker.charts import read_live_broker_chart_points
 from dashboard.queries.broker.page import build_broker_page
 from dashboard.queries.collector.page import build_collector_page

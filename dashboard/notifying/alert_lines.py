@@ -13,10 +13,10 @@ from brokers.collect.models import PollState
 from brokers.rabbitmq.errors import truncate_as_single_line
 from brokers.series.latest_snapshot import get_latest_snapshot
 from brokers.series.metrics import Kind
+from dashboard.alerts.queries import words
+from dashboard.alerts.queries.current_values import get_current_value, refresh_alert_values
 from dashboard.common.links.problems import get_alerts_url
 from dashboard.notifying.messages import Subjects, describe_alerts, load_alerts
-from dashboard.queries.alerts import words
-from dashboard.queries.alerts.current_values import get_current_value, refresh_alert_values
 from dashboard.web import formats
 from dashboard.web.wording import format_quantity
 

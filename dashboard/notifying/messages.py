@@ -16,7 +16,7 @@ from brokers.alerts.occurrences import get_problem_identity_for_alert
 from brokers.problems.models import Occurrence
 from brokers.rabbitmq.errors import truncate_as_single_line
 from brokers.series.metrics import Kind
-from dashboard.queries.alerts import words
+from dashboard.alerts.queries import words
 from dashboard.web import formats
 
 MOST_LINES = 10

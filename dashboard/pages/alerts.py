@@ -16,13 +16,13 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import Role, get_request_rights
-from dashboard.actions import alerts as acting
+from dashboard.alerts.actions import alerts as acting
+from dashboard.alerts.forms.silence import SilenceForm
+from dashboard.alerts.queries.history import load_alert_history
+from dashboard.alerts.queries.silence_list import can_view_silence, list_silence_rows
+from dashboard.alerts.queries.visible_alerts import get_visible_brokers
 from dashboard.common.links.menu_pages import OPEN_PROBLEMS
 from dashboard.common.scope import parse_scope_from_url
-from dashboard.forms.silence import SilenceForm
-from dashboard.queries.alerts.history import load_alert_history
-from dashboard.queries.alerts.silence_list import can_view_silence, list_silence_rows
-from dashboard.queries.alerts.visible_alerts import get_visible_brokers
 from dashboard.queries.problems.open_problems import clear_problem_count_cache
 from dashboard.web.ids import parse_whole_number
 from dashboard.web.in_place import get_dialog_parent_url

@@ -5,6 +5,10 @@ from __future__ import annotations
 from dashboard.accounts.audit_log import views as audit
 from dashboard.accounts.views import member_credentials, security, sso
 from dashboard.accounts.views import members as users
+from dashboard.alerts.views import channels as alert_channels
+from dashboard.alerts.views import rule_import as alert_rule_import
+from dashboard.alerts.views import rule_list as alert_rule_list
+from dashboard.alerts.views import rules as alert_rules
 from dashboard.charts import views as charts
 from dashboard.charts.dashboards import urls as dashboards
 from dashboard.connections.views import connection, publishers
@@ -23,10 +27,6 @@ from dashboard.pages import (
     access_suggestion,
     access_trials,
     access_usage,
-    alert_channels,
-    alert_rule_import,
-    alert_rule_list,
-    alert_rules,
     alerts,
     archive,
     auto_scans,

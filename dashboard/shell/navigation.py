@@ -19,6 +19,7 @@ from brokers.collect.state import get_broker_state
 from dashboard.accounts.grant_labels import describe_scope
 from dashboard.accounts.models import User
 from dashboard.accounts.rights import Rights, get_request_rights
+from dashboard.alerts.queries.silence_list import count_silences
 from dashboard.charts.queries.scope import parse_page_scope
 from dashboard.common.links.menu_pages import Page
 from dashboard.common.metrics.data_age import (
@@ -34,7 +35,6 @@ from dashboard.common.scope import (
     search_visible_vhosts,
 )
 from dashboard.lists.dead_letters.message_count import get_cached_dead_letter_count
-from dashboard.queries.alerts.silence_list import count_silences
 from dashboard.queries.collector.page import STATES
 from dashboard.queries.problems.open_problems import ProblemCount, get_problem_count
 from dashboard.queries.replays.visible_replays import describe_active_replays

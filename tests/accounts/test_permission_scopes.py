@@ -17,7 +17,7 @@ from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.operation_permissions import can_run_operation, list_allowed_operations
 from dashboard.accounts.rights import Power, Rights, Role, Scope
-from dashboard.actions.alerts import SilenceDocument, create_silence
+from dashboard.alerts.actions.alerts import SilenceDocument, create_silence
 from dashboard.operations.actions.operations import audit_operation, require_permission
 from tests.alerts.rows import make_rule
 from tests.support.builders import make_broker, make_user

@@ -8,8 +8,8 @@ from brokers.alerts.models import Alert, Rule
 from brokers.metrics.registry import list_metrics
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
-from dashboard.queries.alerts import words
-from dashboard.queries.alerts.rule_descriptions import (
+from dashboard.alerts.queries import words
+from dashboard.alerts.queries.rule_descriptions import (
     ConditionText,
     describe_condition_with_duration,
     format_rule_condition,

@@ -16,8 +16,8 @@ from brokers.registry import slots
 from brokers.registry.slots import ObjectIndex, ObjectName
 from brokers.registry.unreachable_address import UnreachableAddress, save_unreachable_status
 from brokers.series.metrics import Kind
-from dashboard.queries.alerts.current_values import refresh_alert_values
-from dashboard.queries.alerts.rule_list import build_rule_rows
+from dashboard.alerts.queries.current_values import refresh_alert_values
+from dashboard.alerts.queries.rule_list import build_rule_rows
 from tests.alerts.histories import EVERY_MS, START, declare, list_changes, make_rule, poll
 from tests.support.builders import make_broker
 

@@ -13,7 +13,7 @@ from brokers.alerts.models import Channel
 from brokers.registry.models import Broker
 from brokers.teams.models import QueueProfile, Team
 from dashboard.accounts.models import AuditEntry, Role
-from tests.alert_pages.test_pages import make_client
+from tests.alerts.pages.test_pages import make_client
 from tests.alerts.rows import make_webhook
 from tests.api.conftest import make_api_client
 from tests.support.builders import make_user

@@ -14,7 +14,7 @@ from brokers.clock import now_ms
 from brokers.registry.models import Broker
 from brokers.teams.models import Team
 from dashboard.accounts.models import AuditEntry, Role, User
-from tests.alert_pages.test_pages import make_client
+from tests.alerts.pages.test_pages import make_client
 from tests.alerts.rows import make_rule, make_webhook
 from tests.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user

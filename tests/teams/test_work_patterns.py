@@ -11,7 +11,7 @@ from django.core.management import CommandError, call_command
 from brokers.registry.models import Broker
 from dashboard.accounts.audit_log.models import AuditChange
 from dashboard.accounts.models import Role
-from tests.alert_pages.test_pages import make_client
+from tests.alerts.pages.test_pages import make_client
 from tests.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.pages import read_html

@@ -23,8 +23,8 @@ from brokers.series.metrics import Kind
 from brokers.units.plurals import format_count_with_noun
 from brokers.units.quantities import parse_quantity
 from brokers.units.times import parse_date, parse_time_ms
-from dashboard.queries.alerts.thresholds import format_metric_value_compactly, get_threshold_unit
-from dashboard.queries.alerts.words import format_metric_value
+from dashboard.alerts.queries.thresholds import format_metric_value_compactly, get_threshold_unit
+from dashboard.alerts.queries.words import format_metric_value
 from dashboard.web import formats
 from dashboard.web.wording import format_quantity
 from tests.live.conftest import bare_page
@@ -45,7 +45,7 @@ FRACTIONAL = {
     **{f"dashboard.web.formats:format_{name}": unit for unit, names in SHARED.items() for name in names.split()},
     "brokers.units.numbers:format_number": "messages",
     "dashboard.web.csv_format:format_csv_number": "/s",
-    "dashboard.queries.alerts.words:format_ratio_to_baseline": "ratio",
+    "dashboard.alerts.queries.words:format_ratio_to_baseline": "ratio",
     "dashboard.web.wording:format_milliseconds": "ms",
     "dashboard.common.queues.failures:format_period": "s",
     "dashboard.common.queues.overflow:format_loss_rate": "/s",

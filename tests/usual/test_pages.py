@@ -7,7 +7,7 @@ import pytest
 from brokers.alerts.models import Rule
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
-from tests.alert_pages.test_pages import get_page_text, make_client
+from tests.alerts.pages.test_pages import get_page_text, make_client
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.usual.weeks import store_weeks
 

@@ -14,9 +14,9 @@ from brokers.alerts.templates import TEMPLATES
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
 from brokers.series.metrics import Kind
-from dashboard.queries.alerts import words
-from dashboard.queries.alerts.effective_threshold import describe_effective_threshold, describe_noise_floor
-from dashboard.queries.alerts.rule_list import build_rule_rows
+from dashboard.alerts.queries import words
+from dashboard.alerts.queries.effective_threshold import describe_effective_threshold, describe_noise_floor
+from dashboard.alerts.queries.rule_list import build_rule_rows
 from tests.alerts.histories import EVERY_MS, START, declare, make_rule, poll
 from tests.support.builders import append_snapshot, snapshot_queue
 from tests.usual.weeks import store_weeks

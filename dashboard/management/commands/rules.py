@@ -18,7 +18,7 @@ from brokers.alerts.rules_file import dump_rules
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
-from dashboard.actions import alert_rules as acting
+from dashboard.alerts.actions import rules as acting
 from dashboard.cli.conversion_report import NOT_SAVED
 from dashboard.cli.output import Json
 from dashboard.cli.rules import Backtest, BacktestAlert, run_rules

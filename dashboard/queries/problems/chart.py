@@ -15,6 +15,9 @@ from brokers.metrics.registry import get_metric_definition
 from brokers.problems.faults import BACKLOG
 from brokers.registry.models import BrokerObject
 from brokers.series.metrics import Kind
+from dashboard.alerts.queries import words
+from dashboard.alerts.queries.current_values import get_metric_name_to_display
+from dashboard.alerts.queries.rule_descriptions import has_boolean_metric
 from dashboard.charts.plots.chart_axes import get_axis_floor
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics
 from dashboard.charts.plots.explore_url import build_explore_url
@@ -22,9 +25,6 @@ from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace, get_ser
 from dashboard.charts.plots.standalone import StandaloneChart, Threshold
 from dashboard.charts.queries.latest_values import add_latest_line_values
 from dashboard.charts.queries.series import ChartTarget
-from dashboard.queries.alerts import words
-from dashboard.queries.alerts.current_values import get_metric_name_to_display
-from dashboard.queries.alerts.rule_descriptions import has_boolean_metric
 from dashboard.queries.problems.problem import Problem
 from dashboard.timeline.queries import Event
 from dashboard.web import formats

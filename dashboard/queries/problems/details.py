@@ -12,8 +12,8 @@ from brokers.alerts.occurrences import get_problem_identity_for_alert
 from brokers.problems.models import CHECKED_SOURCES
 from dashboard.accounts.rights import Rights
 from dashboard.accounts.rule_access import RuleAccess
+from dashboard.alerts.queries.rule_descriptions import describe_condition_with_duration
 from dashboard.charts.plots.standalone import StandaloneChart
-from dashboard.queries.alerts.rule_descriptions import describe_condition_with_duration
 from dashboard.queries.problems.chart import build_problem_chart, compute_chart_window
 from dashboard.queries.problems.notified import describe_notifications
 from dashboard.queries.problems.problem import ProblemStatus

@@ -19,9 +19,9 @@ from brokers.series.metrics import Kind
 from brokers.teams.models import Team
 from brokers.teams.ownership import Owners, load_owners
 from dashboard.accounts.rights import Power, Rights, Role
+from dashboard.alerts.queries.silence_list import can_view_silence
 from dashboard.common.links.problems import get_problem_url
 from dashboard.common.metrics.facts import VisibleBrokerState
-from dashboard.queries.alerts.silence_list import can_view_silence
 from dashboard.queries.attention.state_start import find_when_queues_entered_states
 from dashboard.queries.problems.filters import is_incident_cause
 from dashboard.queries.problems.groups import ProblemGroup, describe_incident, select_operable_problems, summarize_group

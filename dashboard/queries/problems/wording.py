@@ -10,12 +10,12 @@ from brokers.health.nodes import build_node_name_shortener
 from brokers.health.problem import Code
 from brokers.problems.models import Occurrence
 from brokers.series.metrics import Kind
+from dashboard.alerts.queries.current_values import get_current_value, get_metric_name_to_display
+from dashboard.alerts.queries.effective_threshold import describe_effective_threshold
+from dashboard.alerts.queries.firing import format_current_metric_value
+from dashboard.alerts.queries.rule_descriptions import describe_condition_with_duration
 from dashboard.common.links.queues import build_dead_letters_url, build_exchange_url, build_queue_url
 from dashboard.common.metrics.facts import VisibleBrokerState
-from dashboard.queries.alerts.current_values import get_current_value, get_metric_name_to_display
-from dashboard.queries.alerts.effective_threshold import describe_effective_threshold
-from dashboard.queries.alerts.firing import format_current_metric_value
-from dashboard.queries.alerts.rule_descriptions import describe_condition_with_duration
 from dashboard.queries.attention.advice import ADVICE
 from dashboard.queries.attention.queues import describe_queue_problem
 from dashboard.queries.problems.problem import AlertReport, Problem, ProblemStatus

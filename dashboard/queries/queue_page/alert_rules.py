@@ -9,9 +9,9 @@ from brokers.alerts.selection import build_scope, build_scope_matcher
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
 from dashboard.accounts.rule_access import RuleAccess
+from dashboard.alerts.queries.effective_threshold import describe_effective_threshold
+from dashboard.alerts.queries.rule_descriptions import ConditionText, format_rule_condition, has_boolean_metric
 from dashboard.common.queues.visible_queue import VisibleQueue
-from dashboard.queries.alerts.effective_threshold import describe_effective_threshold
-from dashboard.queries.alerts.rule_descriptions import ConditionText, format_rule_condition, has_boolean_metric
 from dashboard.web.batch import run_query_once_per_batch
 
 

@@ -1,0 +1,159 @@
+"""Audited actions on alerts: acknowledging and silencing."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from django.http import Http404
+
+from brokers import clock
+from brokers.alerts import silences
+from brokers.alerts.models import OPEN, Alert, Rule, Silence
+from brokers.rabbitmq.errors import BrokerError
+from brokers.rabbitmq.management import Management
+from brokers.registry.connections import get_http_clients
+from brokers.registry.credentials import DecryptionError
+from brokers.registry.models import Broker
+from brokers.units.patterns import escape_glob, unescape_glob
+from dashboard.accounts import members
+from dashboard.accounts.audit import Actor, act
+from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
+from dashboard.accounts.rights import Rights, Role
+from dashboard.accounts.rule_access import RuleAccess, is_rule_applicable
+from dashboard.alerts.queries.visible_alerts import can_view_alert, get_alert_vhost
+
+
+def acknowledge_alerts(actor: Actor, alerts: Sequence[Alert], comment: str = "") -> int:
+    """Acknowledge alerts to stop further notifications, and return how many were open.
+
+    Writes one audit log entry per vhost, because permissions are granted per vhost.
+    """
+    places: dict[tuple[Broker, str], list[Alert]] = {}
+    for alert in alerts:
+        if not can_view_alert(actor.rights, alert):
+            raise Http404("This alert does not exist, or you don't have access to it.")
+        places.setdefault((alert.broker, get_alert_vhost(alert)), []).append(alert)
+    count = 0
+    for (broker, vhost), some in places.items():
+        subject = some[0].object if len(some) == 1 else f"{len(some)} alerts"
+        intent = {"comment": comment, "alerts": [alert.pk for alert in some[:100]]}
+        with act(
+            actor, "alert.acknowledge", needs=Role.OPERATOR, broker=broker, vhost=vhost, subject=subject, intent=intent
+        ):
+            for first in range(0, len(some), 500):
+                ids = [alert.pk for alert in some[first : first + 500]]
+                count += Alert.objects.filter(pk__in=ids, state__in=OPEN).update(
+                    acknowledged_ms=clock.now_ms(), acknowledged_by=actor.who[:150], comment=comment[:4000]
+                )
+    return count
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SilenceDocument:
+    """A request to silence alerts, as submitted through the form or the API.
+
+    - If `starts_ms` is None, the silence starts immediately.
+    - If `rule_id` or `broker_id` is None, the silence applies to all rules or all brokers.
+    - `object` is a glob pattern for the name of the queue or other object that an alert is about. If it is empty, all
+      names match.
+    """
+
+    reason: str
+    ends_ms: int
+    starts_ms: int | None = None
+    rule_id: int | None = None
+    broker_id: int | None = None
+    vhost: str = ""
+    object: str = ""
+
+
+def create_silence(actor: Actor, document: SilenceDocument) -> Silence:
+    """Create a silence, which mutes notifications for matching alerts until it ends.
+
+    Raises SilenceError for invalid input, RefusedError if the user isn't an operator, and Http404 if the user can't see
+    the broker or vhost.
+    """
+    broker = get_broker_or_404(actor.rights, document.broker_id) if document.broker_id is not None else None
+    rule = Rule.objects.filter(pk=document.rule_id).first() if document.rule_id is not None else None
+    problems = {}
+    if document.rule_id is not None and not (
+        rule and _can_select_rule_for_silence(actor.rights, rule, broker, document.vhost)
+    ):
+        problems["rule_id"] = "There is no such rule."
+    if document.vhost and broker is None:
+        problems["vhost"] = "Select a broker to silence a vhost."
+    if broker is not None and document.vhost:
+        require_vhost_access(actor.rights, broker, document.vhost)
+        unknown = get_error_if_vhost_is_unknown(actor.rights, broker, document.vhost)
+        problems |= {"vhost": unknown} if unknown else {}
+    if problems:
+        raise silences.SilenceError(problems)
+    intent = {
+        "reason": document.reason,
+        "ends_ms": document.ends_ms,
+        "rule": rule.name if rule else "",
+        "object": document.object,
+    }
+    subject = document.object or document.vhost
+    with act(
+        actor, "alert.silence", needs=Role.OPERATOR, broker=broker, vhost=document.vhost, subject=subject, intent=intent
+    ):
+        return silences.create_silence(
+            reason=document.reason,
+            ends_ms=document.ends_ms,
+            by_whom=actor.who,
+            starts_ms=document.starts_ms,
+            rule=rule,
+            broker=escape_glob(broker.name) if broker else "",
+            vhost=escape_glob(document.vhost),
+            object_=document.object,
+        )
+
+
+def _can_select_rule_for_silence(rights: Rights, rule: Rule, broker: Broker | None, vhost: str) -> bool:
+    """Return whether the user may select this alert rule when creating a silence.
+
+    A silence shows the rule's name, so the user must either be allowed to view the rule or be silencing a broker or
+    vhost that the rule applies to.
+    """
+    if RuleAccess.from_rights(rights).may_view(rule):
+        return True
+    return broker is not None and is_rule_applicable(rule, broker, vhost)
+
+
+def get_error_if_vhost_is_unknown(rights: Rights, broker: Broker, vhost: str) -> str:
+    """Return an error message if the vhost doesn't exist on the broker, or "" if it does.
+
+    For a user without the operator role on the vhost, always return "", to avoid revealing which vhosts exist.
+    """
+    if not rights.has_role(Role.OPERATOR, broker.pk, vhost):
+        return ""
+    matching, vhosts = members.find_matching_vhosts(broker, escape_glob(vhost))
+    # No vhosts are known before the first poll, and a vhost that was just created has not been polled yet.
+    if matching or not vhosts or _vhost_exists_on_broker(broker, vhost):
+        return ""
+    return f"{broker.name} has no vhost “{vhost}”. Enter an exact name, not a pattern."
+
+
+def _vhost_exists_on_broker(broker: Broker, vhost: str) -> bool:
+    """Query the broker to check whether a vhost exists. Return False if polling is paused or the request fails."""
+    if broker.paused:
+        return False
+    try:
+        clients = get_http_clients(broker)
+        return any(
+            record.name == vhost for record in Management(clients.endpoint, client=clients.management).list_vhosts()
+        )
+    except (BrokerError, DecryptionError):
+        return False
+
+
+def end_silence(actor: Actor, silence: Silence) -> None:
+    """End a silence now. Requires the same role as creating it."""
+    name = unescape_glob(silence.broker)
+    broker = Broker.objects.filter(name=name).first() if name else None
+    vhost = unescape_glob(silence.vhost) if broker else ""
+    subject = silence.object or silence.reason
+    with act(actor, "alert.unsilence", needs=Role.OPERATOR, broker=broker, vhost=vhost, subject=subject):
+        silences.end_silence(silence)

@@ -1,0 +1,92 @@
+"""The form for a notification channel. Its fields depend on the channel's type, and are validated on save."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from django import forms
+from django.http import QueryDict
+
+from brokers.alerts.channels.base import ChannelKind, DeliveryError
+from brokers.alerts.channels.form import Field, FormError, list_form_fields
+from brokers.alerts.channels.services import get_redacted_settings, has_problem_notifications
+from brokers.alerts.models import AlertSeverity, Channel
+from dashboard.accounts.audit import Actor
+from dashboard.alerts.actions import channels as acting
+from dashboard.web.forms import fields
+from dashboard.web.forms.base import Form
+
+_LEAST = {"notice": "All severities", "warning": "Warning and critical", "critical": "Critical only"}
+
+
+class ChannelForm(Form):
+    """The form for a notification channel.
+
+    Each channel type adds its own fields. Their names are prefixed with `s-`, so that they can't clash with the common
+    fields.
+    """
+
+    name = fields.Name("Name", mono=False, attrs={"maxlength": 200})
+    least = fields.OpenChoice("Severities", choices=_LEAST)
+    problems = fields.Checkbox(
+        "Send problem notifications",
+        "Notify about the problems that Warren detects without a rule, such as failing consumers or a down node.",
+    )
+    message_text = fields.Checkbox(
+        "Include message text",
+        "Notifications about new failures include the masked exception. Everyone who can read this channel sees it, "
+        "even without the peek permission.",
+    )
+    fallback = fields.Checkbox(
+        "Use as a fallback channel",
+        "Problems and alerts that have no team or rule channel go here. Warren also notifies you here if "
+        "another notification channel fails.",
+    )
+    enabled = fields.Checkbox("Enabled")
+
+    def __init__(self, kind: ChannelKind, channel: Channel | None, data: QueryDict | None = None) -> None:
+        super().__init__(data)
+        self.kind, self.channel = kind, channel
+        stored: dict[str, object] = {}
+        if channel is None:
+            # The first channel becomes the fallback for rules without a channel.
+            self.initial = {"least": AlertSeverity.NOTICE, "enabled": True, "fallback": not Channel.objects.exists()}
+            self.initial["problems"] = has_problem_notifications()
+        else:
+            self.initial = {name: getattr(channel, name) for name in self.fields}
+            # If the encryption key is lost, the settings must be entered again.
+            with suppress(DeliveryError):
+                stored = get_redacted_settings(channel)
+        self.settings = {one.name: f"s-{one.name}" for one in list_form_fields(kind)}
+        self.fields |= {
+            self.settings[one.name]: _build_setting_field(one, stored.get(one.name, one.usual))
+            for one in list_form_fields(kind)
+        }
+        self.order_fields(["name", *self.settings.values()])
+
+    def save(self, actor: Actor) -> bool:
+        """Save the channel, and return whether that succeeded. On failure, the errors are added to the form."""
+        data = self.cleaned_data
+        settings = {name: data[field] for name, field in self.settings.items()}
+        columns = {name: data[name] for name in ("enabled", "fallback", "problems", "message_text")}
+        columns["least"] = data["least"] or AlertSeverity.NOTICE
+        try:
+            acting.save_channel(actor, data["name"], self.kind.name, settings, columns, self.channel)
+        except FormError as error:
+            self.add_errors({self.settings.get(name, name): message for name, message in error.problems.items()})
+        return not self.errors
+
+
+def _build_setting_field(setting: Field, value: object) -> forms.Field:
+    """Build the form field for one setting of a notification channel.
+
+    `value` is the field's initial value. It is None if the setting is a secret that has already been saved.
+    """
+    if setting.input == "secret":
+        return fields.Secret(setting.label, setting.help, kept=value is None)
+    if setting.input == "choice":
+        return fields.OpenChoice(
+            setting.label, setting.help, choices={one: one for one in setting.choices}, initial=value
+        )
+    initial = ", ".join(value) if isinstance(value, list | tuple) else value
+    return fields.Text(setting.label, setting.help, rows=4 * (setting.input == "long"), strip=False, initial=initial)

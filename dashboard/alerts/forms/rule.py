@@ -1,0 +1,331 @@
+"""The form for an alert rule. Thresholds are entered in the metric's display unit or with a unit."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+import pydantic
+from django import forms
+from django.http import QueryDict
+from django.urls import reverse_lazy
+
+from brokers.alerts.compiled_rule import STALENESS, is_alertable_metric
+from brokers.alerts.document import (
+    STATE_MEASURE,
+    STATES,
+    RuleDocument,
+    document_to_rule,
+    get_metric_unit,
+    rule_to_document,
+)
+from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, AlertSeverity, Rule
+from brokers.alerts.recurring import can_mute_as_recurring
+from brokers.alerts.rules_file import get_field_errors
+from brokers.series.metrics import Kind
+from brokers.units.durations import format_rule_duration
+from brokers.units.quantities import parse_quantity
+from brokers.usual.read import has_usual_range
+from dashboard.accounts.rights import Role
+from dashboard.accounts.rule_access import IN_VHOSTS, RuleAccess
+from dashboard.alerts.queries import words
+from dashboard.alerts.queries.rule_descriptions import describe_condition
+from dashboard.alerts.queries.thresholds import (
+    KINDS,
+    USUAL_SCALES,
+    ThresholdUnit,
+    build_metric_choices,
+    get_default_metric,
+    get_threshold_unit,
+)
+from dashboard.web.formats import format_display_name
+from dashboard.web.forms import fields
+from dashboard.web.forms.base import Form
+
+_PREDICT = {"": "Current value", "1h": "Forecast in 1 h", "6h": "Forecast in 6 h", "1d": "Forecast in 1 day"}
+_STATES = {name: words.STATES[name].capitalize() for name in reversed(STATES)}
+# The document's fields that have another name in the form.
+_FORM_NAMES = {"above": "threshold", "below": "threshold", "is": "threshold", "kind": "measure"}
+# The form fields that are copied to the document unchanged.
+_PLAIN = ("name", "broker", "vhost", "object", "note", "severity", "notify", "dead_letters")
+_ROUTING = ("notify_owners", "escalate_to", "mute_recurring")
+# Choosing an object type, a metric or a comparison replaces the fields that depend on it.
+_MEASURE_ATTRS = {
+    "hx-get": reverse_lazy("pages:alert_rule_compare"),
+    "hx-include": "#rule-form",
+    "hx-params": "not csrfmiddlewaretoken,note",
+    "hx-target": "#rule-compare",
+    "hx-swap": "outerHTML",
+}
+_USUAL = "_usual"
+# The usual range consists of 10-minute averages, so shorter spikes exceed it all the time.
+_DEFAULT_FOR, _USUAL_FOR = "5m", "10m"
+
+
+class RuleForm(Form):
+    """The form for creating or editing an alert rule.
+
+    Its values come from `data` (POST data or a query string), or else from `stored`, the rule being edited. After
+    validation, `document` holds the resulting rule, or None if the form is invalid.
+    """
+
+    name = fields.Text("Name", attrs={"maxlength": 200, **fields.PROSE})
+    object_type = fields.OpenChoice(
+        "Object type", choices=[(kind.value, kind.value.capitalize()) for kind in KINDS], attrs=_MEASURE_ATTRS
+    )
+    object = fields.Text(example="all, or orders.*", attrs={"class": "grow mono", "maxlength": 255})
+    vhost = fields.Text(example="all", attrs={"class": "grow mono", "maxlength": 255})
+    broker = fields.Text(example="all", attrs={"class": "grow mono", "maxlength": 200})
+    dead_letters = fields.Checkbox("Dead-letter queues only")
+    threshold = fields.Text(attrs={"aria-label": "Threshold"})
+    clear = fields.Text(example="the threshold")
+    severity = fields.OpenChoice(choices=AlertSeverity.choices, widget=forms.RadioSelect({"class": "vh"}))
+    notify = forms.Field(required=False, widget=forms.CheckboxSelectMultiple)
+    notify_owners = fields.Checkbox("The owning team")
+    escalate_to = forms.Field(required=False, widget=forms.CheckboxSelectMultiple)
+    escalate_after = fields.Minutes("Escalate after", default_ms=DEFAULT_ESCALATE_AFTER_MS)
+    mute_recurring = fields.Checkbox(
+        "Mute recurring alerts",
+        "If a queue’s alert resolves on its own 3 times in 4 days, Warren mutes the alert. "
+        "You are still notified about unusually long alerts.",
+    )
+    note = fields.Text("Instructions or runbook URL", rows=2, mono=False, attrs={"maxlength": 4000, **fields.PROSE})
+
+    def __init__(self, access: RuleAccess, data: QueryDict | None = None, stored: Rule | None = None) -> None:
+        self.access, self.stored = access, stored
+        self.document = rule_to_document(stored) if stored and data is None else None
+        self.kind, self.measure = (
+            (self.document.kind, self.document.measure) if self.document else _parse_metric(data or QueryDict())
+        )
+        compare = (
+            _get_comparison_choice(stored) if stored and data is None else (data or QueryDict()).get("compare", "")
+        )
+        self.side = "below" if compare.startswith("below") else "above"
+        self.usual = compare.endswith(_USUAL) and has_usual_range(self.kind, self.measure)
+        self.scale = USUAL_SCALES[self.side] if self.usual else get_threshold_unit(self.kind, self.measure)
+        unit = "states" if self.measure == STATE_MEASURE else get_metric_unit(self.kind, self.measure)
+        self.compares = unit if unit in {"states", "flag"} else "number"
+        self.can_predict = self.compares == "number" and self.measure != STALENESS and not self.usual
+        super().__init__(
+            None if data is None else self._apply_defaults(data), initial=stored and _build_initial_values(stored)
+        )
+        predict = (self.data if self.is_bound else self.initial).get("predict", "")
+        sides = {"above": "is above", "below": "is below"}
+        if has_usual_range(self.kind, self.measure):
+            sides |= {f"{side}{_USUAL}": f"{label} usual" for side, label in sides.items()}
+        if self.compares == "flag":
+            sides = {"above": "true", "below": "false"}
+        self.fields |= {
+            "measure": fields.OpenChoice(
+                "Metric", choices=build_metric_choices(self.kind, self.measure), attrs=_MEASURE_ATTRS
+            ),
+            "compare": fields.OpenChoice(choices=sides, attrs={"class": "grow", **_MEASURE_ATTRS}),
+            "predict": fields.OpenChoice(choices=_PREDICT | {predict: _PREDICT.get(predict, f"Forecast in {predict}")}),
+            "is": forms.Field(required=False, widget=forms.CheckboxSelectMultiple(choices=list(_STATES.items()))),
+            "for": fields.Minutes(default_ms=0, attrs={"class": "grow"}),
+        }
+        self.has_owners, self.can_recur = self.kind in IN_VHOSTS, can_mute_as_recurring(self.kind, self.measure)
+        self.full_clean()
+        self.rule = document_to_rule(self.document) if self.document else None
+        self.fields["name"].widget.attrs["placeholder"] = self.rule.name if self.rule else ""
+
+    @property
+    def is_vhost_field_visible(self) -> bool:
+        return self.kind in {Kind.QUEUE, Kind.EXCHANGE} or (self.kind is Kind.VHOST and bool(self["vhost"].value()))
+
+    def _apply_defaults(self, params: QueryDict) -> QueryDict:
+        """Return the query parameters as form values, with defaults for the missing fields.
+
+        A threshold in the `above` or `below` parameter is in the metric's base unit, such as bytes, and is converted to
+        the unit that the form shows.
+        """
+        data = params.copy()
+        data["measure"], data["object_type"] = f"{self.kind.value}.{self.measure}", self.kind.value
+        if "compare" not in data and "is" not in data:
+            data.setlist("is", ["stopped", "stalled"])
+        for side in ("above", "below"):
+            if text := data.get(side, "").strip():
+                data["compare"] = side
+                data["threshold"] = self._convert_linked_threshold(text)
+        threshold, duration = (
+            self.scale.format_for_input(self.scale.default),
+            _USUAL_FOR if self.usual else _DEFAULT_FOR,
+        )
+        side = "below" if self.measure == "running" else "above"
+        for name, default in {"compare": side, "threshold": threshold, "for": duration, "severity": "warning"}.items():
+            data.setdefault(name, default)
+        # A submitted form omits cleared checkboxes and always has a severity.
+        if "severity" not in params:
+            data["mute_recurring"] = "on"
+        return data
+
+    def _convert_linked_threshold(self, text: str) -> str:
+        try:
+            value = parse_quantity(text, "ratio" if self.usual else get_metric_unit(self.kind, self.measure))
+        except ValueError:
+            # The field shows the text with its error.
+            return text
+        return self.scale.format_for_input(float(value))
+
+    def clean_threshold(self) -> float | None:
+        """Convert the threshold from the unit that the form shows to the metric's base unit, such as bytes."""
+        return self._parse_threshold("threshold") if self.compares == "number" else None
+
+    def clean_clear(self) -> float | None:
+        """Convert the threshold at which the alert resolves to the metric's base unit, such as bytes."""
+        return self._parse_threshold("clear") if self.compares == "number" and self.cleaned_data["clear"] else None
+
+    def clean_for(self) -> float:
+        """Convert the duration to seconds."""
+        return float(self.cleaned_data["for"] / 1000)
+
+    def _parse_threshold(self, name: str) -> float:
+        if self.stored and self._is_field_unchanged(name):
+            for exact in (self.stored.clear,) if name == "clear" else (self.stored.above, self.stored.below):
+                if exact is not None:
+                    return exact
+        try:
+            return self.scale.parse_input(self.cleaned_data[name])
+        except ValueError as error:
+            raise forms.ValidationError(str(error)) from None
+
+    def _is_field_unchanged(self, name: str) -> bool:
+        """Return whether the user left a field unchanged, in which case its exact stored value is kept."""
+        same_measure = self.stored and (self.stored.kind, self.stored.measure) == (self.kind.value, self.measure)
+        return (
+            bool(same_measure and self.stored and _get_rule_threshold_unit(self.stored) == self.scale)
+            and self.cleaned_data[name] == self.initial[name]
+        )
+
+    def clean(self) -> None:
+        """Build the rule from the form's values, and validate it in the same way as the API does."""
+        if self.errors:
+            return
+        values = (
+            {name: self.cleaned_data[name] for name in (*_PLAIN, "for")}
+            | self._get_comparison_settings()
+            | self._get_notification_settings()
+        )
+        values |= {"kind": self.kind, "measure": self.measure, "enabled": not self.stored or self.stored.enabled}
+        values["dead_letters"] &= self.kind is Kind.QUEUE
+        if self.kind not in IN_VHOSTS:
+            values["vhost"] = ""
+        if self.kind is Kind.BROKER:
+            values["object"] = ""
+        if not self.access.has_role_on_broker_and_vhost(Role.VIEWER, values["broker"], values["vhost"]):
+            is_own_broker = any(
+                broker == values["broker"] for broker, _ in self.access.list_scopes_with_role(Role.VIEWER)
+            )
+            field = "vhost" if is_own_broker and self.is_vhost_field_visible else "broker"
+            self.add_error(field, self.access.describe_missing_role_for_rule(Role.VIEWER))
+            return
+        try:
+            self.document = RuleDocument.model_validate(
+                values | {"name": values["name"] or _generate_rule_name(values, self.stored)}
+            )
+        except pydantic.ValidationError as error:
+            self.add_errors({_FORM_NAMES.get(name, name): message for name, message in get_field_errors(error).items()})
+
+    def _get_notification_settings(self) -> dict[str, Any]:
+        """Return the notification settings that apply to the selected metric and severity."""
+        data = self.cleaned_data
+        escalates = data["severity"] == AlertSeverity.CRITICAL
+        return {
+            "notify_owners": data["notify_owners"] and self.has_owners,
+            "escalate_to": data["escalate_to"] if escalates else [],
+            "escalate_after": data["escalate_after"] / 1000,
+            "mute_recurring": data["mute_recurring"] or not self.can_recur,
+        }
+
+    def _get_comparison_settings(self) -> dict[str, Any]:
+        data = self.cleaned_data
+        side = "below" if data["compare"].startswith("below") else "above"
+        if self.compares == "states":
+            return {"is": data["is"]}
+        if self.compares == "flag":
+            if self.stored and (self.stored.measure, _get_comparison_choice(self.stored)) == (self.measure, side):
+                return {
+                    side: getattr(self.stored, side),
+                    "clear": self.stored.clear,
+                    "predict": self.initial["predict"],
+                }
+            return {side: 1 if side == "below" else 0}
+        predict = data["predict"] if self.can_predict else ""
+        return {side: data["threshold"], "clear": data["clear"], "predict": predict or 0, "usual": self.usual}
+
+
+def clear_dependent_fields(params: QueryDict, changed: str) -> QueryDict:
+    """Return a copy of the form data without the values that became obsolete when the user edited `changed`.
+
+    For example, selecting another metric clears the threshold.
+    """
+    values = params.copy()
+    if changed != "compare":
+        outdated = ["threshold", "clear", "compare", "predict", "is"]
+    elif params.get("compare", "").endswith(_USUAL):
+        outdated = ["threshold", "clear", "predict", *(["for"] if params.get("for") == _DEFAULT_FOR else [])]
+    else:
+        outdated = ["threshold", "clear"] if params.get("was_usual") else []
+    for name in outdated:
+        values.pop(name, None)
+    return values
+
+
+def _get_comparison_choice(rule: Rule) -> str:
+    return f"{'below' if rule.below is not None else 'above'}{_USUAL if rule.usual else ''}"
+
+
+def _get_rule_threshold_unit(rule: Rule) -> ThresholdUnit:
+    side = "below" if rule.below is not None else "above"
+    return USUAL_SCALES[side] if rule.usual else get_threshold_unit(Kind(rule.kind), rule.measure)
+
+
+def _build_initial_values(rule: Rule) -> dict[str, Any]:
+    scale = _get_rule_threshold_unit(rule)
+    threshold = rule.above if rule.above is not None else rule.below
+    return {name: getattr(rule, name) for name in (*_PLAIN, *_ROUTING)} | {
+        "escalate_after": rule.escalate_after_ms,
+        "object_type": rule.kind,
+        "measure": f"{rule.kind}.{rule.measure}",
+        "compare": _get_comparison_choice(rule),
+        "threshold": "" if threshold is None else scale.format_for_input(threshold),
+        "clear": "" if rule.clear is None else scale.format_for_input(rule.clear),
+        "is": rule.states,
+        "for": rule.for_ms,
+        "predict": format_rule_duration(rule.predict_ms) if rule.predict_ms else "",
+    }
+
+
+def _parse_metric(params: QueryDict) -> tuple[Kind, str]:
+    """Return the object kind and the metric selected in the form's parameters."""
+    kind, dot, name = params.get("measure", "").rpartition(".")
+    try:
+        subject = Kind(params.get("object_type") or (kind if dot else params.get("kind", "queue")))
+    except ValueError:
+        subject = Kind.QUEUE
+    subject = subject if subject in KINDS else Kind.QUEUE
+    return subject, name if is_alertable_metric(subject, name) else get_default_metric(subject)
+
+
+def _generate_rule_name(values: Mapping[str, Any], stored: Rule | None) -> str:
+    """Generate a name for an alert rule from its condition.
+
+    If the name is taken, the rule's object, vhost and broker patterns are appended as needed to make it unique.
+    """
+    condition = describe_condition(
+        Rule(
+            kind=values["kind"].value,
+            measure=values["measure"],
+            above=values.get("above"),
+            below=values.get("below"),
+            states=values.get("is", []),
+            usual=values.get("usual", False),
+        )
+    )
+    name = f"{condition[:1].upper()}{condition[1:]}"
+    scope = {field: values[field] for field in ("object", "vhost", "broker")}
+    others = Rule.objects.exclude(**scope).exclude(pk=stored.pk if stored else 0)
+    parts = [format_display_name(part) for part in scope.values() if part] or ["all"]
+    candidates = [name, *(f"{name} ({', '.join(parts[: count + 1])})" for count in range(len(parts)))]
+    name = next((one for one in candidates if not others.filter(name=one).exists()), candidates[-1])
+    return name if len(name) <= 200 else f"{name[:199]}…"

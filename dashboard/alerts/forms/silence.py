@@ -1,0 +1,74 @@
+"""The form for silencing alerts by pattern, such as during a maintenance window."""
+
+from __future__ import annotations
+
+from django.http import QueryDict
+
+from brokers.alerts.models import Rule
+from brokers.alerts.silences import SilenceError
+from brokers.registry.models import Broker
+from dashboard.accounts.audit import Actor
+from dashboard.accounts.rights import Rights, Role
+from dashboard.alerts.actions import alerts as acting
+from dashboard.alerts.queries.visible_alerts import can_view_all_rules
+from dashboard.web.forms import fields
+from dashboard.web.forms.base import Form
+from dashboard.web.ids import parse_id
+
+
+class SilenceForm(Form):
+    """The form for silencing alerts by vhost and object name. If either is blank, it matches everything."""
+
+    document: acting.SilenceDocument
+
+    vhost = fields.Text("Vhost", "Leave blank for all vhosts.", strip=False, mono=True, attrs={"maxlength": 255})
+    object = fields.Text(
+        "Queue, exchange or node",
+        "Use * as a wildcard. Leave blank for all objects.",
+        example="payments.*",
+        mono=True,
+        attrs={"maxlength": 255},
+    )
+    starts = fields.DateTime("Start", "Leave blank to start now.")
+    ends = fields.DateTime("End", latest=True, attrs={"required": True})
+    reason = fields.Text("Reason", attrs={"maxlength": 2000})
+
+    def __init__(self, rights: Rights, data: QueryDict | None = None) -> None:
+        super().__init__(data)
+        self.rights = rights
+        operated = {scope.broker_id for scope in rights.scopes if scope.role >= Role.OPERATOR}
+        self.brokers = [("", "All brokers")] if rights.has_role(Role.OPERATOR) else []
+        self.brokers += [
+            (str(one.pk), one.name) for one in Broker.objects.order_by("name") if operated & {None, one.pk}
+        ]
+        self.rules = list(Rule.objects.order_by("name").values_list("pk", "name")) if can_view_all_rules(rights) else []
+        self.fields["broker"] = fields.OpenChoice("Broker", choices=self.brokers)
+        self.fields["rule"] = fields.OpenChoice("Rule", choices=[("", "All rules"), *self.rules])
+
+    def clean(self) -> None:
+        """Validate the fields, and build the silence's settings from them."""
+        data = self.cleaned_data
+        starts_ms, ends_ms = data.get("starts"), data.get("ends")
+        broker_id = parse_id(data["broker"]) if data["broker"] else None
+        if broker_id is not None and not data["vhost"] and not self.rights.has_role(Role.OPERATOR, broker_id):
+            self.add_error("vhost", "Enter a vhost in which you have the operator role.")
+        if ends_ms is None:
+            self.add_errors({"ends": "Enter a date and time."})
+        elif not self.errors:
+            self.document = acting.SilenceDocument(
+                reason=data["reason"],
+                ends_ms=ends_ms,
+                starts_ms=starts_ms,
+                rule_id=parse_id(data["rule"]) if data["rule"] else None,
+                broker_id=broker_id,
+                vhost=data["vhost"],
+                object=data["object"],
+            )
+
+    def save(self, actor: Actor) -> bool:
+        """Create the silence, and return whether that succeeded. On failure, the errors are added to the form."""
+        try:
+            acting.create_silence(actor, self.document)
+        except SilenceError as error:
+            self.add_errors({name.removesuffix("_id"): message for name, message in error.problems.items()})
+        return not self.errors

@@ -1,0 +1,64 @@
+"""Converts the threshold of a rule on the usual range to the metric's own unit."""
+
+from __future__ import annotations
+
+import math
+
+import numpy as np
+
+from brokers.alerts.condition import get_window_ms
+from brokers.alerts.document import get_metric_unit
+from brokers.alerts.models import Rule
+from brokers.series.metrics import Kind
+from brokers.usual.method import NOISE_FLOORS
+from brokers.usual.read import get_usual_ranges_for_one_object, has_usual_range
+from dashboard.alerts.queries.words import format_metric_value
+from dashboard.web import formats
+
+
+def describe_noise_floor(rule: Rule) -> str:
+    """Describe how the noise floor limits a rule on any object. Return "" for a fixed threshold."""
+    if (floor := _get_noise_floor(rule)) is None:
+        return ""
+    if rule.above is not None:
+        return f"Effective threshold: at least {_format_value(rule, rule.above * floor)}."
+    return f"Applies if the usual value is at least {_format_value(rule, floor)}.{_describe_window(rule)}"
+
+
+def describe_effective_threshold(rule: Rule, broker_id: int, slot: int, now_ms: int) -> str:
+    """Describe the value at which a rule's condition is now met for one object. Return "" for a fixed threshold."""
+    if (floor := _get_noise_floor(rule)) is None:
+        return ""
+    ranges = get_usual_ranges_for_one_object(broker_id, Kind(rule.kind), slot, (rule.measure,), now_ms, now_ms)
+    low, high = (bound.item() for bound in ranges[rule.measure].get_bounds_at(np.array([now_ms])))
+    if math.isnan(low):
+        return "Inactive: no usual range yet."
+    if rule.above is not None:
+        return f"Effective threshold: {_format_value(rule, rule.above * max(high, floor))}."
+    if low < floor:
+        return f"Inactive: values below {_format_value(rule, floor)} are usual at this time."
+    return f"Effective threshold: {_format_value(rule, (rule.below or 0) * low)}.{_describe_window(rule)}"
+
+
+def _get_noise_floor(rule: Rule) -> float | None:
+    kind = Kind(rule.kind)
+    return (
+        NOISE_FLOORS[get_metric_unit(kind, rule.measure)]
+        if rule.usual and has_usual_range(kind, rule.measure)
+        else None
+    )
+
+
+def _describe_window(rule: Rule) -> str:
+    window_ms = get_window_ms(rule)
+    return (
+        f" The rule compares the busiest minute of the last {formats.format_duration(window_ms / 1000)}."
+        if window_ms
+        else ""
+    )
+
+
+def _format_value(rule: Rule, value: float) -> str:
+    if value < 1 and get_metric_unit(Kind(rule.kind), rule.measure).endswith("/s"):
+        return f"{value * 60:.2g}/min"
+    return format_metric_value(rule, value)

@@ -1,0 +1,43 @@
+"""Describes the rules that importing a file would save."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from brokers.alerts.document import document_to_rule
+from brokers.alerts.import_file import ImportFile
+from brokers.alerts.models import Rule
+from brokers.alerts.prometheus.result import Conversion
+from brokers.alerts.rules_file import Difference
+from dashboard.alerts.queries.rule_descriptions import ConditionText, describe_rule_scope, format_rule_condition
+
+
+@dataclass(frozen=True, slots=True)
+class ImportRow:
+    """An unsaved rule. `changes` has the old and new value of each field that differs from the stored rule."""
+
+    rule: Rule
+    scope: str
+    condition: ConditionText
+    is_new: bool
+    changes: Mapping[str, tuple[object, object]]
+    source: Conversion | None
+
+
+def build_import_rows(file: ImportFile, diff: Difference) -> list[ImportRow]:
+    """Return a row for each rule, starting with those that overwrite a stored rule."""
+    added, changes = {rule.name for rule in diff.added}, {rule.name: fields for rule, fields in diff.changed}
+    sources = {rule.name: item for item in file.conversions for rule in item.rules}
+    rows = (
+        ImportRow(
+            rule,
+            describe_rule_scope(rule),
+            format_rule_condition(rule),
+            rule.name in added,
+            changes.get(rule.name, {}),
+            sources.get(rule.name),
+        )
+        for rule in map(document_to_rule, file.documents)
+    )
+    return sorted(rows, key=lambda row: (not row.changes, not row.is_new))

@@ -1,0 +1,144 @@
+"""Describes an alert rule's scope and condition."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from brokers.alerts.compiled_rule import STALENESS
+from brokers.alerts.models import Rule
+from brokers.alerts.problems import PROBLEMS
+from brokers.alerts.selection import build_scope
+from brokers.metrics.registry import get_metric_definition
+from brokers.series.metrics import Kind
+from dashboard.alerts.queries import words
+from dashboard.alerts.queries.effective_threshold import describe_noise_floor
+from dashboard.web import formats
+from dashboard.web.formats import format_display_name
+
+PLURALS = {
+    Kind.QUEUE: "queues",
+    Kind.EXCHANGE: "exchanges",
+    Kind.VHOST: "vhosts",
+    Kind.NODE: "nodes",
+    Kind.BROKER: "brokers",
+}
+
+
+# Metric titles for expressions, where the chart label would be unclear without its chart.
+_TITLES = {
+    "ready": "Ready messages",
+    "unacked": "Unacked messages",
+    "growth": "Backlog growth",
+    "unroutable_rate": "Unroutable messages",
+    "connection_open_rate": "New connections",
+    "channel_open_rate": "New channels",
+    "disk_margin": "Free disk space",
+    "memory_share": "Memory usage",
+    "fd_share": "File descriptor usage",
+    "processes_share": "Erlang process usage",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class ConditionText:
+    """An alert rule's condition as text, such as `Consumer lag > 30 min`.
+
+    `duration` is how long the condition must hold. It is empty if the rule fires immediately.
+    """
+
+    test: str
+    duration: str
+    noise_floor: str = ""
+
+
+def format_rule_condition(rule: Rule) -> ConditionText:
+    """Return an alert rule's condition in short form, such as `Consumer lag > 30 min`."""
+    seconds = rule.for_ms / 1000
+    if rule.measure == STALENESS:
+        return ConditionText("No response from broker", formats.format_duration((rule.above or 0) + seconds))
+    test = _get_problem_title(rule) or (
+        describe_condition(rule) if rule.states or has_boolean_metric(rule) else _format_comparison(rule)
+    )
+    return ConditionText(
+        f"{test[:1].upper()}{test[1:]}", formats.format_duration(seconds) if seconds else "", describe_noise_floor(rule)
+    )
+
+
+def _format_comparison(rule: Rule) -> str:
+    title = _TITLES.get(rule.measure) or words.get_metric_label_for_sentence(rule)
+    if rule.predict_ms:
+        title += f" ({formats.format_duration(rule.predict_ms / 1000)} forecast)"
+    operator, threshold = (">", rule.above) if rule.above is not None else ("<", rule.below or 0)
+    value = words.format_value_or_threshold(rule, threshold)
+    if title.endswith(" messages"):
+        value = value.removesuffix(" messages").removesuffix(" message")
+    return f"{title} {operator} {value}{' of the disk alarm limit' if rule.measure == 'disk_margin' else ''}"
+
+
+def _get_problem_title(rule: Rule) -> str:
+    return PROBLEMS.get((Kind(rule.kind), rule.measure), "") if rule.below is None else ""
+
+
+def format_object_count(kind: Kind, count: int) -> str:
+    """Format a number of objects, such as `1 queue` or `12 queues`."""
+    name = PLURALS.get(kind, f"{kind.value}s")
+    return f"{formats.format_count(count)} {name.removesuffix('s') if count == 1 else name}"
+
+
+def describe_rule_scope(rule: Rule) -> str:
+    """Describe the objects that a rule covers, such as `all dead-letter queues on shop-*`."""
+    kind = Kind(rule.kind)
+    if kind is Kind.BROKER:
+        return format_display_name(rule.broker) if rule.broker else "all brokers"
+    name = "dead-letter queues" if rule.dead_letters else PLURALS.get(kind, f"{kind.value}s")
+    what = f"{name} {format_display_name(rule.object)}" if rule.object else f"all {name}"
+    if build_scope(rule).consumed:
+        what += " except dead-letter queues"
+    elif build_scope(rule).backlogs:
+        what += " except streams"
+    vhost = f" in {format_display_name(rule.vhost)}" if rule.vhost else ""
+    return f"{what}{vhost}{f' on {format_display_name(rule.broker)}' if rule.broker else ''}"
+
+
+def describe_rule_settings(rule: Rule) -> str:
+    """Describe all of a rule's settings in one line."""
+    notified = [*(["the owning team"] if rule.notify_owners else []), *rule.notify]
+    delay = formats.format_duration(rule.escalate_after_ms / 1000)
+    parts = [
+        f"“{format_display_name(rule.name)}”: {describe_condition_with_duration(rule)}, on {describe_rule_scope(rule)}",
+        f"resolves at {words.format_value_or_threshold(rule, rule.clear)}" if rule.clear is not None else "",
+        rule.severity,
+        f"notifies {', '.join(notified)}" if notified else "notifies the fallback channels",
+        f"escalates to {', '.join(rule.escalate_to)} after {delay}" if rule.escalate_to else "",
+        "" if rule.mute_recurring else "recurring alerts are not muted",
+        f"note “{rule.note}”" if rule.note else "no note",
+        "" if rule.enabled else "disabled",
+    ]
+    return "; ".join(filter(None, parts))
+
+
+def describe_condition_with_duration(rule: Rule) -> str:
+    """Describe a rule's condition and duration, such as `no consumers for 10 min`."""
+    if rule.measure == STALENESS:
+        return words.describe_measured_value(rule, (rule.above or 0) + rule.for_ms / 1000)
+    lasting = f" for {formats.format_duration(rule.for_ms / 1000)}" if rule.for_ms else ""
+    return f"{_get_problem_title(rule) or describe_condition(rule)}{lasting}"
+
+
+def describe_condition(rule: Rule) -> str:
+    """Describe a rule's condition, such as `node down` or `disk free below 5 GiB within 24 h`."""
+    if rule.measure == STALENESS:
+        return words.describe_measured_value(rule, rule.above)
+    name = words.get_metric_label_for_sentence(rule)
+    if has_boolean_metric(rule):
+        phrases = {("running", False): "node down", ("running", True): "node running"}
+        return phrases.get((rule.measure, rule.below is None), name if rule.below is None else f"no {name}")
+    if rule.states:
+        return " or ".join(words.STATES.get(state, state) for state in rule.states)
+    within = f" within {formats.format_duration(rule.predict_ms / 1000)}" if rule.predict_ms else ""
+    return f"{name} {words.describe_threshold(rule)}{within}"
+
+
+def has_boolean_metric(rule: Rule) -> bool:
+    spec = get_metric_definition(Kind(rule.kind), rule.measure)
+    return (Kind(rule.kind), rule.measure) in PROBLEMS or (spec is not None and spec.unit == "flag")

@@ -1,0 +1,139 @@
+"""Previews what a draft rule or a rule template would currently match."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+import numpy as np
+
+from brokers.alerts.compiled_rule import compile_rule
+from brokers.alerts.document import document_to_rule
+from brokers.alerts.models import AlertSeverity, Rule
+from brokers.alerts.templates import NUMBERED_TEMPLATES, TEMPLATES
+from brokers.registry.models import Broker
+from brokers.series.metrics import Kind
+from dashboard.alerts.queries.current_values import RuleMatches, ScopeCache, evaluate_rule_now
+from dashboard.alerts.queries.firing import format_alert_value
+from dashboard.alerts.queries.rule_descriptions import (
+    PLURALS,
+    ConditionText,
+    format_object_count,
+    format_rule_condition,
+)
+from dashboard.web.formats import format_display_name
+from dashboard.web.wording import format_truncated_list
+
+_NAMED = 3
+
+
+@dataclass(frozen=True, slots=True)
+class RulePreview:
+    """The objects that an alert rule covers, and how many of them currently meet its condition."""
+
+    kind: Kind
+    count: int
+    names: tuple[str, ...]
+    unknown: int
+    hit: int
+    hits: tuple[tuple[str, str], ...]
+
+    @property
+    def scope_description(self) -> str:
+        """A sentence such as `This rule applies to 7 queues: payments.capture and 6 more.`"""
+        if not self.count:
+            return f"No matching {PLURALS[self.kind]}."
+        return (
+            f"This rule applies to {format_object_count(self.kind, self.count)}: "
+            f"{format_truncated_list(self.names, self.count)}."
+        )
+
+    @property
+    def current_matches_description(self) -> str:
+        """A sentence that names the objects that currently meet the condition."""
+        if self.hit:
+            return f"The condition is currently met by {self._current_matches_text}."
+        return "The condition is not currently met." if self.count > self.unknown else ""
+
+    @property
+    def current_matches_label(self) -> str:
+        """A short label that names the objects that currently meet the condition."""
+        if not self.count:
+            return f"No matching {PLURALS[self.kind]}"
+        if self.unknown == self.count:
+            return "No data"
+        if not self.hit:
+            return "No current matches"
+        return f"Currently matches {self._current_matches_text}"
+
+    @property
+    def _current_matches_text(self) -> str:
+        named = [f"{name} ({value})" if value else name for name, value in self.hits]
+        return f"{format_object_count(self.kind, self.hit)}: {format_truncated_list(named, self.hit)}"
+
+
+def preview_rule(rule: Rule, brokers: Iterable[Broker], now_ms: int, scopes: ScopeCache | None = None) -> RulePreview:
+    """Evaluate a saved or unsaved rule against the current metrics. Several previews can share `scopes`."""
+    count = unknown = hit = 0
+    names: list[str] = []
+    hits: list[tuple[str, str]] = []
+    for watched in evaluate_rule_now(compile_rule(rule), brokers, now_ms, {} if scopes is None else scopes):
+        count += len(watched.objects)
+        unknown += int(np.isnan(watched.values).sum())
+        hit += int(watched.met.sum())
+        names += [_get_object_name(watched, place) for place in range(min(len(watched.objects), _NAMED - len(names)))]
+        met = np.flatnonzero(watched.met)[: _NAMED - len(hits)].tolist()
+        texts = ["" if rule.states else format_alert_value(rule, float(watched.values[place])) for place in met]
+        hits += [(_get_object_name(watched, place), text) for place, text in zip(met, texts, strict=True)]
+    return RulePreview(Kind(rule.kind), count, tuple(names), unknown, hit, tuple(hits))
+
+
+def _get_object_name(watched: RuleMatches, place: int) -> str:
+    candidate = watched.objects[place]
+    return format_display_name(candidate.name) if candidate else watched.broker.name
+
+
+@dataclass(frozen=True, slots=True)
+class TemplateSuggestion:
+    """An unused rule template. `number` is its index in the list of templates."""
+
+    number: int
+    name: str
+    why: str
+    fires: ConditionText
+    severity: AlertSeverity
+    preview: RulePreview
+    duplicates_health_check: bool
+
+    @property
+    def group_heading(self) -> str:
+        """The heading that the template is listed under."""
+        return {Kind.QUEUE: "Queues", Kind.NODE: "Nodes"}.get(self.preview.kind, "Brokers and vhosts")
+
+
+def suggest_rule_templates(brokers: Iterable[Broker], now_ms: int) -> list[TemplateSuggestion]:
+    """Return the rule templates that are not in use yet, each with a preview.
+
+    A template is in use if a rule has the same name.
+    """
+    used, brokers = set(Rule.objects.values_list("name", flat=True)), list(brokers)
+    unused = []
+    scopes: ScopeCache = {}
+    for number, template in enumerate(NUMBERED_TEMPLATES):
+        document = template.document
+        if template in TEMPLATES and document.name not in used:
+            rule = document_to_rule(document)
+            outlook = preview_rule(rule, brokers, now_ms, scopes)
+            fires = format_rule_condition(rule)
+            unused.append(
+                TemplateSuggestion(
+                    number,
+                    document.name,
+                    template.why,
+                    fires,
+                    document.severity,
+                    outlook,
+                    template.duplicates_health_check,
+                )
+            )
+    return sorted(unused, key=lambda offer: offer.group_heading, reverse=True)

@@ -1,0 +1,104 @@
+"""The silences that a user can see."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Mapping
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+from itertools import islice
+
+from brokers.alerts.models import Silence
+from brokers.problems.faults import FINDING_PREFIX
+from brokers.registry.models import Broker
+from brokers.units.patterns import unescape_glob
+from dashboard.accounts.rights import Rights, Role
+from dashboard.alerts.queries.visible_alerts import can_view_alerts_in_vhost
+from dashboard.web.formats import format_display_name
+from dashboard.web.wording import format_truncated_list
+
+_ENDED_SHOWN, _ENDED_READ = 20, 500
+
+
+@dataclass(frozen=True, slots=True)
+class SilenceRow:
+    """A silence in the list. `state` is `on` (active), `coming` (scheduled) or `over` (ended)."""
+
+    silence: Silence
+    what: str
+    starts: dt.datetime
+    ends: dt.datetime
+    state: str
+    may_end: bool
+
+
+def list_silence_rows(
+    rights: Rights, brokers: Mapping[int, Broker], vhost: str, zone: dt.tzinfo, now_ms: int
+) -> list[SilenceRow]:
+    """Return the active and scheduled silences for the given brokers and vhost, followed by recently ended ones."""
+    rows = Silence.objects.select_related("rule")
+    ids = {broker.name: broker.pk for broker in brokers.values()}
+    ended = rows.filter(ends_ms__lte=now_ms).order_by("-ends_ms")[:_ENDED_READ]
+    shown = [
+        one
+        for one in rows.filter(ends_ms__gt=now_ms).order_by("starts_ms")
+        if _should_list_silence(rights, one, ids, vhost)
+    ]
+    shown += islice((one for one in ended if _should_list_silence(rights, one, ids, vhost)), _ENDED_SHOWN)
+    listed = []
+    for silence in shown:
+        broker_id = ids.get(unescape_glob(silence.broker))
+        state = "over" if silence.ends_ms <= now_ms else "coming" if silence.starts_ms > now_ms else "on"
+        may = rights.has_role(Role.OPERATOR, broker_id, (unescape_glob(silence.vhost) or None) if broker_id else None)
+        starts, ends = (dt.datetime.fromtimestamp(at / 1000, zone) for at in (silence.starts_ms, silence.ends_ms))
+        listed.append(SilenceRow(silence, describe_silence(silence), starts, ends, state, may and state != "over"))
+    return listed
+
+
+def count_silences(rights: Rights, broker_ids: Mapping[str, int], vhost: str, now_ms: int) -> int:
+    """Count the active and scheduled silences for the given brokers and vhost.
+
+    `broker_ids` maps broker names to IDs.
+    """
+    return sum(
+        _should_list_silence(rights, one, broker_ids, vhost) for one in Silence.objects.filter(ends_ms__gt=now_ms)
+    )
+
+
+def can_view_silence(rights: Rights, silence: Silence) -> bool:
+    name = unescape_glob(silence.broker)
+    broker_id = Broker.objects.filter(name=name).values_list("pk", flat=True).first() if name else None
+    return _can_view_silence_on_broker(rights, silence, broker_id)
+
+
+def _should_list_silence(rights: Rights, silence: Silence, broker_ids: Mapping[str, int], vhost: str) -> bool:
+    return (
+        (not silence.broker or any(fnmatchcase(name, silence.broker) for name in broker_ids))
+        and (not vhost or not silence.vhost or fnmatchcase(vhost, silence.vhost))
+        and _can_view_silence_on_broker(rights, silence, broker_ids.get(unescape_glob(silence.broker)))
+    )
+
+
+def _can_view_silence_on_broker(rights: Rights, silence: Silence, broker_id: int | None) -> bool:
+    vhost = unescape_glob(silence.vhost)
+    if silence.fault.startswith(FINDING_PREFIX):
+        return rights.has_role(Role.OPERATOR, broker_id, vhost or None)
+    return rights.has_role(Role.VIEWER) or (
+        broker_id is not None and can_view_alerts_in_vhost(rights, broker_id, vhost)
+    )
+
+
+def describe_silence(silence: Silence) -> str:
+    """Describe which alerts a silence covers.
+
+    For example, `All problems on payments.capture in payments on shop-prod` names a queue, its vhost and its broker.
+    """
+    broker, vhost, name = (
+        format_display_name(unescape_glob(pattern) or pattern) if pattern else ""
+        for pattern in (silence.broker, silence.vhost, silence.object)
+    )
+    if silence.names:
+        name = format_truncated_list([format_display_name(one) for one in silence.names[:3]], len(silence.names))
+    what = silence.title or (silence.rule.name if silence.rule else "All problems")
+    parts = (("on", name), ("in" if name else "in vhost", vhost), ("on", broker))
+    return " ".join([what, *(f"{word} {value}" for word, value in parts if value)])

@@ -1,0 +1,81 @@
+"""The list of alert rules, and the built-in rules that can be enabled from it."""
+
+from __future__ import annotations
+
+from django.contrib import messages
+from django.http import HttpRequest, HttpResponse
+from django.shortcuts import redirect, render
+from django.urls import path
+from django.urls.resolvers import URLPattern
+from django.views.decorators.http import require_POST, require_safe
+
+from brokers import clock
+from brokers.alerts.models import Channel
+from brokers.alerts.templates import NUMBERED_TEMPLATES
+from brokers.nul_characters import replace_nul_characters
+from dashboard.accounts.audit import ActionRefusedError, get_request_actor
+from dashboard.accounts.guards import get_broker_or_404, require_role
+from dashboard.accounts.rights import Role, get_request_rights
+from dashboard.accounts.rule_access import RuleAccess, get_visible_rule_or_404, may_create_rules
+from dashboard.alerts.actions import rules as acting
+from dashboard.alerts.queries.rule_list import build_rule_rows, get_last_evaluation, list_rules_in_scope
+from dashboard.alerts.queries.rule_preview import suggest_rule_templates
+from dashboard.common.scope import parse_scope_from_url
+from dashboard.web.ids import parse_whole_number
+from dashboard.web.responses import sanitize_local_path
+
+
+@require_safe
+def rules_page(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
+    """List the alert rules for the selected broker and vhost, and the built-in rules that are not in use yet."""
+    rights, now_ms = get_request_rights(request), clock.now_ms()
+    access, sees_all = RuleAccess.from_rights(rights), rights.has_role(Role.VIEWER)
+    broker = None if broker_id is None else get_broker_or_404(rights, broker_id)
+    vhost = replace_nul_characters(parse_scope_from_url(request).vhost)
+    rules = list_rules_in_scope(access, broker, vhost)
+    offers = suggest_rule_templates(access.brokers.values(), now_ms) if sees_all else []
+    context = {
+        "rules": build_rule_rows(rules, now_ms, broker_id, vhost),
+        "editable": {rule.pk for rule in rules if access.may_edit(rule)},
+        "offers": [offer for offer in offers if not offer.duplicates_health_check],
+        "duplicates": [offer for offer in offers if offer.duplicates_health_check],
+        "evaluated": get_last_evaluation() if sees_all else None,
+        "has_channels": Channel.objects.filter(enabled=True).exists(),
+        "sees_all": sees_all,
+        "may_create": may_create_rules(rights),
+        "may_change": rights.is_global_admin,
+    }
+    return render(request, "alerts/rules.html", context)
+
+
+@require_POST
+def toggle_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
+    """Enable or disable a rule."""
+    rule = get_visible_rule_or_404(RuleAccess.from_rights(get_request_rights(request)), rule_id)
+    acting.set_rule_enabled(get_request_actor(request), rule, request.POST.get("on") == "yes")
+    return redirect(sanitize_local_path(request.POST.get("back", "")) or "pages:alert_rules")
+
+
+@require_POST
+def enable_built_in_rules(request: HttpRequest) -> HttpResponse:
+    """Create an alert rule from each built-in template that the user selected."""
+    require_role(get_request_rights(request), Role.ADMINISTRATOR)
+    chosen = [number for text in request.POST.getlist("template") if (number := parse_whole_number(text)) is not None]
+    actor = get_request_actor(request)
+    for number in chosen:
+        if number < len(NUMBERED_TEMPLATES):
+            try:
+                acting.save_rule(actor, NUMBERED_TEMPLATES[number].document)
+            except ActionRefusedError as error:
+                messages.warning(request, str(error))
+    if not chosen:
+        messages.info(request, "Select at least one rule to enable.")
+    return redirect(sanitize_local_path(request.POST.get("back", "")) or "pages:alert_rules")
+
+
+urlpatterns: list[URLPattern] = [
+    path("alerts/rules", rules_page, name="alert_rules"),
+    path("brokers/<id:broker_id>/alerts/rules", rules_page, name="broker_alert_rules"),
+    path("alerts/rules/<id:rule_id>/switch", toggle_rule, name="alert_rule_switch"),
+    path("alerts/templates", enable_built_in_rules, name="alert_templates"),
+]

@@ -1,0 +1,250 @@
+"""The alert rule editor, with its live preview and backtest."""
+
+from __future__ import annotations
+
+from django.contrib import messages
+from django.http import Http404, HttpRequest, HttpResponse, QueryDict
+from django.shortcuts import redirect, render
+from django.urls import path
+from django.urls.resolvers import URLPattern
+from django.utils import timezone
+from django.views.decorators.http import require_http_methods, require_POST, require_safe
+from django_htmx.http import trigger_client_event
+
+from brokers import clock
+from brokers.alerts.document import document_to_rule, dump_rule_document, rule_to_document
+from brokers.alerts.models import Channel, Rule
+from brokers.alerts.problems import PROBLEMS
+from brokers.alerts.rule_warnings import list_rule_warnings
+from brokers.alerts.templates import NUMBERED_TEMPLATES
+from brokers.series.metrics import Kind
+from brokers.teams.models import Team
+from brokers.units.patterns import escape_glob
+from dashboard.accounts.audit import ActionRefusedError, get_request_actor
+from dashboard.accounts.guards import require_role
+from dashboard.accounts.rights import Rights, Role, get_request_rights
+from dashboard.accounts.rule_access import (
+    RuleAccess,
+    get_visible_rule_or_404,
+    list_selectable_channels,
+    may_create_rules,
+)
+from dashboard.alerts.actions import rules as acting
+from dashboard.alerts.forms.rule import RuleForm, clear_dependent_fields
+from dashboard.alerts.queries.rule_backtest import SPANS, compute_backtest_summary
+from dashboard.alerts.queries.rule_chart import RuleChart
+from dashboard.alerts.queries.rule_descriptions import (
+    describe_rule_scope,
+    describe_rule_settings,
+    format_rule_condition,
+)
+from dashboard.alerts.queries.rule_preview import preview_rule
+from dashboard.alerts.queries.thresholds import round_up_to_nice_number
+from dashboard.alerts.views.rule_scope import EditorScope
+from dashboard.web.ids import parse_whole_number
+
+_SPAN = "7d"
+_SPANS = [(name, word) for name, (word, _, _) in SPANS.items()]
+
+
+@require_http_methods(["GET", "HEAD", "POST"])
+def new_rule(request: HttpRequest) -> HttpResponse:
+    """Create a rule. The query string can prefill `measure`, `kind`, `broker`, `vhost`, `object` and `above`."""
+    access = _get_alert_rule_permissions(request)
+    if request.method == "POST":
+        return _save_rule(request, RuleForm(access, request.POST), None)
+    query, scope = _convert_names_to_glob_patterns(access, request.GET), EditorScope.from_request(request, access)
+    return _render_rule_form(request, RuleForm(access, _apply_defaults_for_new_rule(access, query, scope)), None)
+
+
+@require_http_methods(["GET", "HEAD", "POST"])
+def edit_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
+    access = _get_alert_rule_permissions(request)
+    rule = get_visible_rule_or_404(access, rule_id)
+    if request.method == "POST":
+        return _save_rule(request, RuleForm(access, request.POST, rule), rule)
+    return _render_rule_form(request, RuleForm(access, stored=rule), rule)
+
+
+def _get_alert_rule_permissions(request: HttpRequest) -> RuleAccess:
+    return RuleAccess.from_rights(get_request_rights(request))
+
+
+def _apply_defaults_for_new_rule(access: RuleAccess, query: QueryDict, scope: EditorScope) -> QueryDict:
+    """Return a copy of the query parameters with the defaults for a new alert rule filled in.
+
+    The default broker and vhost are those in the top bar, or else ones that the user can access. If any teams exist,
+    the option to notify an object's owners is on by default.
+    """
+    fields = query.copy()
+    role = Role.OPERATOR if may_create_rules(access.rights) else Role.VIEWER
+    if not {"broker", "vhost"} & fields.keys() and access.has_role_on_broker_and_vhost(role, *scope.patterns):
+        fields["broker"], fields["vhost"] = scope.patterns
+    scopes = sorted(access.list_scopes_with_role(role), key=lambda granted: granted[0] != scope.patterns[0])
+    if scopes and not access.rights.has_role(Role.OPERATOR) and not fields.get("broker"):
+        fields["broker"], fields["vhost"] = scopes[0][0], fields.get("vhost") or scopes[0][1]
+    if Team.objects.exists():
+        fields.setdefault("notify_owners", "on")
+    return fields
+
+
+def _convert_names_to_glob_patterns(access: RuleAccess, query: QueryDict) -> QueryDict:
+    """Convert the broker, vhost and object names in the query to glob patterns that match them exactly.
+
+    The query is returned unchanged unless it has the `exact` parameter.
+    """
+    if "exact" not in query:
+        return query
+    fields = query.copy()
+    names = {broker.pk: name for name, broker in access.brokers.items()}
+    fields["broker"] = escape_glob(names.get(parse_whole_number(query.get("broker_id")) or 0, ""))
+    vhost, name = query.get("vhost", ""), query.get("object", "")
+    fields["vhost"] = escape_glob(vhost)
+    # For a vhost, chart links pass its name in `vhost`.
+    fields["object"] = escape_glob(vhost if query.get("kind") == Kind.VHOST else name)
+    return fields
+
+
+def _save_rule(request: HttpRequest, form: RuleForm, rule: Rule | None) -> HttpResponse:
+    if rule is not None and _has_edit_conflict(request, form, rule):
+        problem = (
+            f"{rule.changed_by or 'Another user'} changed this rule while you were editing, so nothing was saved. "
+            f"The rule is now {describe_rule_settings(rule)}. Save again to overwrite it with your version."
+        )
+        return _render_rule_form(request, form, rule, status=422, problem=problem)
+    if form.document is None:
+        return _render_rule_form(request, form, rule, status=422)
+    try:
+        acting.save_rule(get_request_actor(request), form.document, rule)
+    except ActionRefusedError as error:
+        return _render_rule_form(request, form, rule, status=422, problem=str(error))
+    for warning in list_rule_warnings(form.document):
+        messages.warning(request, f"Saved “{form.document.name}”. {warning}")
+    return redirect(EditorScope.from_request(request, form.access, form.rule).list_url)
+
+
+def _has_edit_conflict(request: HttpRequest, form: RuleForm, rule: Rule) -> bool:
+    """Return whether saving would overwrite a change made since the form was rendered.
+
+    There is no conflict if the submitted values equal the stored ones, as when a form is submitted twice.
+    """
+    drawn_ms = parse_whole_number(request.POST.get("changed"))
+    if drawn_ms is None or drawn_ms == rule.changed_ms:
+        return False
+    return form.document is None or dump_rule_document(form.document) != dump_rule_document(rule_to_document(rule))
+
+
+def _render_rule_form(
+    request: HttpRequest, form: RuleForm, rule: Rule | None, *, status: int = 200, problem: str = ""
+) -> HttpResponse:
+    rights = get_request_rights(request)
+    context = {
+        "form": form,
+        "stored": rule,
+        "list_url": EditorScope.from_request(request, form.access).list_url,
+        "problem": problem or " ".join(map(str, form.non_field_errors())),
+        **_build_channel_context(rights, rule),
+        "may_change": form.access.may_edit(rule) if rule else may_create_rules(rights),
+        **_build_preview_context(form),
+    }
+    return render(request, "alerts/rule.html", context, status=status)
+
+
+def _build_channel_context(rights: Rights, rule: Rule | None) -> dict[str, object]:
+    has_fallback = Channel.objects.filter(enabled=True, fallback=True).exists()
+    return {"channels": list_selectable_channels(rights, rule), "has_fallback": has_fallback}
+
+
+@require_safe
+def rule_preview_fragment(request: HttpRequest) -> HttpResponse:
+    """Render a preview of the rule being edited: which objects it matches, and whether it would fire now."""
+    form = RuleForm(_get_alert_rule_permissions(request), request.GET)
+    return render(request, "alerts/rule_now.html", {"form": form, "swaps": True, **_build_preview_context(form)})
+
+
+def _build_preview_context(form: RuleForm) -> dict[str, object]:
+    rule = form.rule
+    if rule is None or form.document is None:
+        return {"now": None}
+    return {
+        "warnings": list_rule_warnings(form.document),
+        "now": preview_rule(rule, form.access.brokers.values(), clock.now_ms()),
+        "fires": format_rule_condition(rule),
+        "watches": describe_rule_scope(rule),
+    }
+
+
+@require_safe
+def render_rule_condition_fields(request: HttpRequest) -> HttpResponse:
+    """Render the rule form's condition fields again after the user changes the object type, metric or comparison."""
+    fields = clear_dependent_fields(request.GET, request.headers.get("HX-Trigger-Name", ""))
+    if "could_recur" not in fields:
+        fields["mute_recurring"] = "on"
+    kind_changed = request.headers.get("HX-Trigger-Name") == "object_type"
+    access, rule_id = _get_alert_rule_permissions(request), parse_whole_number(fields.get("rule"))
+    stored = get_visible_rule_or_404(access, rule_id) if rule_id else None
+    context = {"form": RuleForm(access, fields), "swaps": True, "kind_changed": kind_changed}
+    context |= _build_channel_context(access.rights, stored)
+    answer = render(request, "alerts/rule_measure.html", context)
+    return trigger_client_event(answer, "warren:compared", after="settle")
+
+
+@require_safe
+def backtest_rule(request: HttpRequest) -> HttpResponse:
+    """Show when the edited rule would have fired in the past. The `span` parameter selects the period."""
+    rights = get_request_rights(request)
+    form, span = RuleForm(_get_alert_rule_permissions(request), request.GET), request.GET.get("span", "")
+    rule = form.rule
+    span = span if span in SPANS else _SPAN
+    context = {"form": form, "rule": rule, "span": span, "spans": _SPANS, "past": None}
+    if rule is None or (form.kind, form.measure) in PROBLEMS:
+        return render(request, "alerts/rule_past.html", {**context, "unkept": rule is not None})
+    brokers = list(form.access.brokers.values())
+    zone = timezone.get_current_timezone()
+    scope = EditorScope.from_request(request, form.access, rule)
+    narrowed = scope.narrow(rule)
+    if narrowed.vhost != rule.vhost or (narrowed.broker != rule.broker and len(brokers) > 1):
+        context["limited_to"] = scope.label
+    backtest = compute_backtest_summary(narrowed, brokers, span, zone, clock.now_ms(), rights.user_id)
+    if backtest is None:
+        return HttpResponse(status=204)
+    slider = _build_threshold_slider(form, backtest.chart) if backtest.chart and backtest.chart.plot.threshold else None
+    return render(request, "alerts/rule_past.html", {**context, "past": backtest, "slider": slider})
+
+
+def _build_threshold_slider(form: RuleForm, chart: RuleChart) -> dict[str, str]:
+    """Return the range, step and value of the threshold slider. The range matches the chart's vertical axis."""
+    least, most = chart.bottom * form.scale.factor, chart.top * form.scale.factor
+    step = round_up_to_nice_number((most - least) / 200)
+    value = form.scale.format_for_input(form.cleaned_data["threshold"]) if form.compares == "number" else ""
+    return {"least": f"{least:.10g}", "most": f"{most:.10g}", "step": f"{step:.10g}", "value": value}
+
+
+@require_POST
+def delete_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
+    """Delete a rule with its history."""
+    access = _get_alert_rule_permissions(request)
+    acting.delete_rule(get_request_actor(request), get_visible_rule_or_404(access, rule_id))
+    return redirect(EditorScope.from_request(request, access).list_url)
+
+
+@require_safe
+def new_rule_from_template(request: HttpRequest, number: int) -> HttpResponse:
+    """Show the form for a new rule, prefilled from the built-in template with the given number."""
+    require_role(get_request_rights(request), Role.VIEWER)
+    if parse_whole_number(str(number)) is None or number >= len(NUMBERED_TEMPLATES):
+        raise Http404("There is no such template.")
+    access, rule = _get_alert_rule_permissions(request), document_to_rule(NUMBERED_TEMPLATES[number].document)
+    rule = EditorScope.from_request(request, access, rule).narrow(rule)
+    return _render_rule_form(request, RuleForm(access, stored=rule), None)
+
+
+urlpatterns: list[URLPattern] = [
+    path("alerts/rules/new", new_rule, name="alert_rule_new"),
+    path("alerts/rules/new/<id:number>", new_rule_from_template, name="alert_rule_from"),
+    path("alerts/rules/now", rule_preview_fragment, name="alert_rule_now"),
+    path("alerts/rules/compare", render_rule_condition_fields, name="alert_rule_compare"),
+    path("alerts/rules/past", backtest_rule, name="alert_rule_past"),
+    path("alerts/rules/<id:rule_id>", edit_rule, name="alert_rule"),
+    path("alerts/rules/<id:rule_id>/delete", delete_rule, name="alert_rule_delete"),
+]

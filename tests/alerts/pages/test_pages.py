@@ -1,0 +1,213 @@
+"""Tests for the content and permissions of the alert pages."""
+
+import re
+from html import unescape
+
+import pytest
+from django.test import Client
+
+from brokers.alerts.models import Alert, AlertPhase, Rule
+from brokers.clock import now_ms
+from brokers.registry.details import QueueDetail
+from brokers.series.metrics import Kind
+from dashboard.accounts.models import Role
+from dashboard.accounts.rights import load_rights
+from dashboard.alerts.queries.history import PAGE_SIZE
+from dashboard.live.topics import TOPICS
+from dashboard.web.time_zone import parse_time_zone
+from tests.alerts.rows import make_rule, make_webhook
+from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
+from tests.support.pages import read_html
+
+pytestmark = pytest.mark.django_db(transaction=True)
+
+
+def make_client(user):
+    client = Client()
+    client.force_login(user)
+    return client
+
+
+def get_page_text(answer):
+    page = read_html(answer)
+    page = page[page.index("<main") :] if "<main" in page else page
+    return " ".join(unescape(re.sub(r"<[^>]+>", " ", page)).split())
+
+
+@pytest.fixture
+def admin():
+    return make_client(make_user("mara", Role.ADMINISTRATOR))
+
+
+@pytest.fixture
+def shop():
+    """Two vhosts, each with a queue, and a node."""
+    broker = make_broker("shop")
+    dead = QueueDetail(type="classic", state="running", dead_letters_of=("capture",))
+    queues = [
+        snapshot_queue("payments", "capture", ready=900, unacked=3, time_lag=794),
+        snapshot_queue("payments", "capture.dlq", detail=dead, ready=24, time_lag=10),
+        snapshot_queue("birch", "stock", ready=5, unacked=0, time_lag=400),
+    ]
+    nodes = [SnapshotObject("", "rabbit@one", {"running": 1, "memory_alarm": 0, "disk_alarm": 0})]
+    for ago in (120_000, 60_000, 0):
+        append_snapshot(broker, {Kind.QUEUE: queues, Kind.NODE: nodes}, at_ms=now_ms() - ago)
+    return broker
+
+
+def fire(rule, broker, vhost, name, slot=0, **fields):
+    """Create a firing alert for an object."""
+    usual = {"state": AlertPhase.FIRING, "fired_ms": now_ms() - 60_000, "value": 200.0, "peak": 200.0}
+    return Alert.objects.create(
+        **{
+            "rule": rule,
+            "broker": broker,
+            "kind": rule.kind,
+            "slot": slot,
+            "vhost": vhost,
+            "object": name,
+            "severity": rule.severity,
+            "began_ms": now_ms() - 180_000,
+            **usual,
+            **fields,
+        }
+    )
+
+
+def test_firing_alert_shows_its_current_value(shop, admin):
+    rule = make_rule("Waits long", severity="critical", note="https://wiki.example/lag", above=120)
+    fire(rule, shop, "payments", "capture")
+    page = admin.get("/alerts", follow=True)
+    assert page.redirect_chain == [("/problems", 302)]
+    assert "Waits long capture" in get_page_text(page)
+    assert "13 min 14 s" in get_page_text(page)
+    assert f"/brokers/{shop.pk}/queue?vhost=payments&amp;name=capture" in page.text
+    assert 'href="https://wiki.example/lag"' in page.text
+
+
+def test_users_see_only_alerts_in_their_vhosts(shop):
+    lag, down = make_rule("Waits long"), make_rule("Node down", kind="node", measure="running", below=1)
+    fire(lag, shop, "payments", "capture")
+    fire(lag, shop, "birch", "stock", slot=2)
+    fire(down, shop, "", "rabbit@one")
+    viewer = make_client(make_user("viewer", (Role.VIEWER, shop, "birch")))
+    said = get_page_text(viewer.get("/problems"))
+    assert "stock" in said
+    assert not [one for one in ("capture", "payments", "rabbit@one", "Node down", "Silence…") if one in said]
+    assert viewer.get("/settings/notifications").status_code == 403
+    assert viewer.get(f"/alerts/rules/{lag.pk}").status_code == 404
+
+
+def test_live_updates_match_the_page(shop, admin):
+    rule = make_rule("Waits long")
+    fire(rule, shop, "payments", "capture")
+    view = TOPICS["alerts"].view(load_rights(make_user("x", Role.VIEWER)), {"tab": ""}, parse_time_zone(""), now_ms())
+    assert view.cells[f"a.{rule.pk}.{shop.pk}.loud.value"].text == "13 min 14 s"
+    fire(rule, shop, "birch", "stock", slot=2, state=AlertPhase.PENDING, fired_ms=None)
+    view = TOPICS["alerts"].view(
+        load_rights(make_user("y", Role.VIEWER)), {"tab": "pending"}, parse_time_zone(""), now_ms()
+    )
+    assert f"a.{rule.pk}.{shop.pk}.pending.value" in view.cells
+    assert "1 pending" in get_page_text(admin.get("/alerts/pending", follow=True))
+
+
+def test_rules_can_be_created_from_templates(shop, admin):
+    late = [
+        snapshot_queue("payments", "capture", ready=900, unacked=3, time_lag=7940),
+        snapshot_queue("birch", "stock", ready=5, unacked=0, time_lag=4000),
+    ]
+    append_snapshot(shop, {Kind.QUEUE: late}, at_ms=now_ms())
+    said = get_page_text(admin.get("/alerts/rules"))
+    assert re.search(r"too long Warning .*?Currently matches 2 queues: capture \(2 h [^)]+\), stock", said)
+    admin.post("/alerts/templates", {"template": ["2", "99"]})
+    assert [rule.name for rule in Rule.objects.all()] == ["Messages wait too long"]
+    assert "queues" in get_page_text(admin.get("/alerts/rules"))
+    rule = Rule.objects.get()
+    admin.post(f"/alerts/rules/{rule.pk}/switch", {"on": "no"})
+    assert "Messages wait too long all queues except dead-letter queues" in get_page_text(admin.get("/alerts/rules"))
+    assert "Disabled" in get_page_text(admin.get("/alerts/rules"))
+
+
+def test_rules_that_duplicate_a_health_check_are_available_but_not_preselected(shop, admin):
+    page = admin.get("/alerts/rules")
+    assert not re.search(r'name="template"[^>]*checked', page.text)
+    assert "Add a channel" in page.text
+    admin.post("/alerts/templates", {"template": [offer.number for offer in page.context["duplicates"]]})
+    made = set(Rule.objects.values_list("name", flat=True))
+    assert {"Queue loses messages", "Queue down", "Network partition", "Memory alarm", "Node down"} < made
+    assert "Connection churn" not in made
+    assert "Backtest not available" in get_page_text(
+        admin.get("/alerts/rules/past?measure=queue.down&compare=above&for=1")
+    )
+
+
+def test_rule_without_a_channel_shows_a_warning(shop, admin):
+    make_rule("Waits long")
+    make_webhook("team")
+    assert "No channel" in get_page_text(admin.get("/alerts/rules"))
+    form = admin.get("/alerts/rules/new")
+    assert "no notification channel, nobody is notified" in get_page_text(form)
+    assert 'href="/settings/notifications/new"' in form.text
+    make_webhook("on-call", fallback=True)
+    assert "No channel" not in get_page_text(admin.get("/alerts/rules"))
+
+
+def test_page_warns_if_the_public_url_is_not_configured(admin, settings):
+    for url, warns in (("", True), ("https://warren.example.org", False)):
+        settings.PUBLIC_URL = url
+        for path in ("/alerts/channels", "/alerts/channels/new"):
+            assert ("WARREN_TRUSTED_ORIGINS" in get_page_text(admin.get(path, follow=True))) == warns
+
+
+def test_channels_are_added_and_tested(shop, admin):
+    for kind in ("email", "webhook", "alertmanager"):
+        assert admin.get(f"/settings/notifications/new?kind={kind}").status_code == 200
+    wrong = admin.post("/settings/notifications/new?kind=webhook", {"name": "", "s-url": "nowhere"})
+    assert wrong.status_code == 422
+    channel = make_webhook("on-call")
+    assert admin.get(f"/settings/notifications/{channel.pk}").status_code == 200
+    admin.post(f"/settings/notifications/{channel.pk}/test")
+    assert "Could not send a test to on-call" in get_page_text(admin.get("/settings/notifications"))
+    assert "Failing since" in get_page_text(admin.get("/settings/notifications"))
+
+
+@pytest.mark.parametrize("read_at_once", [400, 5])
+def test_history_pagination_skips_no_entries(shop, admin, monkeypatch, read_at_once):
+    """More rules fire in one poll than fit on a page, and one more fired earlier."""
+    monkeypatch.setattr("dashboard.alerts.queries.history._AT_ONCE", read_at_once)
+    at_ms = now_ms() - 60_000
+    for number in range(PAGE_SIZE + 2):
+        rule, fired_ms = make_rule(f"Rule {number:02}"), at_ms - 60_000 * (number == PAGE_SIZE + 1)
+        alert = fire(rule, shop, "payments", "capture", fired_ms=fired_ms)
+        alert.changes.create(at_ms=fired_ms, before="pending", after="firing")
+    first = admin.get("/alerts/history")
+    older = admin.get("/alerts/history" + re.search(r'href="(\?before=\d+)"', read_html(first))[1])
+    shown = [re.findall(r"Rule \d\d", get_page_text(answer)) for answer in (first, older)]
+    assert shown[1] == [f"Rule {PAGE_SIZE + 1}"]
+    assert sorted(shown[0] + shown[1]) == [f"Rule {number:02}" for number in range(PAGE_SIZE + 2)]
+
+
+def test_history_groups_simultaneous_changes(shop, admin):
+    rule = make_rule("Waits long")
+    at_ms = now_ms() - 60_000
+    for slot, (vhost, name) in enumerate((("payments", "capture"), ("birch", "stock"))):
+        alert = fire(
+            rule,
+            shop,
+            vhost,
+            name,
+            slot=slot,
+            state=AlertPhase.ENDED,
+            began_ms=at_ms,
+            fired_ms=at_ms,
+            ended_ms=at_ms + 30_000,
+        )
+        alert.changes.create(at_ms=at_ms, before="pending", after="firing")
+        alert.changes.create(at_ms=at_ms + 30_000, before="recovering", after="ended")
+    said = get_page_text(admin.get("/alerts/history"))
+    assert re.search(r"Resolved: Waits long on 2 queues \( ?shop ?\) Lasted 30 s .* Fired: Waits long", said)
+    viewer = make_client(make_user("viewer", (Role.VIEWER, shop, "birch")))
+    assert "Fired: Waits long on stock" in get_page_text(viewer.get("/alerts/history"))
+    assert "Fired: Waits long on capture" in get_page_text(
+        admin.get(f"/brokers/{shop.pk}/alerts/history?vhost=payments")
+    )
