@@ -44,9 +44,9 @@ def _measure_pages(test_broker: TestBroker, vhost: str, messages: int, requests:
     from brokers.messages.peeking import peek_queue
     from brokers.messages.scans.selection import Selection
     from dashboard.accounts.models import Role
-    from dashboard.queries.messages.group_list import build_group_rows
-    from dashboard.queries.messages.selected import get_scan_messages_url
-    from tests.message_pages.conftest import register_queue
+    from dashboard.messages.queries.group_list import build_group_rows
+    from dashboard.messages.queries.selected import get_scan_messages_url
+    from tests.messages.pages.conftest import register_queue
     from tests.support.builders import make_user
     from tests.support.letters import Shop, register_test_broker
     from tests.support.scans import fill_with_failures, scan_queue

@@ -1,4 +1,4 @@
-"""Limits what automatic scans cost a broker. `tests/auto_scans/test_cost.py` measures it."""
+"""Limits what automatic scans cost a broker. `tests/messages/auto_scans/test_cost.py` measures it."""
 
 from __future__ import annotations
 

@@ -98,7 +98,7 @@ class ContentReader:
     def without_masking(self) -> ContentReader:
         """Return a reader that decodes messages without masking them.
 
-        Unmasked content may only be shown to users through `dashboard.actions.reveal`.
+        Unmasked content may only be shown to users through `dashboard.messages.actions.reveal`.
         """
         return replace(self, settings=replace(self.settings, rules=NO_RULES, version=f"{self.version}-revealed"))
 

@@ -1,6 +1,6 @@
 """What requeuing does to a quorum queue's messages on each RabbitMQ version.
 
-`tests/messages/test_requeue_contract.py` measures every version in this table.
+`tests/brokers/messages/test_requeue_contract.py` measures every version in this table.
 """
 
 from __future__ import annotations

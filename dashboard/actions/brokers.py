@@ -22,10 +22,10 @@ from dashboard.accounts.guards import PermissionTarget, require_role
 from dashboard.accounts.rights import Role
 from dashboard.actions import broker_form as form
 from dashboard.actions import connection
-from dashboard.actions.archive import count_archived_messages_per_queue
 from dashboard.actions.connection import SignInResult, StepReport, run_connection_test_with_deadline
 from dashboard.common.confirmations.contract import ConfirmationRequiredError, Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Preview, format_message_count
+from dashboard.messages.actions.archive import count_archived_messages_per_queue
 from dashboard.web import formats
 from dashboard.web.wording import format_quantity
 

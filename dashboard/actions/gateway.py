@@ -17,8 +17,8 @@ from brokers.rabbitmq.http import BrokerResponse
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.rights import Power, Role
-from dashboard.actions import messages
 from dashboard.config.base_path import API_ROOT
+from dashboard.messages.actions import messages
 
 _POWERS: Final = {"replay": Power.REPLAY, "purge": Power.PURGE, "close": Power.CLOSE}
 # A margin over the cost of an unacked message, because the management API also encodes each message as JSON.

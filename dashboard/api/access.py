@@ -15,9 +15,9 @@ from dashboard.accounts.rights import Role
 from dashboard.actions import access as acting
 from dashboard.actions.access_confirmation import get_name_required_to_confirm
 from dashboard.api.access_schemas import Confirmation, PlanGiven, PlanItem, serialize_plan
-from dashboard.api.message_schemas import Previewed
 from dashboard.common.confirmations.api import PreviewOut
 from dashboard.config.base_path import API_ROOT
+from dashboard.messages.api.message_schemas import Previewed
 from dashboard.web.api.errors import ProblemError
 from dashboard.web.api.schemas import build_json_response
 

@@ -28,11 +28,11 @@ from dashboard.api.broker_schemas import (
     serialize_broker_summary,
     serialize_connection_test,
 )
-from dashboard.api.message_schemas import Previewed
 from dashboard.common.confirmations.api import Confirmable, PreviewOut
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.metrics.facts import list_broker_states
 from dashboard.config.base_path import API_ROOT
+from dashboard.messages.api.message_schemas import Previewed
 from dashboard.web.api.errors import ProblemError
 from dashboard.web.api.schemas import Page, PageQuery, build_page
 

@@ -8,7 +8,7 @@ from ninja import Router
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.actions.group_resolution import set_group_resolved
-from dashboard.queries.messages.group_page import get_failure_group_or_404
+from dashboard.messages.queries.group_page import get_failure_group_or_404
 from dashboard.web.api.raw_path import decode_path_segment
 from dashboard.web.api.schemas import StrictSchema
 

@@ -15,7 +15,6 @@ from brokers.registry.slots import KnownObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404
-from dashboard.actions.dead_letter_override import override_dead_letter_queue_detection
 from dashboard.api.queue_outcomes import MessageOutcomes, serialize_outcomes
 from dashboard.api.queue_work import QueueWorkItem, serialize_queue_work
 from dashboard.common.api.lists import (
@@ -27,6 +26,7 @@ from dashboard.common.api.lists import (
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.common.queues.visible_queue import find_queue
 from dashboard.lists.queues.listing import QUEUES
+from dashboard.messages.actions.dead_letter_override import override_dead_letter_queue_detection
 from dashboard.queries.queue_page.stream_readers import load_stream_readers, redact_client_address
 from dashboard.web.api.raw_path import decode_path_segment
 from dashboard.web.api.schemas import Moment, StrictSchema, build_json_response, format_timestamp

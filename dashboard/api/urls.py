@@ -22,21 +22,15 @@ from dashboard.api import (
     access_checks,
     access_reviews,
     access_trials,
-    auto_scans,
     brokers,
-    content,
     definitions,
-    failure_groups,
     group_resolution,
     load_tests,
-    message_search,
-    messages,
     openapi,
     probe,
     problem_list,
     queues,
     readiness,
-    replays,
     retention,
     topology,
     usage,
@@ -47,6 +41,7 @@ from dashboard.charts.dashboards.api import router as dashboards_router
 from dashboard.common.api import lists
 from dashboard.config.base_path import API_ROOT
 from dashboard.lists.registry import LISTS
+from dashboard.messages.api import auto_scans, content, failure_groups, message_search, messages, replays
 from dashboard.operations.api import operations, policies
 from dashboard.teams.api import team_files, teams
 from dashboard.timeline.api import timeline

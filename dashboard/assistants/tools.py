@@ -32,10 +32,10 @@ from dashboard.accounts.audit import ActionOutcome, ActionRefusedError
 from dashboard.accounts.audit_log.queries import search as audit_queries
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Rights, Role
-from dashboard.actions import messages
 from dashboard.assistants.caller import CALLER, ToolCallError, build_queue_api_path, mark_as_untrusted
 from dashboard.common.links.queues import build_queue_url
 from dashboard.common.queues.visible_queue import find_queue
+from dashboard.messages.actions import messages
 from dashboard.queries.access.all_brokers import OBJECT_OPERATIONS, check_access_on_all_brokers, list_visible_brokers
 from dashboard.queries.find.objects import search_objects
 from dashboard.queries.problems.filters import collapse_incidents, group_similar_problems

@@ -20,13 +20,13 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.guards import RefusedError
-from dashboard.actions import replays
-from dashboard.actions.replay_confirmation import preview_replay
-from dashboard.actions.replay_request import ReplayRequest
 from dashboard.assistants.caller import CALLER, Caller, ToolCallError, mark_as_untrusted
 from dashboard.common.confirmations.contract import ConfirmationRequiredError, Consent, issue_confirmation_token
 from dashboard.common.confirmations.preview import format_message_count
 from dashboard.common.failures import explain_broker_error
+from dashboard.messages.actions import replays
+from dashboard.messages.actions.replay_confirmation import preview_replay
+from dashboard.messages.actions.replay_request import ReplayRequest
 from dashboard.operations.actions import operations
 
 _SWITCHED_OFF = (

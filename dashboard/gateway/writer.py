@@ -18,7 +18,6 @@ from brokers.registry.connections import get_http_clients_or_raise
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.actions import gateway as acting
-from dashboard.actions.reveal import get_masked_or_unmasked_content_reader
 from dashboard.gateway.broker_reads import SHARED, check_credentials_after_401
 from dashboard.gateway.direct_connections import replace_node_name_with_alias
 from dashboard.gateway.messages import serialize_peeked_messages
@@ -26,6 +25,7 @@ from dashboard.gateway.own_users import refuse_if_warren_would_be_locked_out
 from dashboard.gateway.request_body import parse_json_body, read_uploaded_json_file
 from dashboard.gateway.responses import LIMITS, build_json_response, convert_to_django_response
 from dashboard.gateway.routes import Route, RouteRequirement
+from dashboard.messages.actions.reveal import get_masked_or_unmasked_content_reader
 from dashboard.operations.actions.monitoring_access import grant_monitoring_access
 
 _REQUEUES: Final = frozenset({"ack_requeue_true", "reject_requeue_true"})

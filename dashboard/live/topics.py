@@ -33,6 +33,9 @@ from dashboard.common.queues.visible_queue import find_queue
 from dashboard.lists.registry import LISTS
 from dashboard.live.refused import SubscriptionRefused, build_broker_not_found_error
 from dashboard.live.snapshot_watcher import JOBS
+from dashboard.messages.queries.replays.page import build_replay_page
+from dashboard.messages.queries.replays.params import parse_page_number, parse_replay_filter
+from dashboard.messages.queries.replays.replay_list import build_replay_list
 from dashboard.queries.broker.charts import read_live_broker_chart_points
 from dashboard.queries.broker.page import build_broker_page
 from dashboard.queries.collector.page import build_collector_page
@@ -44,9 +47,6 @@ from dashboard.queries.problems.open_problems import find_problem
 from dashboard.queries.problems.page import build_problem_list_page, build_problem_page
 from dashboard.queries.queue_page.charts import read_live_queue_chart_points
 from dashboard.queries.queue_page.page import build_queue_page
-from dashboard.queries.replays.page import build_replay_page
-from dashboard.queries.replays.params import parse_page_number, parse_replay_filter
-from dashboard.queries.replays.replay_list import build_replay_list
 from dashboard.timeline.queries import TimelineTarget, list_chart_markers
 from dashboard.timeline.queries.version import hash_latest_timeline_events
 from dashboard.web.batch import run_query_or_reuse_stale_result

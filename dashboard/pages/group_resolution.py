@@ -13,8 +13,8 @@ from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import get_request_rights
 from dashboard.actions.group_resolution import set_group_resolved
-from dashboard.queries.messages.group_page import get_failure_group_or_404
-from dashboard.queries.messages.selected import get_failure_group_url, is_archive_requested, read_param
+from dashboard.messages.queries.group_page import get_failure_group_or_404
+from dashboard.messages.queries.selected import get_failure_group_url, is_archive_requested, read_param
 
 
 @require_POST

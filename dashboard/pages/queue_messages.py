@@ -32,18 +32,16 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
 from dashboard.accounts.guards import describe_missing_permission, require_permission
 from dashboard.accounts.rights import Power, Rights, get_request_rights
-from dashboard.actions import messages as acting
-from dashboard.actions.replay_request import ReplayRequest
-from dashboard.actions.replays import start_audited_replay
-from dashboard.actions.scans import record_scan_view_in_audit_log
 from dashboard.common.confirmations.preview import format_message_count
 from dashboard.common.queues.visible_queue import VisibleQueue
-from dashboard.pages.queue_header import build_header_context
-from dashboard.pages.scans import get_queue_or_404, render_dead_letter_queue_page
-from dashboard.queries.messages.archive import get_archive_url
-from dashboard.queries.messages.message_view import encode_message_as_json
-from dashboard.queries.messages.messages_page import SHOWN, MessagesPage, build_peek_page
-from dashboard.queries.messages.peek_callout import (
+from dashboard.messages.actions import messages as acting
+from dashboard.messages.actions.replay_request import ReplayRequest
+from dashboard.messages.actions.replays import start_audited_replay
+from dashboard.messages.actions.scans import record_scan_view_in_audit_log
+from dashboard.messages.queries.archive import get_archive_url
+from dashboard.messages.queries.message_view import encode_message_as_json
+from dashboard.messages.queries.messages_page import SHOWN, MessagesPage, build_peek_page
+from dashboard.messages.queries.peek_callout import (
     MOST,
     USUAL,
     PeekNotice,
@@ -51,6 +49,8 @@ from dashboard.queries.messages.peek_callout import (
     parse_message_count,
     parse_peek_count,
 )
+from dashboard.messages.views.scans import get_queue_or_404, render_dead_letter_queue_page
+from dashboard.pages.queue_header import build_header_context
 from dashboard.web.responses import build_download_response, redirect_with_full_page_load
 
 # The longest that a request spends archiving. Any remaining messages stay in the queue.
@@ -233,7 +233,7 @@ def _render_messages_tab(
     }
     context.update(build_header_context(request, queue, "messages"))
     status = HTTPStatus.UNPROCESSABLE_ENTITY if problem else HTTPStatus.OK
-    return render(request, "letters/queue.html", context, status=status)
+    return render(request, "messages/queue.html", context, status=status)
 
 
 def _get_permission_error(rights: Rights, power: Power, broker: Broker, vhost: str) -> str:

@@ -28,8 +28,8 @@ from dashboard.common.failures import explain_broker_error
 from dashboard.common.links.queues import build_queue_url
 from dashboard.common.metrics.facts import list_broker_states
 from dashboard.forms.topology import DEFAULT_DELAYS, RetryForm
+from dashboard.messages.queries.replays.replay_targets import list_target_queue_names
 from dashboard.operations.views.operations import flash_operation_result
-from dashboard.queries.replays.replay_targets import list_target_queue_names
 from dashboard.queries.topology.diagram import NodeStyle, build_diagram
 from dashboard.queries.topology.node_styles import NodeStyler
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from brokers.topology.advice import Advice, AdviceItem
-from dashboard.lists.dead_letters.descriptions import describe_routing_problem
+from dashboard.messages.lists.descriptions import describe_routing_problem
 from dashboard.queries.topology.words import join_names
 from dashboard.web import formats
 from dashboard.web.wording import format_quantity

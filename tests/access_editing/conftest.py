@@ -18,7 +18,7 @@ from brokers.access.plans import plan_runner
 from brokers.access.plans.edits import parse_edits
 from brokers.access.plans.plan_storage import create_access_plan
 from brokers.registry.models import Broker
-from tests.replays.conftest import worker
+from tests.messages.replays.conftest import worker
 from tests.support.brokers import TestBroker
 from tests.support.letters import register_test_broker
 

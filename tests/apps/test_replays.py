@@ -16,11 +16,11 @@ from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from brokers.topology.reading import fetch_topology
 from dashboard.accounts.models import Role
-from dashboard.queries.messages.group_list import build_group_rows
+from dashboard.messages.queries.group_list import build_group_rows
 from tests.collect.conftest import Poll, load_detail, read
-from tests.message_pages.test_queue_page import client_of
-from tests.replays.dialogs import Dialog
-from tests.replays.test_selections import url
+from tests.messages.pages.test_queue_page import client_of
+from tests.messages.replays.dialogs import Dialog
+from tests.messages.replays.test_selections import url
 from tests.support.builders import make_user
 from tests.support.letters import Shop, run_job_inline
 from tests.support.outcomes import wait_for_headline

@@ -24,7 +24,7 @@ DESTINATIONS = {
     "dashboard/gateway/direct_connections.py": [None],
     "dashboard/install/shared_settings.py": [None],
     "dashboard/config/keys/registry.py": ["mfa.Authenticator.data"],
-    "dashboard/pages/replays.py": [None],
+    "dashboard/messages/views/replays.py": [None],
     "dashboard/connections/queries/handles.py": [None],
     "dashboard/common/metrics/cell_keys.py": [None],
     "dashboard/accounts/second_factor/adapter.py": ["mfa.Authenticator.data"],

@@ -11,7 +11,7 @@ import pytest
 import requests
 
 from dashboard.config.data_folder import BASE_DIR
-from tests.replays.conftest import shop
+from tests.messages.replays.conftest import shop
 from tests.support.dashboard_server import start_dashboard
 from tests.support.postgres import make_cluster
 

@@ -1,3 +1,3 @@
-from tests.replays.conftest import shop, watched_broker
+from tests.messages.replays.conftest import shop, watched_broker
 
 __all__ = ["shop", "watched_broker"]

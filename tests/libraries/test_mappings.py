@@ -16,7 +16,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
 from tests.libraries.samples import Sample
 from tests.libraries.test_messages import MISREAD, RELEASED_KEYS
-from tests.replays.dialogs import Dialog
+from tests.messages.replays.dialogs import Dialog
 from tests.support.builders import make_broker, make_user
 from tests.support.letters import Shop
 from tests.support.pages import signed_in

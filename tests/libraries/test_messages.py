@@ -20,10 +20,10 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import Decimal, Field
 from brokers.rabbitmq.amqp.properties import NONE, decode_headers
 from brokers.topology.reading import Topology
+from tests.brokers.messages.strategies import seeded
+from tests.brokers.messages.test_groups import DIED, group_of
+from tests.brokers.messages.test_libraries import envelope
 from tests.libraries.samples import SAMPLES, Sample, build_deaths, wrap_as_easynetq
-from tests.messages.strategies import seeded
-from tests.messages.test_groups import DIED, group_of
-from tests.messages.test_libraries import envelope
 from tests.support.cases import all_cases
 
 PYDANTIC = """Traceback (most recent call last):

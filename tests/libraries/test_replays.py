@@ -12,9 +12,9 @@ from brokers.messages.replay.spec import Spec, Target
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from tests.libraries.samples import BODY, PROPERTIES, RECEIVED, SAMPLES, Sample
-from tests.message_pages.test_queue_page import client_of
-from tests.replays.dialogs import Dialog
-from tests.replays.test_selections import url
+from tests.messages.pages.test_queue_page import client_of
+from tests.messages.replays.dialogs import Dialog
+from tests.messages.replays.test_selections import url
 from tests.support.builders import make_user
 from tests.support.letters import Shop, replay, run_job_inline
 from tests.support.scans import read_messages, scan_queue

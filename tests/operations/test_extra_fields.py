@@ -7,7 +7,7 @@ from dashboard.accounts.models import Role
 from dashboard.common.confirmations.api import CONFIRMATION_FIELDS
 from dashboard.operations.api.extra_fields import find_intended_field
 from tests.api.conftest import make_api_client
-from tests.replays.conftest import shop, watched_broker
+from tests.messages.replays.conftest import shop, watched_broker
 from tests.support.builders import make_user
 
 __all__ = ["shop", "watched_broker"]

@@ -12,12 +12,12 @@ from brokers.clock import now_ms
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
-from dashboard.lists.dead_letters.listing import DEAD_LETTERS, LettersQuery, Show
 from dashboard.live.refused import SubscriptionRefused
 from dashboard.live.topics import TOPICS
+from dashboard.messages.lists.listing import DEAD_LETTERS, LettersQuery, Show
 from dashboard.web.time_zone import parse_time_zone
 from tests.api.conftest import make_api_client
-from tests.dead_letters.conftest import fill
+from tests.messages.dead_letters.conftest import fill
 from tests.support.builders import make_broker, make_user
 
 pytestmark = pytest.mark.django_db

@@ -17,7 +17,7 @@ from brokers.auto_scans.scheduler import RETRY_MS
 from brokers.by_broker import clear_broker_caches
 from brokers.jobs.models import Job
 from brokers.messages.models import InboxLetter, QueueHold
-from tests.auto_scans.site import Site
+from tests.messages.auto_scans.site import Site
 from tests.support.letters import run_job_inline
 
 CYCLES = 200

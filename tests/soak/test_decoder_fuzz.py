@@ -15,7 +15,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from brokers.content.decoding.body import BodyForm
-from tests.content import fuzzing
+from tests.messages.content import fuzzing
 from tests.soak.size import IS_FULL, SOAK_MARKS, choose_size
 
 pytestmark = SOAK_MARKS

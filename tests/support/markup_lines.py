@@ -36,7 +36,7 @@ _COMPONENTS = {
 # Templates that may write one component's markup by hand.
 _EXEMPT = {
     # The wrapper is swapped, and holds either a table or an empty state.
-    Path("templates/dead_letters/list_table.html"): "table",
+    Path("templates/messages/dead_letters/list_table.html"): "table",
     # The palette has no title or button row.
     Path("templates/shell/palette.html"): "dialog",
 }

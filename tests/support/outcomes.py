@@ -8,7 +8,7 @@ import pika
 
 from brokers.messages.replay.spec import parse_replay_spec
 from brokers.messages.replay.watch.follow_up import run_due_checks
-from dashboard.queries.messages.replay_outcome import get_replay_result
+from dashboard.messages.queries.replay_outcome import get_replay_result
 from tests.support.waiting import wait_until
 
 

@@ -14,7 +14,7 @@ from brokers.rabbitmq.amqp.properties import decode_properties
 from dashboard.accounts.models import Role
 from dashboard.cli.arguments import PARSERS
 from dashboard.config import environment
-from dashboard.forms.publish import PublishForm
+from dashboard.messages.forms.publish import PublishForm
 from dashboard.web.api.schemas import format_timestamp
 from dashboard.web.time_range.window import parse_window
 from tests.api.conftest import make_api_client

@@ -61,7 +61,7 @@ WHOLE = {
     "dashboard.charts.plots.points:_format_interval": "ms",
     "dashboard.cli.reports:format_message_count": "messages",
     "dashboard.common.confirmations.preview:format_message_count": "messages",
-    "dashboard.lists.dead_letters.descriptions:_format_ttl": "ms",
+    "dashboard.messages.lists.descriptions:_format_ttl": "ms",
     "dashboard.notifying.alert_lines:_format_consumer_count": "count",
     "dashboard.notifying.alert_lines:_format_ready_message_count": "messages",
     "dashboard.queries.reviews.report_summary:format_observed_time": "ms",
@@ -120,7 +120,7 @@ def test_printed_counts_with_nouns(count: int) -> None:
 
 
 def test_printed_shares_of_a_failure_group() -> None:
-    write = resolve_name("dashboard.queries.messages.group_page:format_percent")
+    write = resolve_name("dashboard.messages.queries.group_page:format_percent")
     for share in (value for value in generate_values(500) if value <= 1):
         assert_parses_back(write(share), "ratio", share)
 

@@ -15,15 +15,15 @@ from brokers.jobs.models import Job, JobState
 from brokers.messages.replay.spec import parse_replay_spec
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_command_line_actor
-from dashboard.actions.replay_confirmation import preview_replay
-from dashboard.actions.replay_request import ReplayRequest
-from dashboard.actions.replays import simulate_replay, start_audited_replay
 from dashboard.cli.output import Json, print_to_stderr
 from dashboard.cli.replay import REPLAY_COUNTS, StartedReplay, run_replay
 from dashboard.common.confirmations.contract import Consent, issue_confirmation_token
 from dashboard.config.data_folder import COMMAND
 from dashboard.management.table_commands import LocalFlowCommand, get_broker_by_name
-from dashboard.queries.messages.replay_outcome import get_replay_result
+from dashboard.messages.actions.replay_confirmation import preview_replay
+from dashboard.messages.actions.replay_request import ReplayRequest
+from dashboard.messages.actions.replays import simulate_replay, start_audited_replay
+from dashboard.messages.queries.replay_outcome import get_replay_result
 from dashboard.supervisor.start_checks import get_url_of_running_instance
 
 # How long a replay can stay queued before we assume that no worker is running. Workers check twice a second.

@@ -21,9 +21,9 @@ from brokers.problems.models import Occurrence, Source
 from brokers.registry.models import BrokerObject
 from brokers.registry.slots import BATCH
 from brokers.series.metrics import Kind
+from dashboard.messages.queries.group_history import DEPLOY_WINDOW_MS
+from dashboard.messages.queries.selected import get_failure_group_url
 from dashboard.problems.tracking import update_problem_records
-from dashboard.queries.messages.group_history import DEPLOY_WINDOW_MS
-from dashboard.queries.messages.selected import get_failure_group_url
 from dashboard.timeline.annotations.models import Annotation
 from dashboard.web import formats
 from dashboard.web.wording import format_quantity

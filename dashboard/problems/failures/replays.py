@@ -14,7 +14,7 @@ from brokers.messages.replay.spec import REPLAY, Spec, parse_replay_spec
 from brokers.messages.replay.watch.state import MAX_WATCH_MS
 from brokers.messages.scans.job import refresh_scan
 from brokers.messages.scans.store import ScanUnavailableError
-from dashboard.queries.messages.replay_outcome import Outcome, get_replay_result
+from dashboard.messages.queries.replay_outcome import Outcome, get_replay_result
 
 logger = logging.getLogger(__name__)
 Kind = GroupEvent.Kind

@@ -1,0 +1,126 @@
+"""Publishes an edited copy of a message, and optionally removes the original."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, fields, replace
+
+from brokers.jobs.models import Job
+from brokers.libraries import UnreplayableError, read_message, restore_message
+from brokers.messages.content import load_content_reader
+from brokers.messages.publish import PublishStatus, publish_messages
+from brokers.messages.replay.spec import Edit, MessageSelection
+from brokers.rabbitmq.amqp.properties import decode_properties
+from brokers.rabbitmq.amqp.raw_message import RawMessage
+from brokers.registry.models import Broker
+from dashboard.accounts.audit import ActionRefusedError, Actor, act
+from dashboard.accounts.rights import Power
+from dashboard.common import failures
+from dashboard.messages.actions import replays
+from dashboard.messages.actions.replay_request import ReplayRequest
+
+_NOT_ROUTED = {
+    PublishStatus.UNROUTABLE: "The message was not routed to any queue. Check the target.",
+    PublishStatus.REFUSED: "RabbitMQ rejected the message.",
+    PublishStatus.UNCONFIRMED: "The message was not confirmed but may have arrived. Check the target before you retry.",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class OriginalMessage:
+    """A message as it was before the user edited it, and where it is stored: in a queue or in Warren's archive.
+
+    `digest` is the hexadecimal hash that identifies the message.
+    """
+
+    vhost: str
+    queue: str
+    digest: str
+    letter: RawMessage
+    is_archived: bool = False
+
+
+def replace_original_with_edited_message(
+    actor: Actor, broker: Broker, original: OriginalMessage, edited: RawMessage, route: tuple[str, str]
+) -> Job:
+    """Start a replay job that publishes the edited message and then removes the original.
+
+    Nothing is published if the original no longer exists. Raises the same errors as `replays.start_audited_replay`.
+    """
+    exchange, key = route
+    request = ReplayRequest(
+        original.vhost,
+        original.queue,
+        to_queue=None if exchange else key,
+        to_exchange=exchange or None,
+        key=key if exchange else None,
+        first=1,
+        select=MessageSelection(digests=(original.digest,)),
+        inbox=original.is_archived,
+        often=True,
+        edit=Edit(edited.properties, edited.body),
+        edited_parts=_list_changes(original.letter, edited),
+        masked_key=_mask_routing_key(original, key) if exchange else None,
+    )
+    return replays.start_audited_replay(actor, broker, request)
+
+
+def _list_changes(original: RawMessage, edited: RawMessage) -> tuple[str, ...]:
+    """Return the names of the properties that differ between two messages, plus "body" if the bodies differ.
+
+    The result goes into the audit log, so it contains no values.
+    """
+    before, after = decode_properties(original.properties), decode_properties(edited.properties)
+    names = [field.name for field in fields(before) if getattr(before, field.name) != getattr(after, field.name)]
+    return (*names, "body") if original.body != edited.body else tuple(names)
+
+
+def _mask_routing_key(original: OriginalMessage, key: str) -> str | None:
+    """Return the routing key with its sensitive parts masked, or None if there is nothing to mask."""
+    content = load_content_reader(original.queue).read(replace(original.letter, routing_key=key.encode()))
+    shown = content.masked_message.routing_key.decode(errors="replace")
+    return None if shown == key else shown
+
+
+def _restore_for_consumer(message: RawMessage) -> RawMessage:
+    """Undo a client library's changes to a failed message, as a replay does. Raises ActionRefusedError."""
+    try:
+        properties, body = restore_message(read_message(message.properties, message.body))
+    except UnreplayableError as error:
+        raise ActionRefusedError(str(error)) from error
+    return replace(message, properties=properties, body=body)
+
+
+def publish_edited_copy(
+    actor: Actor, broker: Broker, original: OriginalMessage, edited: RawMessage, route: tuple[str, str]
+) -> None:
+    """Publish the edited message and keep the original. Raises RefusedError and ActionRefusedError."""
+    exchange, key = route
+    to = f"exchange {exchange}" if exchange else key
+    intent = {
+        "to": to,
+        "to_broker_id": broker.pk,
+        "to_vhost": original.vhost,
+        "digest": original.digest,
+        "edited": _list_changes(original.letter, edited),
+        "original": "kept",
+    }
+    with (
+        failures.convert_broker_errors(actor.rights, broker),
+        act(
+            actor,
+            "letters.edit",
+            needs=None,
+            power=Power.REPLAY,
+            broker=broker,
+            vhost=original.vhost,
+            subject=original.queue,
+            intent=intent,
+        ) as done,
+    ):
+        [outcome] = publish_messages(broker, original.vhost, exchange, [_restore_for_consumer(edited)], key=key)
+        if outcome.fate is not PublishStatus.ROUTED:
+            shows_reason = outcome.fate is PublishStatus.REFUSED and (
+                actor.rights.can_see_whole_broker(broker.pk) or not outcome.by_broker
+            )
+            raise ActionRefusedError(f"{_NOT_ROUTED[outcome.fate]} {outcome.reason if shows_reason else ''}".strip())
+        done.sentence = "1 sent."

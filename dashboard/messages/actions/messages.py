@@ -1,0 +1,218 @@
+"""Audited actions on a queue's messages: peek, archive, export, restore from the archive, and publish.
+
+The pages, the API and the command line share these functions. They raise ActionRefusedError if the broker returns an
+error or if it isn't safe to peek at the queue.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+
+from django.db.models import QuerySet
+
+from brokers.messages import archiving
+from brokers.messages import publish as publishing
+from brokers.messages import scan as scanning
+from brokers.messages.errors import DiskFullError
+from brokers.messages.export import ExportReport
+from brokers.messages.export import export_messages as exporting
+from brokers.messages.models import InboxLetter
+from brokers.messages.peek_planning import PeekPlan, QueueProperties
+from brokers.messages.peeking import PeekRefusedError, PeekReport, plan_peek
+from brokers.messages.peeking import peek_queue as looking
+from brokers.messages.publish import PublishOutcome, PublishStatus
+from brokers.messages.queue_limits import QueueFullError
+from brokers.messages.queue_lock import QueueBusyError
+from brokers.messages.spool import Spool
+from brokers.messages.streams import Start
+from brokers.rabbitmq.amqp.raw_message import RawMessage
+from brokers.rabbitmq.errors import BrokerError
+from brokers.registry.models import Broker
+from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
+from dashboard.accounts.guards import require_permission
+from dashboard.accounts.rights import Power
+from dashboard.common import failures
+from dashboard.common.confirmations.preview import format_message_count
+from dashboard.common.queues.active_replay import check_no_active_replay
+from dashboard.messages.actions.replay_request import LONGEST_NAME, TOO_LONG
+
+
+def choose_peek_method(
+    actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, *, raise_limit: bool = False
+) -> tuple[QueueProperties, PeekPlan]:
+    """Return a queue's properties and a plan for how to peek at its messages.
+
+    Requires the peek permission. This reads no messages, so it isn't recorded in the audit log.
+    """
+    require_permission(actor.rights, Power.LOOK, broker, vhost)
+    with failures.convert_broker_errors(actor.rights, broker):
+        return plan_peek(broker, vhost, queue, max_count, raise_limit=raise_limit)
+
+
+def peek_at_messages(
+    actor: Actor,
+    broker: Broker,
+    vhost: str,
+    queue: str,
+    max_count: int,
+    offset: Start = None,
+    *,
+    raise_limit: bool = False,
+) -> PeekReport:
+    """Peek at a queue's first messages. Raises RefusedError without the peek permission."""
+    with _audit_message_action(actor, "look", Power.LOOK, broker, vhost, queue, letters=max_count) as done:
+        report = looking(broker, vhost, queue, max_count, offset, by_whom=actor.who, raise_limit=raise_limit)
+        done.sentence = _describe_read_and_archived_counts(report.count, report.taken)
+    return report
+
+
+def scan_messages(
+    actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, which: scanning.PeekFilter
+) -> scanning.Scan:
+    """Peek at a queue, and group the messages that match `which` by the cause of their failure.
+
+    Requires the peek permission.
+    """
+    with _audit_message_action(actor, "look", Power.LOOK, broker, vhost, queue, letters=max_count) as done:
+        # On RabbitMQ 4.3, requeuing a quorum queue's messages safely needs a temporary policy. The page says so next to
+        # the button.
+        report = scanning.peek_and_group_messages(
+            broker, vhost, queue, max_count, which=which, by_whom=actor.who, raise_limit=True
+        )
+        done.sentence = _describe_read_and_archived_counts(report.looked.count, report.looked.taken)
+    return report
+
+
+def archive_messages(
+    actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, *, at_most_s: float | None = None
+) -> archiving.ArchiveResult:
+    """Move a queue's first messages to the archive. Requires the peek permission."""
+    with _audit_message_action(actor, "take", Power.LOOK, broker, vhost, queue, letters=max_count) as done:
+        check_no_active_replay(broker, vhost, queue)
+        taken = archiving.archive_messages(broker, vhost, queue, max_count, actor.who, at_most_s=at_most_s)
+        done.sentence = f"Archived {format_message_count(len(taken.ids))}."
+    return taken
+
+
+def export_queue_messages(
+    actor: Actor,
+    broker: Broker,
+    vhost: str,
+    queue: str,
+    max_count: int,
+    spool: Spool,
+    *,
+    offset: Start = None,
+    take: bool = False,
+    archive: bool = False,
+) -> ExportReport:
+    """Export a queue's messages to a temporary file (`spool`). Requires the peek permission.
+
+    Exported messages are normally requeued. If `take` is true, those that can't be requeued are moved to Warren's
+    archive instead. If `archive` is true, all of them are.
+    """
+    with _audit_message_action(
+        actor, "export", Power.LOOK, broker, vhost, queue, take=take or None, archive=archive or None
+    ) as done:
+        if take or archive:
+            check_no_active_replay(broker, vhost, queue)
+        report = exporting(broker, vhost, queue, max_count, spool, actor.who, offset=offset, take=take, archive=archive)
+        done.sentence = _describe_read_and_archived_counts(report.read, report.taken)
+    return report
+
+
+def restore_archived_messages(
+    actor: Actor, broker: Broker, vhost: str, queue: str, messages: QuerySet[InboxLetter]
+) -> int:
+    """Move archived messages back to their queue, and return how many. Requires the replay permission."""
+    with _audit_message_action(actor, "put_back", Power.REPLAY, broker, vhost, queue) as done:
+        messages = archiving.get_archived_messages(broker, vhost, queue) & messages
+        chosen = messages.count()
+        back = archiving.republish_archived_messages(broker, vhost, queue, messages, actor.who)
+        done.sentence = f"Put {format_message_count(back)} back in the queue."
+        if back < chosen:
+            why = messages.exclude(note="").values_list("note", flat=True).first() or ""
+            raise ActionRefusedError(
+                f"{chosen - back:,} of {format_message_count(chosen)} stayed in the archive. {why}".strip()
+            )
+    return back
+
+
+def publish_messages(
+    actor: Actor,
+    broker: Broker,
+    vhost: str,
+    exchange: str,
+    messages: Iterable[RawMessage] | Callable[[], Iterable[RawMessage]],
+    *,
+    key: str | None = None,
+    on_outcome: Callable[[PublishOutcome], None] | None = None,
+) -> Counter[PublishStatus]:
+    """Publish messages, and return how many ended with each status. Requires the replay permission.
+
+    If loading the messages is slow, pass a function, so that the audit log shows the action while they load.
+
+    `on_outcome` is called with the result of each message that was sent, even if a later one raises an error. If the
+    user has access to only some vhosts, RabbitMQ's error text is removed from these results.
+    """
+    sees_all_vhosts = actor.rights.can_see_whole_broker(broker.pk)
+    if any(len(name.encode()) > LONGEST_NAME for name in (exchange, key or "")):
+        raise ActionRefusedError(TOO_LONG)
+    counts: Counter[PublishStatus] = Counter()
+    try:
+        # The default exchange routes to the queue named by the routing key.
+        subject = exchange or key or "(default exchange)"
+        with _audit_message_action(
+            actor, "publish", Power.REPLAY, broker, vhost, subject, exchange=exchange or None, key=key
+        ) as done:
+            loaded = messages() if callable(messages) else messages
+            try:
+                for outcome in publishing.publish_messages(broker, vhost, exchange, loaded, key=key):
+                    counts[outcome.fate] += 1
+                    if on_outcome is not None:
+                        on_outcome(outcome if sees_all_vhosts or not outcome.by_broker else replace(outcome, reason=""))
+            except BrokerError as error:
+                # For the audit log.
+                error.sentence += _describe_partial_publish_results(counts)
+                raise
+            done.sentence = f"{_format_counts(counts) or 'Nothing'}."
+    except ActionRefusedError as error:
+        if sees_all_vhosts:
+            raise
+        # The error shown to these users omits the broker's text, so add the counts again.
+        raise ActionRefusedError(f"{error}{_describe_partial_publish_results(counts)}") from error.__cause__
+    return counts
+
+
+@contextmanager
+def _audit_message_action(
+    actor: Actor, verb: str, power: Power, broker: Broker, vhost: str, subject: str, **details: object
+) -> Iterator[AuditedAction]:
+    """Run an audited action on a queue or exchange. Raises RefusedError and ActionRefusedError."""
+    action, intent = f"letters.{verb}", {name: value for name, value in details.items() if value is not None}
+    with (
+        # Convert errors outside the audited action, so that the audit log records a failure and not a refusal. Some
+        # work may already have been done.
+        failures.convert_broker_errors(actor.rights, broker),
+        act(actor, action, needs=None, power=power, broker=broker, vhost=vhost, subject=subject, intent=intent) as done,
+    ):
+        try:
+            yield done
+        except (PeekRefusedError, QueueBusyError, QueueFullError, DiskFullError) as error:
+            raise ActionRefusedError(f"{error.sentence} {error.remedy}".strip()) from error
+
+
+def _describe_partial_publish_results(counts: Counter[PublishStatus]) -> str:
+    return f" Before the error: {_format_counts(counts)}." if counts.total() > 1 else ""
+
+
+def _format_counts(counts: Counter[PublishStatus]) -> str:
+    return ", ".join(f"{count:,} {fate}" for fate, count in counts.items())
+
+
+def _describe_read_and_archived_counts(count: int, taken: int) -> str:
+    into = f" and archived {taken:,} of them" if taken else ""
+    return f"Read {format_message_count(count)}{into}."

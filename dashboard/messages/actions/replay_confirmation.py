@@ -1,0 +1,162 @@
+"""Limits a replay or deletion to the number of messages that the user confirmed."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+import msgspec
+
+from brokers.jobs.models import Job
+from brokers.messages.queue_limits import get_limits_that_drop_messages
+from brokers.messages.replay import ledger
+from brokers.messages.replay.dry_run import ASKED_AT_MOST, DryRun, describe_overflows
+from brokers.messages.replay.ledger import MessageOutcome
+from brokers.messages.replay.spec import parse_replay_spec
+from brokers.rabbitmq.errors import ForbiddenError
+from brokers.registry.models import Broker
+from brokers.topology.reading import fetch_topology
+from dashboard.accounts.audit import ActionRefusedError, Actor
+from dashboard.common.confirmations.contract import Consent, require_confirmation
+from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
+from dashboard.messages.actions.replay_request import ReplayRequest
+from dashboard.messages.queries.replays.redeliveries import fetch_redelivery_warning
+
+_NO_UNDO = "You cannot undo this."
+
+
+@dataclass(frozen=True, slots=True)
+class ConfirmedReplay:
+    """A replay request, limited to the number of messages that the user confirmed.
+
+    `may_overflow` is True if the user was warned that a target queue could overflow, and confirmed anyway.
+    """
+
+    request: ReplayRequest
+    may_overflow: bool
+
+
+def preview_replay(broker: Broker, request: ReplayRequest, report: DryRun) -> Preview:
+    """Turn the results of a dry run into the preview that the user must confirm before a replay.
+
+    The preview shows how many messages will leave the source queue, and warns if a full target queue would drop
+    messages.
+    """
+    request = request.normalize_target(broker)
+    losses = [
+        _build_preview_item_for_source_queue(broker, request, _estimate_max_selected_message_count(request, report))
+    ]
+    if report.full:
+        losses.append(_build_preview_item_for_full_queues(broker, request))
+    warning = ""
+    if not request.inbox and (report.stay or not request.select.selects_all):
+        removed_count = report.chosen - sum(stay.count for stay in report.stay)
+        warning = fetch_redelivery_warning(broker, request.vhost, request.queue, removed_count)
+    return replace(_build_base_preview(broker, request), losses=tuple(losses), warning=warning)
+
+
+def confirm_replay(actor: Actor, broker: Broker, request: ReplayRequest, consent: Consent) -> ConfirmedReplay:
+    """Check the user's confirmation, and limit the replay to the confirmed number of messages.
+
+    Raises ConfirmationRequiredError and ActionRefusedError.
+    """
+    if request.away == "nowhere":
+        consent = replace(consent, unchecked=False)
+    allowance = require_confirmation(actor, _build_base_preview(broker, request), consent)
+    limits = (
+        request.first,
+        consent.expected_messages,
+        allowance.get_confirmed_message_count(_build_preview_item_for_source_queue(broker, request, None)),
+    )
+    first = min((limit for limit in limits if limit is not None), default=None)
+    if first == 0:
+        raise ActionRefusedError(
+            "Nothing was started, because the confirmation covers no messages. Start with a new dry run."
+        )
+    may_overflow = (
+        bool(consent.token)
+        and allowance.get_confirmed_message_count(_build_preview_item_for_full_queues(broker, request)) is None
+    )
+    return ConfirmedReplay(replace(request, first=first), may_overflow)
+
+
+def can_replay_overflow_target_queue(broker: Broker, request: ReplayRequest, ready: int | None) -> bool:
+    """Return whether replaying the source queue's ready messages could overflow a target queue.
+
+    `ready` is the number of those messages. This function doesn't read them, so it can't tell where they would be
+    routed, and checks every queue that could receive them. Raises BrokerError.
+    """
+    if request.away:
+        return False
+    target, vhost = request.to_broker or broker, request.target_vhost
+    try:
+        topology = fetch_topology(target, vhost)
+    except ForbiddenError:
+        return False  # a dry run would be refused too; the replay itself needs fewer permissions
+    source = request.queue if (target, vhost) == (broker, request.vhost) and not request.inbox else None
+    limited, limit_names = [], set[str]()
+    for name, queue in topology.queues.items():
+        limits = get_limits_that_drop_messages(
+            msgspec.structs.replace(queue, effective_policy_definition=dict(topology.get_effective_policy(queue)))
+        )
+        if limits and name != source and request.to_queue in {None, name} and queue.type != "stream":
+            limited.append(queue)
+            limit_names.update(limits)
+    if ready is None or "max-length-bytes" in limit_names or len(limited) > ASKED_AT_MOST:
+        return bool(limited)
+    return bool(
+        describe_overflows(target, vhost, [(queue, min(ready, request.first or ready)) for queue in limited], 0)
+    )
+
+
+def preview_marking_messages_as_delivered(job: Job, broker: Broker, lines: Sequence[tuple[int, int]] | None) -> Preview:
+    """Return a preview of marking replayed messages as delivered, although the broker never confirmed them.
+
+    Marking them deletes the originals from the source queue. `lines` lists the messages to mark by their positions in
+    the replay's log, or is None to mark all unconfirmed messages.
+    """
+    spec, selected = parse_replay_spec(job.params), None if lines is None else set(lines)
+    in_doubt = ledger.iter_logged_messages(job.pk, {MessageOutcome.DOUBT})
+    count = sum(selected is None or (line.page, line.place) in selected for line in in_doubt)
+    return Preview(
+        DestructiveAction.DELETE_DEAD_LETTERS,
+        (broker,),
+        {"replay": job.pk, "lines": None if selected is None else sorted(selected)},
+        "Mark as delivered and delete" if spec.target.requires_publishing else "Delete messages in doubt",
+        (Loss(broker.name, spec.vhost, spec.queue, count, detail=f"In doubt after replay {job.pk}."),),
+        typed=spec.queue,
+        notes=("Warren has no evidence that these messages arrived. Any that did not reach the target will be lost.",)
+        if spec.target.kind != "nowhere"
+        else (),
+        undo=_NO_UNDO,
+        warning="" if spec.inbox else fetch_redelivery_warning(broker, spec.vhost, spec.queue, count),
+    )
+
+
+def _build_base_preview(broker: Broker, request: ReplayRequest) -> Preview:
+    deletes = request.away == "nowhere"
+    return Preview(
+        DestructiveAction.DELETE_DEAD_LETTERS if deletes else DestructiveAction.REPLAY,
+        (broker,) if request.to_broker is None else (broker, request.to_broker),
+        [msgspec.to_builtins(request.job_spec), hashlib.sha256(msgspec.msgpack.encode(request.attachment)).hexdigest()],
+        f"{'Delete' if deletes else 'Replay'} messages from {request.queue}",
+        typed=request.queue if deletes else "",
+        undo=_NO_UNDO if deletes else "",
+        always=True,
+    )
+
+
+def _estimate_max_selected_message_count(request: ReplayRequest, report: DryRun) -> int:
+    """Return an upper bound on the number of messages that match the replay's filters."""
+    most = min(report.total, request.first or report.total, request.select.count or report.total)
+    return min(most, report.chosen) if report.examined >= report.total else most
+
+
+def _build_preview_item_for_source_queue(broker: Broker, request: ReplayRequest, count: int | None) -> Loss:
+    detail = "Archived in Warren." if request.inbox else "Messages that arrive later stay in the queue."
+    return Loss(broker.name, request.vhost, request.queue, count, detail=detail)
+
+
+def _build_preview_item_for_full_queues(broker: Broker, request: ReplayRequest) -> Loss:
+    return Loss((request.to_broker or broker).name, request.target_vhost, "Full target queues", None, kind="overflow")

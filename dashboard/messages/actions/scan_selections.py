@@ -1,0 +1,30 @@
+"""Limits a replay to the messages that the user selected."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from brokers.messages.models import Scan
+from brokers.messages.replay.dry_run import ScanSelectionSummary
+from brokers.messages.replay.spec import MessageSelection, ScanSelectionReference
+from brokers.messages.scans.selection import SelectedMessages
+from dashboard.messages.actions.replay_request import ReplayRequest
+
+_GROUPS_KEPT = 20
+
+
+def limit_to_selection(request: ReplayRequest, scan: Scan, selected: SelectedMessages) -> ReplayRequest:
+    """Return a copy of a replay request that covers only the messages that the user selected.
+
+    Because the user chose them explicitly, they are replayed even if they have reached the limit on repeated replays.
+    """
+    groups = tuple(selected.group_keys[:_GROUPS_KEPT])
+    return replace(
+        request,
+        select=MessageSelection(
+            from_scan=ScanSelectionReference(selected.scan_id, selected.scanned_ms, selected.count, groups)
+        ),
+        scanned=ScanSelectionSummary(tuple(selected.digests), tuple(selected.counts_by_route.items()), selected.size),
+        often=True,
+        inbox=scan.is_archive,
+    )

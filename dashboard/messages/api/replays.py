@@ -1,0 +1,338 @@
+"""API endpoints that start, control and inspect dead-letter replays."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import asdict
+from http import HTTPStatus
+from itertools import islice
+from typing import Any
+
+from django.http import Http404, HttpRequest, HttpResponse
+from django.http.response import HttpResponseBase
+from ninja import Query, Router, Status
+
+from brokers.jobs.services import JobError
+from brokers.messages.replay.ledger import MessageOutcome
+from brokers.messages.replay.spec import MessageSelection
+from brokers.messages.scans.job import refresh_scan
+from brokers.messages.scans.selection import Selection, select_messages
+from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
+from brokers.registry.models import Broker
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
+from dashboard.accounts.api.streaming import BrokenOffError, build_abort_checker, build_download_response
+from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
+from dashboard.accounts.rights import Power, Rights
+from dashboard.charts.api.series_rows import encode_csv, escape_spreadsheet_formula
+from dashboard.common.confirmations.api import PreviewOut
+from dashboard.common.confirmations.contract import issue_confirmation_token
+from dashboard.config.base_path import API_ROOT
+from dashboard.messages.actions import replays as acting
+from dashboard.messages.actions.replay_confirmation import preview_replay
+from dashboard.messages.actions.replay_request import ReplayRequest, UnavailableSourceOrTargetError
+from dashboard.messages.actions.scan_selections import limit_to_selection
+from dashboard.messages.api.message_schemas import Previewed
+from dashboard.messages.api.replay_schemas import (
+    Decision,
+    DoubtAdvice,
+    DoubtReport,
+    DryRunAnswer,
+    Filters,
+    LedgerLetter,
+    LedgerQuery,
+    NewReplay,
+    ReplayItem,
+    ReplaysQuery,
+    serialize_ledger_entry,
+    serialize_replay,
+)
+from dashboard.messages.queries.replays import ledger, visible_replays
+from dashboard.messages.queries.replays.doubts import group_unconfirmed_messages
+from dashboard.web.api import timestamps
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.openapi import build_openapi_error_response, build_openapi_media_types
+from dashboard.web.api.schemas import Page, build_page
+
+router = Router(tags=["replays"])
+_ROWS_A_PIECE = 2000
+_COLUMNS = (
+    *("line", "at", "settled_at", "outcome", "exchange", "routing_key", "message_id", "digest", "size", "replays"),
+    "note",
+)
+
+
+@router.get("/replays", operation_id="list_replays", response=Page[ReplayItem], summary="List replays")
+def list_replays(request: HttpRequest, query: Query[ReplaysQuery]) -> dict[str, Any]:
+    """List replays from the vhosts that you can see, newest first."""
+    person = get_api_rights(request)
+    ids = visible_replays.list_visible_replay_ids(
+        person, states=[query.state] if query.state else (), broker_id=query.broker_id
+    )
+    items = [serialize_replay(replay) for replay in visible_replays.load_replays(person, ids[query.page_slice])]
+    return build_page(request, query, items, len(ids))
+
+
+@router.post(
+    "/replays", operation_id="start_replay", response={201: ReplayItem, 200: DryRunAnswer}, summary="Start a replay"
+)
+def start_replay(
+    request: HttpRequest, response: HttpResponse, body: NewReplay
+) -> Status[ReplayItem] | Status[DryRunAnswer]:
+    """Start replaying the messages that are currently in a queue.
+
+    You can name a queue or an exchange as the target. By default, each message is published to its original exchange,
+    so every queue with a matching binding receives it again. Set `to_own_queue` to send each message only to the queue
+    that dead-lettered it, as the UI does by default.
+
+    Requires the permission to replay on the source and target vhosts. Set `dry_run` to get a preview (200) without
+    sending anything.
+
+    The response is 409 in these cases:
+
+    - The queue already has a replay in progress. The response identifies that replay.
+    - The target queue would drop messages to make room. To accept this, do a dry run that shows the warning, and send
+      its token as `confirmation`.
+    """
+    actor = get_api_actor(request)
+    broker = get_broker_or_404(actor.rights, body.broker_id)
+    require_vhost_access(actor.rights, broker, body.vhost)
+    spec = _build_replay_request(actor.rights, body).normalize_target(broker)
+    if body.scan_id is not None:
+        spec = _limit_replay_to_scanned_messages(
+            actor.rights, broker, spec, body.scan_id, body.variants or (), body.q or ""
+        )
+    elif body.variants or body.q:
+        raise ProblemError(422, errors={"scan_id": "Required with `variants` or `q`."})
+    problem = spec.find_validation_error()
+    if problem:
+        raise ProblemError(422, problem)
+    try:
+        if body.dry_run:
+            dry_run = acting.simulate_replay(actor, broker, spec)
+            preview = preview_replay(broker, spec, dry_run)
+            token = issue_confirmation_token(actor, preview)
+            fields = {**asdict(dry_run), "redelivery_warning": preview.warning, "confirmation": token}
+            return Status(HTTPStatus.OK, DryRunAnswer.model_validate(fields))
+        job = acting.start_audited_replay(actor, broker, spec, consent=body.to_consent())
+    except UnavailableSourceOrTargetError as error:
+        field = "to_broker_id" if error.field == "to_broker" else error.field
+        raise ProblemError(422, errors={field: str(error)}) from error
+    except JobError as error:
+        raise ProblemError(409, error.sentence) from error
+    response.headers["Location"] = f"{API_ROOT}/replays/{job.pk}"
+    return Status(HTTPStatus.CREATED, serialize_replay(_get_replay_or_404(request, job.pk)))
+
+
+@router.get("/replays/{id:replay_id}", operation_id="get_replay", response=ReplayItem, summary="Get a replay")
+def get_replay(request: HttpRequest, replay_id: int) -> ReplayItem:
+    """Return a replay with its state and counts. Replays run in the background."""
+    return serialize_replay(_get_replay_or_404(request, replay_id))
+
+
+@router.get(
+    "/replays/{id:replay_id}/letters",
+    response=Page[LedgerLetter],
+    operation_id="list_replay_letters",
+    summary="List a replay's messages",
+    openapi_extra={
+        "responses": {
+            200: build_openapi_media_types({"text/csv": "A header row, then one row per message."}),
+            429: build_openapi_error_response(429),
+        }
+    },
+)
+def list_replay_messages(
+    request: HttpRequest, replay_id: int, query: Query[LedgerQuery]
+) -> HttpResponseBase | dict[str, Any]:
+    """List the messages of a replay with their outcomes, in the order in which they were read.
+
+    If you don't have access to the replay's target, the exchange, routing key and note of each message are empty. In
+    CSV output, text that a spreadsheet would treat as a formula is prefixed with an apostrophe.
+    """
+    replay = _get_replay_or_404(request, replay_id)
+    outcomes = [ledger.BY_NAME[query.outcome]] if query.outcome else []
+    if query.format == "csv":
+        person = get_api_rights(request)
+        pieces = _generate_replay_messages_csv(replay, outcomes, build_abort_checker(request, person))
+        return build_download_response(request, person, pieces, "text/csv", f"replay-{replay.job.pk}.csv")
+    total = ledger.count_ledger_entries(replay.job.pk, outcomes)
+    entries = ledger.read_ledger_messages(replay, outcomes, start=query.page_slice.start, count=query.page_size)
+    return build_page(request, query, [serialize_ledger_entry(entry) for entry in entries], total)
+
+
+@router.get(
+    "/replays/{id:replay_id}/doubts",
+    operation_id="get_replay_doubts",
+    response=DoubtReport,
+    summary="Get advice on messages in doubt",
+)
+def get_replay_doubts(request: HttpRequest, replay_id: int) -> DoubtReport:
+    """List a replay's messages whose delivery was not confirmed, grouped by cause.
+
+    Each group has a recommendation on whether to send the messages again.
+    """
+    groups = [
+        DoubtAdvice(
+            cause=group.cause,
+            search=group.search,
+            explanation=f"{group.cause_description} {group.delivery_check_description}",
+            again=group.decision == "again",
+            reason=group.reason,
+            lines=[f"{page}-{place}" for page, place in group.lines],
+        )
+        for group in group_unconfirmed_messages(_get_replay_or_404(request, replay_id))
+    ]
+    return DoubtReport(groups=groups)
+
+
+@router.post(
+    "/replays/{id:replay_id}/pause", operation_id="pause_replay", response=ReplayItem, summary="Pause a replay"
+)
+def pause_replay(request: HttpRequest, replay_id: int) -> ReplayItem:
+    """Pause a replay once the messages in flight are finished.
+
+    The remaining messages stay in the queue until you resume the replay.
+    """
+    return _change_replay_state(request, replay_id, "pause")
+
+
+@router.post(
+    "/replays/{id:replay_id}/resume", operation_id="resume_replay", response=ReplayItem, summary="Resume a replay"
+)
+def resume_replay(request: HttpRequest, replay_id: int) -> ReplayItem:
+    """Resume a replay that is paused or is waiting after its test batch.
+
+    Requires the permission to replay on both the source and the target.
+    """
+    return _change_replay_state(request, replay_id, "resume")
+
+
+@router.post(
+    "/replays/{id:replay_id}/cancel", operation_id="cancel_replay", response=ReplayItem, summary="Cancel a replay"
+)
+def cancel_replay(request: HttpRequest, replay_id: int) -> ReplayItem:
+    """Cancel a replay once the messages in flight are finished. Unsent messages stay in the queue."""
+    return _change_replay_state(request, replay_id, "cancel")
+
+
+@router.post(
+    "/replays/{id:replay_id}/settle",
+    operation_id="settle_replay",
+    response={201: ReplayItem, 200: Previewed},
+    summary="Resolve messages in doubt",
+)
+def resolve_unconfirmed_messages(
+    request: HttpRequest, response: HttpResponse, replay_id: int, body: Decision
+) -> Status[ReplayItem] | Status[Previewed]:
+    """Resend a replay's unconfirmed messages, or mark them as delivered.
+
+    Either choice starts a new replay that handles these messages. The response describes the new replay.
+    """
+    replay = _get_replay_or_404(request, replay_id)
+    lines = None if body.lines is None else [ledger.parse_ledger_entry_id(line) for line in body.lines]
+    if body.again and (body.dry_run or body.confirmation or body.expected_messages is not None):
+        sentence = "Sending again deletes nothing. Omit `dry_run`, `confirmation` and `expected_messages`."
+        raise ProblemError(422, errors={"again": sentence})
+    if body.dry_run:
+        preview = acting.preview_deleting_unconfirmed_messages(get_api_actor(request), replay.job, lines)
+        return Status(HTTPStatus.OK, Previewed(preview=PreviewOut.from_preview(get_api_actor(request), preview)))
+    try:
+        job = acting.resolve_unconfirmed_messages(
+            get_api_actor(request), replay.job, lines, again=body.again, consent=body.to_consent()
+        )
+    except JobError as error:
+        raise ProblemError(409, error.sentence) from error
+    response.headers["Location"] = f"{API_ROOT}/replays/{job.pk}"
+    return Status(HTTPStatus.CREATED, serialize_replay(_get_replay_or_404(request, job.pk)))
+
+
+def _change_replay_state(request: HttpRequest, replay_id: int, verb: acting.Verb) -> ReplayItem:
+    replay = _get_replay_or_404(request, replay_id)
+    try:
+        acting.pause_resume_or_cancel_replay(get_api_actor(request), replay.job, verb)
+    except JobError as error:
+        raise ProblemError(409, error.sentence) from error
+    return serialize_replay(_get_replay_or_404(request, replay_id))
+
+
+def _get_replay_or_404(request: HttpRequest, replay_id: int) -> visible_replays.Replay:
+    replay = visible_replays.get_visible_replay(get_api_rights(request), replay_id)
+    if replay is None:
+        raise Http404("Replay not found, or you don't have access to it.")
+    return replay
+
+
+def _build_replay_request(person: Rights, body: NewReplay) -> ReplayRequest:
+    return ReplayRequest(
+        vhost=body.vhost,
+        queue=body.queue,
+        to_queue=body.to_queue,
+        to_exchange=body.to_exchange,
+        to_own_queue=body.to_own_queue,
+        key=body.key,
+        to_vhost=body.to_vhost,
+        to_broker=None if body.to_broker_id is None else get_broker_or_404(person, body.to_broker_id),
+        first=body.first,
+        rate=body.rate,
+        canary=body.canary,
+        stop_after=body.stop_after,
+        select=_build_message_filter(body.filters) if body.filters else MessageSelection(),
+        inbox=body.inbox,
+        often=body.often,
+        pause_on_failures=body.pause_on_failures,
+        max_backlog=body.max_backlog,
+    )
+
+
+def _limit_replay_to_scanned_messages(
+    person: Rights, broker: Broker, spec: ReplayRequest, scan_id: int, variants: Sequence[str], query: str
+) -> ReplayRequest:
+    chosen = spec.select
+    if spec.first or chosen != MessageSelection(digests=chosen.digests, groups=chosen.groups, text=chosen.text):
+        problem = "With a scan, omit `first` and all filters except `groups`, `digests` and `text`."
+        raise ProblemError(422, errors={"scan_id": problem})
+    require_permission(person, Power.LOOK, broker, spec.vhost)
+    scan = find_latest_scan(broker.pk, spec.vhost, spec.queue, is_archive=spec.inbox)
+    try:
+        if scan is None:
+            raise ScanUnavailableError("This queue has no scan with this ID. The scan may have expired.")
+        selection = Selection(chosen.groups, chosen.digests, chosen.text, variants=tuple(variants), query=query)
+        selected = select_messages(refresh_scan(scan), selection, scan_id)
+    except ScanUnavailableError as error:
+        raise ProblemError(409, error.sentence) from error
+    return limit_to_selection(spec, scan, selected)
+
+
+def _build_message_filter(filters: Filters) -> MessageSelection:
+    return MessageSelection(
+        digests=tuple(filters.digests),
+        groups=tuple(filters.groups),
+        headers=filters.headers,
+        routing_key=filters.routing_key,
+        reason=filters.reason,
+        source_queue=filters.source_queue,
+        died_after=_parse_unix_seconds("filters.died_after", filters.died_after),
+        died_before=_parse_unix_seconds("filters.died_before", filters.died_before),
+        text=filters.text,
+    )
+
+
+def _parse_unix_seconds(field: str, text: str) -> int | None:
+    at_ms = timestamps.parse_timestamp_field(field, text)
+    return None if at_ms is None else at_ms // 1000
+
+
+def _generate_replay_messages_csv(
+    replay: visible_replays.Replay, outcomes: list[MessageOutcome], why_not: Callable[[], str]
+) -> Iterator[bytes]:
+    yield encode_csv([_COLUMNS])
+    messages = map(serialize_ledger_entry, ledger.read_ledger_messages(replay, outcomes))
+    while some := list(islice(messages, _ROWS_A_PIECE)):
+        yield encode_csv([_escape_csv_cell(getattr(entry, name)) for name in _COLUMNS] for entry in some)
+        if sentence := why_not():
+            yield encode_csv([[f"error: {sentence}"]])
+            raise BrokenOffError
+
+
+def _escape_csv_cell(value: object) -> object:
+    return escape_spreadsheet_formula(value) if isinstance(value, str) else value

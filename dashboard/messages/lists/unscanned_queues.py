@@ -1,0 +1,190 @@
+"""Finds the dead letters that scans don't cover, so that groups and searches can say what they leave out."""
+
+from __future__ import annotations
+
+import datetime as dt
+import math
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final
+from urllib.parse import urlencode
+
+from brokers import clock
+from brokers.messages.models import Scan
+from brokers.messages.scans.job import get_scan_jobs
+from brokers.messages.scans.removals import get_last_replay_ms
+from brokers.messages.scans.store import count_remaining_messages
+from dashboard.accounts.rights import Power, Rights
+from dashboard.common.links.queues import build_dead_letters_url
+from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
+from dashboard.common.queues.visible_queue import find_queue
+from dashboard.messages.lists.listing import DEAD_LETTERS, LettersQuery, Show
+from dashboard.messages.queries.archive import get_archive_url
+from dashboard.messages.queries.scan_status import ScanProgress, datetime_from_ms, get_scan_progress
+from dashboard.messages.queries.selected import build_place_query
+from dashboard.messages.queries.visible_scans import VisibleScans
+
+# RabbitMQ's statistics can be this much older than the poll that reads them.
+STATISTICS_DELAY_MS: Final = 15_000
+
+
+class Gap(StrEnum):
+    """Why some of a queue's messages are not covered."""
+
+    NOT_SCANNED = "not_scanned"
+    NEWER = "newer"
+    PARTIAL = "partial"
+    UNACKED = "unacked"
+    UPDATING = "updating"
+    NO_PERMISSION = "no_permission"
+    UNKNOWN = "unknown"
+
+
+_REASONS: Final = {
+    Gap.NOT_SCANNED: "Not scanned",
+    Gap.NEWER: "Newer than the scan",
+    Gap.PARTIAL: "Beyond the end of a partial scan",
+    Gap.UNACKED: "Held by consumers",
+    Gap.UPDATING: "New masking or decoding settings are being applied",
+    Gap.NO_PERMISSION: "Requires the permission to peek",
+    Gap.UNKNOWN: "Warren has no current message count",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class QueueCoverage:
+    """How much of a queue or its archive is scanned. `missing` is as of the last poll."""
+
+    broker: VisibleBrokerState
+    vhost: str
+    name: str
+    is_archive: bool
+    scan: Scan | None
+    scanned: int
+    missing: int
+    gap: Gap | None
+    may_replay: bool
+
+    @property
+    def reason(self) -> str:
+        return _REASONS[self.gap] if self.gap else ""
+
+    @property
+    def url(self) -> str:
+        return (get_archive_url if self.is_archive else build_dead_letters_url)(self.broker.id, self.vhost, self.name)
+
+    @property
+    def place(self) -> str:
+        return urlencode(build_place_query(self.vhost, self.name, is_archive=self.is_archive))
+
+    @property
+    def scanned_at(self) -> dt.datetime | None:
+        return datetime_from_ms(self.scan.scanned_ms) if self.scan else None
+
+    @property
+    def progress(self) -> ScanProgress | None:
+        job = get_scan_jobs(self.broker.id, self.vhost, self.name, is_archive=self.is_archive).first()
+        return get_scan_progress(job) if job and job.is_live and not job.is_automatic else None
+
+
+@dataclass(frozen=True, slots=True)
+class Coverage:
+    """The queues and archives that have a scan or messages, largest gap first."""
+
+    queues: list[QueueCoverage]
+
+    @property
+    def gaps(self) -> list[QueueCoverage]:
+        return [queue for queue in self.queues if queue.gap]
+
+    @property
+    def missing(self) -> int:
+        return sum(queue.missing for queue in self.queues)
+
+    @property
+    def is_exact(self) -> bool:
+        return all(queue.missing for queue in self.gaps)
+
+    @property
+    def scanned(self) -> int:
+        return sum(queue.scanned for queue in self.queues)
+
+    @property
+    def oldest_scan_time(self) -> dt.datetime | None:
+        return min((one.scanned_at for one in self.queues if one.scanned_at and not one.is_archive), default=None)
+
+
+@dataclass(frozen=True, slots=True)
+class _Depth:
+    total: int = 0
+    unacked: int = 0
+    is_current: bool = True
+
+
+_Place = tuple[int, str, str, bool]
+
+
+def measure_coverage(rights: Rights, visible: VisibleScans) -> Coverage:
+    only = None if visible.scope.broker_id is None else [visible.scope.broker_id]
+    brokers = {facts.id: facts for facts in list_broker_states(rights, clock.now_ms(), only)}
+    scans, updating = {_get_place(scan): scan for scan in visible.scans}, set(map(_get_place, visible.updating))
+    depths = _load_depths(rights, visible, list(brokers.values()))
+    depths |= {place: _load_other_depth(rights, place) for place in (*scans, *updating) if place not in depths}
+    queues = []
+    for place, depth in depths.items():
+        scan, broker = scans.get(place), brokers[place[0]]
+        scanned = count_remaining_messages(scan) if scan else 0
+        missing = _count_missing(scan, scanned, depth, broker) if scan else depth.total
+        gap = Gap.UPDATING if place in updating else _find_gap(scan, missing, depth)
+        if gap and not rights.has_permission(Power.LOOK, *place[:2]):
+            gap = Gap.NO_PERMISSION
+        if gap or scanned or (scan and not scan.is_archive):
+            may_replay = rights.has_permission(Power.REPLAY, *place[:2])
+            queues.append(QueueCoverage(broker, *place[1:], scan, scanned, missing, gap, may_replay))
+    return Coverage(sorted(queues, key=lambda queue: (-queue.missing, not queue.gap, -queue.scanned, queue.name)))
+
+
+def _get_place(scan: Scan) -> _Place:
+    return scan.broker_id, scan.vhost, scan.queue, scan.is_archive
+
+
+def _load_depths(rights: Rights, visible: VisibleScans, brokers: list[VisibleBrokerState]) -> dict[_Place, _Depth]:
+    depths = {(one.broker_id, one.vhost, one.queue, True): _Depth(one.size) for one in visible.archives}
+    if visible.scope.is_archive:
+        return depths
+    rows = DEAD_LETTERS.load_rows(rights, brokers)
+    ordered = DEAD_LETTERS.filter_and_sort_rows(rows, LettersQuery(vhost=visible.scope.vhost, show=Show.ALL)).ordered
+    for line in DEAD_LETTERS.get_row_data(rows, ordered):
+        if visible.scope.queue in {"", line.queue.name}:
+            total, unacked = line.get_metric("total"), line.get_metric("unacked")
+            depths[line.broker_id, line.queue.vhost, line.queue.name, False] = _Depth(
+                int(max(0, total)), int(max(0, unacked)), line.part.fresh and not math.isnan(total)
+            )
+    return depths
+
+
+def _load_other_depth(rights: Rights, place: _Place) -> _Depth:
+    """Return the depth of a scanned queue that is not listed as a dead-letter queue."""
+    queue = None if place[3] else find_queue(rights, *place[:3], clock.now_ms())
+    if queue is None:
+        return _Depth()
+    total, unacked = queue.get_metric("total"), queue.get_metric("unacked")
+    return _Depth(int(max(0, total)), int(max(0, unacked)), not queue.stale and not math.isnan(total))
+
+
+def _count_missing(scan: Scan, scanned: int, depth: _Depth, broker: VisibleBrokerState) -> int:
+    if scan.is_archive:
+        return max(0, depth.total - scanned)
+    counted_ms = (broker.snapshot.at_ms if broker.snapshot else 0) - STATISTICS_DELAY_MS
+    if depth.is_current and counted_ms > max(scan.scanned_ms or 0, get_last_replay_ms(scan)):
+        return max(0, depth.total - scanned)
+    # The poll may still count the messages that Warren has removed, and miss some that the scan counted.
+    return max(0, depth.total - scan.count, (scan.depth or 0) - scan.count if scan.limit_reason else 0)
+
+
+def _find_gap(scan: Scan | None, missing: int, depth: _Depth) -> Gap | None:
+    if not missing:
+        return None if depth.is_current else Gap.UNKNOWN
+    if scan is None:
+        return Gap.NOT_SCANNED
+    return Gap.PARTIAL if scan.limit_reason else Gap.UNACKED if missing == depth.unacked else Gap.NEWER

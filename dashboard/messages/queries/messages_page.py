@@ -1,0 +1,101 @@
+"""Builds a page of messages from a peek."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from brokers.messages.content import Content, load_content_reader
+from brokers.messages.models import InboxLetter
+from brokers.messages.peeking import PeekedMessage
+from brokers.messages.scan import PeekFilter, Scan
+from brokers.rabbitmq.amqp.raw_message import RawMessage
+from dashboard.messages.queries.distinguishing_fields import describe_distinguishing_fields
+from dashboard.messages.queries.message_view import MessageEvent, MessageView, build_message_view
+
+# The number of messages shown in full on one page.
+SHOWN: Final = 100
+
+
+@dataclass(frozen=True, slots=True)
+class MessagesPage:
+    """A page of messages from a peek.
+
+    `read` is the total number of messages that were read. `count` is the number that match the search.
+    """
+
+    count: int
+    at: dt.datetime
+    letters: tuple[MessageView, ...]
+    taken: int = 0
+    fewer: str = ""
+    is_memory_limited: bool = False
+    read: int = 0
+    text: str = ""
+    skipped: int = 0
+
+    @property
+    def messages_with_next_number(self) -> tuple[tuple[MessageView, int | None], ...]:
+        """Each message on this page, paired with the position of the following message (None for the last)."""
+        return tuple(zip(self.letters, (*(message.number for message in self.letters[1:]), None), strict=False))
+
+    @property
+    def end_offset(self) -> int:
+        """The number of messages on this page and all earlier pages."""
+        return self.skipped + len(self.letters)
+
+    @property
+    def previous_page_offset(self) -> int:
+        """The number of messages to skip to show the previous page."""
+        return max(0, self.skipped - SHOWN)
+
+
+def build_peek_page(scan: Scan, at: dt.datetime, which: PeekFilter, queue: str) -> MessagesPage:
+    """Return the messages that a peek found in a queue."""
+    reader = load_content_reader(queue)
+    contents = [reader.read(entry.letter) for entry in scan.letters]
+    views = [
+        build_message_view(
+            entry.position, content, entry.digest, _build_history_event_for_peek(entry, at), inbox_id=entry.inbox_id
+        )
+        for entry, content in zip(scan.letters, contents, strict=True)
+    ]
+    looked = scan.looked
+    return MessagesPage(
+        count=scan.matching,
+        at=at,
+        letters=_add_previews_of_differing_fields(views, contents),
+        taken=looked.taken,
+        fewer=looked.warning,
+        is_memory_limited=looked.memory_limit is not None,
+        read=looked.count,
+        text=which.text,
+        skipped=which.skip,
+    )
+
+
+def _add_previews_of_differing_fields(
+    messages: Sequence[MessageView], contents: Sequence[Content]
+) -> tuple[MessageView, ...]:
+    """Set each message's preview to the fields that distinguish it from the others."""
+    return tuple(
+        replace(message, start=text or message.start)
+        for message, text in zip(messages, describe_distinguishing_fields(contents), strict=True)
+    )
+
+
+def convert_archive_row_to_raw_message(row: InboxLetter) -> RawMessage:
+    """Return an archived message as it was originally received."""
+    return RawMessage(bytes(row.exchange), bytes(row.routing_key), bytes(row.properties), bytes(row.body))
+
+
+def _build_history_event_for_peek(message: PeekedMessage, at: dt.datetime) -> MessageEvent:
+    times = message.delivery_count
+    count = f"delivery count {times}" if times is not None else "no delivery count"
+    if message.offset is not None:
+        return MessageEvent(at, "ok", "ok", "Read by", "Warren", f"at offset {message.offset:,} of the stream")
+    if message.inbox_id is not None:
+        return MessageEvent(at, "warning", "warning", "Moved to", "the archive", f"reached its delivery limit; {count}")
+    return MessageEvent(at, "ok", "ok", "Read and requeued by", "Warren", count)

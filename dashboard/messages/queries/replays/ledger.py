@@ -1,0 +1,185 @@
+"""Reads a replay's ledger, which is the log of every message that it handled.
+
+The ledger is stored in pages, and only the pages that are needed are decoded.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, replace
+from itertools import islice
+
+import msgspec
+from django.db.models import QuerySet
+
+from brokers.messages.content import MASK, ContentReader
+from brokers.messages.models import LedgerPage
+from brokers.messages.replay.ledger import Entry, MessageOutcome
+from brokers.rabbitmq.amqp.properties import Properties, encode_properties, get_text_property
+from brokers.rabbitmq.amqp.raw_message import RawMessage as Message
+from dashboard.messages.queries.replays.visible_replays import Replay
+
+# The outcome names used in the API, URLs and exports.
+NAMES = {
+    MessageOutcome.INTENT: "sending",
+    MessageOutcome.SENT: "sent",
+    MessageOutcome.DOUBT: "in_doubt",
+    MessageOutcome.UNROUTABLE: "unroutable",
+    MessageOutcome.REFUSED: "refused",
+    MessageOutcome.HELD: "held",
+    MessageOutcome.ARRIVED: "arrived",
+    MessageOutcome.SENT_AGAIN: "sent_again",
+    MessageOutcome.DELETED: "deleted",
+    MessageOutcome.MISSING: "missing",
+    MessageOutcome.FOUND: "found",
+    MessageOutcome.STORED: "stored",
+    MessageOutcome.SENT_BEFORE: "sent_before",
+}
+BY_NAME = {name: outcome for outcome, name in NAMES.items()}
+# Unconfirmed outcomes, including those that a user resolved.
+NOT_CONFIRMED = tuple(
+    outcome for outcome in NAMES if outcome not in {MessageOutcome.SENT, MessageOutcome.DELETED, MessageOutcome.FOUND}
+)
+
+_entries = msgspec.msgpack.Decoder(list[Entry])
+
+
+@dataclass(frozen=True, slots=True)
+class LedgerMessage:
+    """The log entry for one replayed message.
+
+    `written_ms` is when the entry was created, and `settled_ms` is when the message's outcome was recorded.
+    """
+
+    line: str
+    outcome: MessageOutcome
+    exchange: str
+    routing_key: str
+    message_id: str
+    digest: str
+    size: int
+    replays: int
+    note: str
+    written_ms: int
+    settled_ms: int | None
+    replay_key: str = ""
+    last_name_rule: int = 0
+
+    def with_masked_personal_data(self, reader: ContentReader) -> LedgerMessage:
+        """Return a copy with personal data masked by the current rules."""
+        if not reader.has_masking_rules:
+            return self
+        if reader.has_field_rule_newer_than(self.last_name_rule):
+            # The default exchange's routing key is a queue name.
+            key = MASK if self.exchange and self.routing_key else reader.mask_text(self.routing_key)
+            return replace(self, message_id=self.message_id and MASK, routing_key=key)
+        properties = encode_properties(Properties(message_id=self.message_id.encode()[:255]))
+        shown = reader.read(Message(b"", self.routing_key.encode(), properties, b"")).masked_message
+        message_id = (get_text_property(shown.properties, "message_id") or b"").decode(errors="replace")
+        return replace(self, message_id=message_id, routing_key=shown.routing_key.decode(errors="replace"))
+
+    def without_target_details(self) -> LedgerMessage:
+        """Return a copy without the exchange, routing key and note.
+
+        This is for users who may not see where the message was sent.
+        """
+        return replace(self, exchange="", routing_key="", note="")
+
+    @property
+    def name(self) -> str:
+        """A short label for the message: its abbreviated ID, or the start of its content hash if it has no ID."""
+        if not self.message_id:
+            return self.digest[:8]
+        return self.message_id if len(self.message_id) <= 13 else f"{self.message_id[:6]}…{self.message_id[-4:]}"
+
+
+def read_ledger_messages(
+    replay: Replay,
+    outcomes: Collection[MessageOutcome] = (),
+    *,
+    start: int = 0,
+    count: int | None = None,
+    newest_first: bool = False,
+) -> Iterator[LedgerMessage]:
+    """Yield up to `count` entries from a replay's message log, starting at index `start`.
+
+    If the user may not see where the messages were sent, that information is removed.
+    """
+    job_id = replay.job.pk
+    chosen = bytes(outcomes)
+    order = "-number" if newest_first else "number"
+    left, skip = count, start
+    numbers: list[tuple[int, int]] = []
+    for number, codes in _get_ledger_pages(job_id).order_by(order).values_list("number", "outcomes").iterator():
+        fitting = _count_matching_outcomes(bytes(codes), chosen)
+        if skip >= fitting:
+            skip -= fitting
+            continue
+        numbers.append((number, skip))
+        if left is not None:
+            left -= fitting - skip
+            if left <= 0:
+                break
+        skip = 0
+    lines = (
+        letter
+        for number, first in numbers
+        for letter in _decode_ledger_page(
+            _get_ledger_pages(job_id).get(number=number), chosen, newest_first=newest_first
+        )[first:]
+    )
+    for message in islice(lines, count):
+        yield (message.without_target_details() if replay.hides_target else message).with_masked_personal_data(
+            replay.reader
+        )
+
+
+def parse_ledger_entry_id(line: str) -> tuple[int, int]:
+    """Split the ID of a replay log entry, such as `3-17`, into a page number and an index. Raises ValueError."""
+    page, _, place = line.partition("-")
+    return int(page), int(place)
+
+
+def count_ledger_entries(job_id: int, outcomes: Collection[MessageOutcome] = ()) -> int:
+    """Count the messages in a replay's log, optionally only those with the given outcomes."""
+    chosen = bytes(outcomes)
+    return sum(
+        _count_matching_outcomes(bytes(codes), chosen)
+        for codes in _get_ledger_pages(job_id).values_list("outcomes", flat=True).iterator()
+    )
+
+
+def _get_ledger_pages(job_id: int) -> QuerySet[LedgerPage]:
+    return LedgerPage.objects.filter(job_id=job_id)
+
+
+def _count_matching_outcomes(codes: bytes, chosen: bytes) -> int:
+    return sum(map(codes.count, chosen)) if chosen else len(codes)
+
+
+def _decode_ledger_page(page: LedgerPage, chosen: bytes, *, newest_first: bool) -> Sequence[LedgerMessage]:
+    codes = bytes(page.outcomes)
+    lines = [
+        _build_ledger_message(page, place, entry, MessageOutcome(codes[place]))
+        for place, entry in enumerate(_entries.decode(bytes(page.entries)))
+        if not chosen or codes[place] in chosen
+    ]
+    return lines[::-1] if newest_first else lines
+
+
+def _build_ledger_message(page: LedgerPage, place: int, entry: Entry, outcome: MessageOutcome) -> LedgerMessage:
+    return LedgerMessage(
+        line=f"{page.number}-{place}",
+        outcome=outcome,
+        exchange=entry.exchange.decode(errors="replace"),
+        routing_key=(entry.masked_key or entry.routing_key).decode(errors="replace"),
+        message_id=entry.message_id.decode(errors="replace"),
+        digest=entry.digest.hex(),
+        size=entry.size,
+        replays=entry.replays,
+        note=entry.note,
+        written_ms=page.written_ms,
+        settled_ms=page.settled_ms,
+        replay_key=entry.key.decode(errors="replace"),
+        last_name_rule=entry.last_name_rule,
+    )

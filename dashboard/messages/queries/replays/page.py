@@ -1,0 +1,430 @@
+"""Builds a replay's page and its live updates."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import urlencode
+
+from django.urls import reverse
+
+from brokers.jobs.models import ACTIVE, JobState
+from brokers.jobs.services import get_worker_last_seen
+from brokers.messages.memory_budget import ARCHIVE_ADVICE
+from brokers.messages.models import LedgerPage
+from brokers.messages.replay.ledger import MessageOutcome
+from brokers.messages.replay.watch.state import load_watch
+from dashboard.accounts.rights import Rights
+from dashboard.charts.plots.standalone import StandaloneChart
+from dashboard.common.links.queues import build_dead_letters_url, build_queue_url
+from dashboard.messages.queries.archive import get_archive_url
+from dashboard.messages.queries.replay_outcome import Outcome, ReplayResult
+from dashboard.messages.queries.replays.doubts import UnconfirmedMessageGroup, group_unconfirmed_messages
+from dashboard.messages.queries.replays.dry_run import DryRunSummary, get_action_verb
+from dashboard.messages.queries.replays.ledger import NOT_CONFIRMED, LedgerMessage, read_ledger_messages
+from dashboard.messages.queries.replays.progress import (
+    ReplayProgress,
+    compute_current_rate,
+    compute_rate_series,
+    estimate_batch_time_spans,
+)
+from dashboard.messages.queries.replays.rate_chart import build_rate_chart
+from dashboard.messages.queries.replays.visible_replays import (
+    Replay,
+    can_pause_replay,
+    can_resume_replay,
+    get_visible_replay,
+)
+from dashboard.messages.queries.replays.words import (
+    OUTCOMES,
+    Tile,
+    build_count_tiles,
+    describe_remaining_messages,
+    describe_replay,
+    get_state_badge,
+)
+from dashboard.messages.queries.selected import get_failure_group_url
+from dashboard.web import formats
+from dashboard.web.cells import Cell, Cells, View, hash_static_content
+from dashboard.web.wording import format_quantity
+
+PAGE_SIZE = 25
+# Workers poll for jobs twice a second while one is queued.
+_WORKER_MS = 7000
+
+
+@dataclass(frozen=True, slots=True)
+class ReplayStep:
+    """A step in a replay's progress bar.
+
+    `css` is the step's CSS class: "is-done", "is-now" or "is-todo". `key` identifies the step's text in live updates.
+    """
+
+    name: str
+    says: str
+    css: str
+    key: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class LedgerRow:
+    """An entry in a replay's message log, prepared for display."""
+
+    letter: LedgerMessage
+    at: dt.datetime | None
+    word: str
+    icon: str
+    tone: str
+
+    @property
+    def attempt_number(self) -> str:
+        """The number of times the message has been replayed, including this replay."""
+        return formats.format_count(self.letter.replays + 1)
+
+    @property
+    def formatted_size(self) -> str:
+        """The formatted body size."""
+        return formats.format_size(self.letter.size)
+
+
+@dataclass(frozen=True, slots=True)
+class ReplayPage:
+    """The data for a replay's page.
+
+    - `rows` holds the entries of the message log.
+    - `open` is true if the log is filtered to show only unconfirmed messages.
+    - `doubts` holds the groups of messages whose delivery is uncertain.
+    - `may_steer` is true if the user may pause or cancel the replay.
+    - `may_send` is true if the user may resume the replay or resend messages.
+    """
+
+    replay: Replay
+    result: ReplayResult
+    progress: ReplayProgress
+    dry_run: DryRunSummary | None
+    steps: tuple[ReplayStep, ...]
+    chart: StandaloneChart | None
+    rows: tuple[LedgerRow, ...]
+    doubts: list[UnconfirmedMessageGroup]
+    story: str
+    tiles: tuple[Tile, ...]
+    dry_run_at: dt.datetime | None
+    no_worker: bool
+    open: bool
+    number: int
+    may_steer: bool
+    may_send: bool
+    cells: Cells
+
+    @property
+    def state(self) -> tuple[str, str, str]:
+        """The label, icon and color of the replay's state."""
+        return get_state_badge(self.replay)
+
+    @property
+    def cause(self) -> str:
+        """Why the job stopped or fell short, if its status message adds to the headline."""
+        message = self.replay.status_message
+        if self.replay.job.state == JobState.DONE or self.result.outcome is Outcome.CANCELED:
+            return message.partition(". ")[2]
+        return message
+
+    @property
+    def watch_status(self) -> str:
+        job = self.replay.job
+        error = load_watch(job.progress).error
+        if error and error not in self.result.detail:
+            return f"{error} Later failures are not included."
+        return "Warren is still watching for failures." if job.follow_up_ms and not error else ""
+
+    @property
+    def next_step(self) -> tuple[str, str] | None:
+        """The label and URL of the most useful page after the job has ended."""
+        if self.result.has_failures:
+            step = "View the failed messages", self._failed_messages_url
+        elif self.replay.job.is_live or self.doubts:
+            return None
+        elif ARCHIVE_ADVICE in self.cause and self.may_steer and self.replay.job.broker_id:
+            query = urlencode({"vhost": self.replay.spec.vhost, "name": self.replay.spec.queue})
+            step = "Move to archive…", f"{reverse('pages:scan_move', args=[self.replay.job.broker_id])}?{query}"
+        elif self.replay.spec.target.kind == "inbox" and self.result.outcome is Outcome.SUCCEEDED:
+            place = self.replay.job.broker_id or 0, self.replay.spec.vhost, self.replay.spec.queue
+            step = "View the archived messages", get_archive_url(*place)
+        elif self.target_queue_url and (self.result.is_pending or self.result.outcome is Outcome.UNKNOWN):
+            step = "View the target queue", self.target_queue_url
+        elif self.remaining_count or self.result.outcome is Outcome.INTERRUPTED:
+            step = "View the remaining messages", self.source_messages_url
+        else:
+            step = "Back to dead letters", reverse("pages:dead_letters")
+        return step if step[1] else None
+
+    @property
+    def _failed_messages_url(self) -> str:
+        replay, queues = self.replay, load_watch(self.replay.job.progress).failure_queues
+        if replay.hides_target or replay.target is None or not queues:
+            broker_id = replay.job.broker_id
+            return build_dead_letters_url(broker_id, replay.spec.vhost, replay.spec.queue) if broker_id else ""
+        name = max(queues, key=lambda name: (queues[name].failed, queues[name].suspected + queues[name].unread))
+        return build_dead_letters_url(replay.target.pk, replay.target_vhost, name)
+
+    @property
+    def matching_entry_count(self) -> int:
+        """The number of entries in the replay's message log that match the current filter."""
+        return self.unconfirmed_count if self.open else self.total_entry_count
+
+    @property
+    def total_entry_count(self) -> int:
+        """The total number of entries in the replay's message log."""
+        return self.progress.outcomes.total()
+
+    @property
+    def unconfirmed_count(self) -> int:
+        """The number of messages that were not confirmed."""
+        return sum(self.progress.outcomes[outcome] for outcome in NOT_CONFIRMED)
+
+    @property
+    def source_messages_url(self) -> str:
+        """The URL of the source queue's messages, or "" if its broker was removed."""
+        replay = self.replay
+        build_url = get_archive_url if replay.spec.inbox else build_dead_letters_url
+        return build_url(replay.job.broker.pk, replay.spec.vhost, replay.spec.queue) if replay.job.broker else ""
+
+    @property
+    def failure_group_url(self) -> str:
+        """The URL of the dead-letter group that is being replayed.
+
+        It is empty unless the replay covers exactly one group.
+        """
+        replay, scanned = self.replay, self.replay.spec.select.from_scan
+        keys = scanned.groups if scanned else ()
+        if replay.job.broker is None or len(keys) != 1 or not replay.may_peek:
+            return ""
+        return get_failure_group_url(
+            replay.job.broker.pk, replay.spec.vhost, replay.spec.queue, keys[0], is_archive=replay.spec.inbox
+        )
+
+    @property
+    def remaining_count(self) -> int:
+        """The number of messages left in the queue when the replay ended, or 0 if unknown."""
+        job = self.replay.job
+        return 0 if job.is_live or self.replay.spec.inbox else self.replay.get_message_count("left")
+
+    @property
+    def target_queue_url(self) -> str:
+        """The URL of the target queue, or "" if the replay doesn't have exactly one target queue."""
+        place = self._single_target_queue
+        return "" if place is None else build_queue_url(*place)
+
+    @property
+    def target_messages_url(self) -> str:
+        """The URL of the target queue's messages, or "" if the replay doesn't have exactly one target queue."""
+        return "" if self._single_target_queue is None else build_dead_letters_url(*self._single_target_queue)
+
+    @property
+    def _single_target_queue(self) -> tuple[int, str, str] | None:
+        replay = self.replay
+        reached = replay.target_queues or tuple(load_watch(replay.job.progress).targets)
+        if replay.hides_target or replay.target is None or len(reached) != 1:
+            return None
+        return replay.target.pk, replay.target_vhost, reached[0]
+
+    @property
+    def rate_limit_form_value(self) -> str:
+        """The rate limit as a form field value, or "" if there is no limit."""
+        rate = self.replay.spec.rate
+        return "" if rate is None else f"{rate:.10g}"
+
+    @property
+    def is_rate_read_only(self) -> bool:
+        """Whether the job's current state prevents changing the rate limit."""
+        return self.replay.job.state not in {JobState.PAUSED, JobState.WAITING}
+
+    @property
+    def previous_page_number(self) -> int:
+        return self.number - 1
+
+    @property
+    def next_page_number(self) -> int | None:
+        """The number of the next page of the message log, or None on the last page."""
+        return self.number + 1 if self.number * PAGE_SIZE < self.matching_entry_count else None
+
+    @property
+    def live_update_params(self) -> dict[str, Any]:
+        """The parameters of the page's live subscription."""
+        job = self.replay.job
+        return {"replay": job.pk, "broker": job.broker_id, "open": self.open, "page": self.number}
+
+    def build_live_view(self) -> View:
+        """Return the data for live updates of the page."""
+        job = self.replay.job
+        notices = self.replay.stall_reason, self.no_worker, self.replay.status_message
+        result = self.result.outcome, self.result.detail, self.watch_status
+        shape = hash_static_content(
+            job.state, job.asked, notices, result, job.counts, sorted(self.progress.outcomes.items())
+        )
+        return View(cells=self.cells, shape=shape)
+
+
+def build_replay_page(
+    rights: Rights, replay_id: int, zone: dt.tzinfo, now_ms: int, *, open_only: bool = False, number: int = 1
+) -> ReplayPage | None:
+    """Return the data for a replay's page, or None if the user can't see the replay."""
+    replay = get_visible_replay(rights, replay_id)
+    if replay is None:
+        return None
+    job = replay.job
+    outcomes, pages = _summarize_ledger(job.pk)
+    dry_run = replay.dry_run_summary
+    sent = estimate_batch_time_spans(pages, replay.spec.rate)
+    progress = ReplayProgress(
+        job.state,
+        outcomes,
+        _get_expected_message_count(replay, dry_run),
+        0.0 if replay.stall_reason else compute_current_rate(sent, now_ms),
+    )
+    start_ms, end_ms = job.started_ms or now_ms, job.ended_ms or now_ms
+    values = compute_rate_series(sent, start_ms, end_ms, ended=job.ended_ms is not None) if sent else []
+    steps = tuple(_build_progress_steps_for_job(replay, progress, dry_run)) if job.state in ACTIVE else ()
+    cells = _build_live_progress_values(replay, progress, steps)
+    tiles = build_count_tiles(progress, replay.get_message_count("came_back"), replay.spec.target.kind)
+    listed = NOT_CONFIRMED if open_only else ()
+    lines = read_ledger_messages(replay, listed, start=(number - 1) * PAGE_SIZE, count=PAGE_SIZE, newest_first=True)
+    return ReplayPage(
+        replay=replay,
+        result=replay.result,
+        progress=progress,
+        dry_run=dry_run,
+        steps=steps,
+        chart=build_rate_chart(values, start_ms, end_ms, replay.spec.rate),
+        rows=tuple(_build_ledger_row(replay, message, zone) for message in lines),
+        doubts=group_unconfirmed_messages(replay) if progress.uncertain_delivery_count and not job.is_live else [],
+        story=describe_replay(replay, now_ms),
+        tiles=tuple(tile for tile in tiles if not cells[tile.key].zero and not cells[tile.key].unknown),
+        dry_run_at=formats.to_datetime(dry_run.at_ms, zone) if dry_run else None,
+        no_worker=_is_waiting_for_worker(replay, now_ms),
+        open=open_only,
+        number=number,
+        may_steer=can_pause_replay(rights, replay),
+        may_send=can_resume_replay(rights, replay),
+        cells=cells,
+    )
+
+
+def _build_ledger_row(replay: Replay, message: LedgerMessage, zone: dt.tzinfo) -> LedgerRow:
+    word, icon, tone = OUTCOMES[message.outcome]
+    if message.outcome is MessageOutcome.DELETED and replay.spec.target.kind == "inbox":
+        word = "Archived"
+    return LedgerRow(message, formats.to_datetime(message.written_ms, zone), word, icon, tone)
+
+
+def _is_waiting_for_worker(replay: Replay, now_ms: int) -> bool:
+    job = replay.job
+    if job.state != JobState.QUEUED or now_ms - job.created_ms < _WORKER_MS:
+        return False
+    return now_ms - (get_worker_last_seen() or 0) > _WORKER_MS
+
+
+def _summarize_ledger(job_id: int) -> tuple[Counter[MessageOutcome], list[tuple[int, int, int]]]:
+    """Return a replay's message counts by outcome, and a list of the batches that it sent.
+
+    Each batch is a tuple of the time it was logged, the time it was confirmed, and the number of messages sent.
+    """
+    outcomes: Counter[int] = Counter()
+    arrived = []
+    pages = LedgerPage.objects.filter(job_id=job_id).order_by("number")
+    for written_ms, settled_ms, codes in pages.values_list("written_ms", "settled_ms", "outcomes").iterator():
+        page_codes = bytes(codes)
+        outcomes.update(page_codes)
+        sent = page_codes.count(MessageOutcome.SENT)
+        if settled_ms is not None and sent:
+            arrived.append((written_ms, settled_ms, sent))
+    return Counter({MessageOutcome(code): count for code, count in outcomes.items()}), arrived
+
+
+def _get_expected_message_count(replay: Replay, dry_run: DryRunSummary | None) -> int | None:
+    """Return how many messages the replay will process, or None if unknown.
+
+    If the replay selects messages with a filter, the number is known only after a dry run has read the whole queue.
+    """
+    if count := replay.spec.select.count:
+        return min(count, replay.spec.first or count)
+    if replay.spec.select.selects_all:
+        total = replay.job.counts.get("total", replay.job.progress.get("total"))
+        return total if isinstance(total, int) else None
+    return dry_run.go + dry_run.stay if dry_run is not None and dry_run.has_read_all_messages else None
+
+
+def build_progress_steps_for_form(dry_run: DryRunSummary | None, target: str) -> tuple[ReplayStep, ...]:
+    """Return the progress steps shown on the replay form before the job starts."""
+    summary = dry_run.describe_result(target) if dry_run else "preview the result"
+    steps = (
+        ReplayStep("Select", "messages and target", "is-done" if dry_run else "is-now"),
+        ReplayStep("Dry run", summary, "is-now" if dry_run else "is-todo"),
+    )
+    if target in {"inbox", "nowhere"}:
+        return (*steps, ReplayStep(get_action_verb(target).capitalize(), "after you confirm", "is-todo"))
+    return (
+        *steps,
+        ReplayStep("Test batch", "optional", "is-todo"),
+        ReplayStep("Replay", "remaining messages", "is-todo"),
+        ReplayStep("Watch", "for new failures", "is-todo"),
+    )
+
+
+def _build_progress_steps_for_job(
+    replay: Replay, progress: ReplayProgress, dry_run: DryRunSummary | None
+) -> Iterable[ReplayStep]:
+    """Yield the steps of a running job's progress bar, such as "Select", "Dry run" and "Replay"."""
+    job, spec = replay.job, replay.spec
+    sends = spec.target.requires_publishing
+    selected = "all messages" if spec.select.selects_all else "matching messages"
+    if progress.expected is not None:
+        selected = format_quantity(progress.expected, "message")
+    elif spec.first:
+        selected = f"up to {format_quantity(spec.first, 'message')}"
+    yield ReplayStep("Select", selected, "is-done", "page.step.1")
+    summary = dry_run.describe_result(spec.target.kind) if dry_run else "skipped"
+    yield ReplayStep("Dry run", summary, "is-done" if dry_run else "is-todo", "page.step.2")
+    testing = bool(spec.canary) and not job.confirmed
+    if testing:
+        says = f"{formats.format_count(progress.confirmed_count)} of {formats.format_count(spec.canary)} confirmed"
+        yield ReplayStep("Test batch", says, "is-now", "page.step.3")
+    elif spec.canary:
+        yield ReplayStep("Test batch", f"{formats.format_count(spec.canary)} sent", "is-done", "page.step.3")
+    elif sends:
+        yield ReplayStep("Test batch", "skipped", "is-todo", "page.step.3")
+    says = "not started" if testing else f"{formats.format_count(progress.processed_count)} so far"
+    if progress.expected is not None and not testing:
+        says = f"{formats.format_count(progress.processed_count)} of {formats.format_count(progress.expected)}"
+    css = "is-todo" if testing else "is-now"
+    yield ReplayStep("Replay" if sends else get_action_verb(spec.target.kind).capitalize(), says, css, "page.step.4")
+    if sends:
+        yield ReplayStep("Watch", "for new failures", "is-todo", "page.step.5")
+
+
+def _build_live_progress_values(replay: Replay, progress: ReplayProgress, steps: Iterable[ReplayStep]) -> Cells:
+    share = progress.completed_fraction
+    counts = {
+        "confirmed": progress.confirmed_count,
+        "in_doubt": progress.uncertain_delivery_count,
+        "not_delivered": progress.undelivered_count,
+        "held": progress.skipped_count,
+        "came_back": replay.get_message_count("came_back"),
+    }
+    cells = {f"page.{name}": Cell(text=formats.format_count(count), zero=not count) for name, count in counts.items()}
+    waiting = progress.remaining_count
+    cells["page.waiting"] = (
+        Cell(text="—", unknown="The number of matching messages is unknown until they are read.")
+        if waiting is None
+        else Cell(text=formats.format_count(waiting), zero=not waiting)
+    )
+    cells["page.headline"] = Cell(text=replay.result.headline)
+    cells["page.detail"] = Cell(text=replay.result.detail)
+    cells["page.share"] = Cell(text="" if share is None else formats.format_percent(share))
+    cells["page.says"] = Cell(text=progress.describe_progress())
+    cells["page.stays"] = Cell(text=describe_remaining_messages(replay, progress))
+    cells |= {step.key: Cell(text=step.says) for step in steps}
+    return cells

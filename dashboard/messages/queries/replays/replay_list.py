@@ -1,0 +1,138 @@
+"""Builds the replay list page and its live updates."""
+
+from __future__ import annotations
+
+import datetime as dt
+from dataclasses import dataclass
+
+from django.db.models import Q
+
+from brokers.jobs.models import LIVE, JobState
+from dashboard.accounts.rights import Rights
+from dashboard.messages.queries.replays.params import Show
+from dashboard.messages.queries.replays.visible_replays import Replay, list_visible_replay_ids, load_replays
+from dashboard.messages.queries.replays.words import get_state_badge
+from dashboard.web import formats
+from dashboard.web.cells import Cell, Cells, View, hash_static_content
+
+PAGE_SIZE = 50
+
+
+_FILTERS = {Show.LIVE: Q(state__in=LIVE), Show.FAILED: Q(state=JobState.FAILED) | Q(counts__came_back__gt=0)}
+
+
+@dataclass(frozen=True, slots=True)
+class ReplayRow:
+    """A row in the replay list.
+
+    `needs` lists the row's warnings, such as "3 not delivered", as (icon, label) pairs.
+    """
+
+    replay: Replay
+    needs: tuple[tuple[str, str], ...]
+    created: dt.datetime | None
+
+    @property
+    def sent_count_text(self) -> str:
+        """The number of delivered messages, with the total if it is known."""
+        if not self.replay.spec.target.requires_publishing:
+            return ""
+        total, sent = self.replay.job.counts.get("total"), formats.format_count(self.replay.get_message_count("sent"))
+        return (
+            f"{sent} of {formats.format_count(total)}"
+            if isinstance(total, int) and self.replay.spec.select.selects_all
+            else sent
+        )
+
+    @property
+    def key(self) -> str:
+        """The prefix that identifies this row's values in live updates."""
+        return f"r.{self.replay.job.pk}"
+
+
+@dataclass(frozen=True, slots=True)
+class ReplayList:
+    """The data for the replay list page.
+
+    `some` is true if the user can see at least one replay, even if the `show` filter hides it.
+    """
+
+    show: Show
+    rows: tuple[ReplayRow, ...]
+    total: int
+    some: bool
+    number: int
+    cells: Cells
+    broker_id: int | None
+    vhost: str
+
+    @property
+    def previous_page_number(self) -> int:
+        """The number of the previous page."""
+        return self.number - 1
+
+    @property
+    def live_update_params(self) -> dict[str, str | int]:
+        """The parameters with which the page subscribes to live updates."""
+        scope = {name: value for name, value in (("broker", self.broker_id), ("vhost", self.vhost)) if value}
+        return {"show": self.show.value, "page": self.number, **scope}
+
+    @property
+    def next_page_number(self) -> int | None:
+        """The number of the next page, or None on the last page."""
+        return self.number + 1 if self.number * PAGE_SIZE < self.total else None
+
+    def build_live_view(self) -> View:
+        """Return the data for live updates of the page."""
+        shape = hash_static_content(self.total, [(row.key, row.replay.job.state, row.needs) for row in self.rows])
+        return View(cells=self.cells, shape=shape)
+
+
+def build_replay_list(
+    rights: Rights,
+    zone: dt.tzinfo,
+    show: Show = Show.ALL,
+    number: int = 1,
+    *,
+    broker_id: int | None = None,
+    vhost: str = "",
+) -> ReplayList:
+    """Return a page of the replays that the user can see, newest first, optionally for one broker or vhost."""
+    ids = list_visible_replay_ids(rights, which=_FILTERS.get(show), broker_id=broker_id, vhost=vhost)
+    listed = load_replays(rights, ids[(number - 1) * PAGE_SIZE : number * PAGE_SIZE])
+    rows = tuple(
+        ReplayRow(replay, _list_warning_badges(replay), formats.to_datetime(replay.job.created_ms, zone))
+        for replay in listed
+    )
+    cells: Cells = {}
+    for row in rows:
+        cells |= _build_live_row_values(row)
+    some = bool(ids or list_visible_replay_ids(rights, broker_id=broker_id, vhost=vhost))
+    return ReplayList(show, rows, len(ids), some, number, cells, broker_id, vhost)
+
+
+def _list_warning_badges(replay: Replay) -> tuple[tuple[str, str], ...]:
+    words = (
+        ("in_doubt", "doubt", "in doubt"),
+        ("unroutable", "critical", "not delivered"),
+        ("held", "paused", "held back"),
+        ("came_back", "dead", "failed again"),
+    )
+    return tuple(
+        (icon, f"{formats.format_count(replay.get_message_count(name))} {word}")
+        for name, icon, word in words
+        if replay.get_message_count(name)
+    )
+
+
+def _build_live_row_values(row: ReplayRow) -> Cells:
+    job = row.replay.job
+    word, icon, _ = get_state_badge(row.replay)
+    total = job.counts.get("total")
+    has_total = isinstance(total, int) and total and job.is_live and row.replay.spec.select.selects_all
+    return {
+        f"{row.key}.state": Cell(text=word, state=icon),
+        f"{row.key}.sent": Cell(
+            text=row.sent_count_text, share=row.replay.get_message_count("sent") / total if has_total else None
+        ),
+    }

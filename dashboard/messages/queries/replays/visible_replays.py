@@ -1,0 +1,193 @@
+"""Loads the replays that a user can see. Seeing a replay requires access to its source vhost."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from functools import cache, partial
+
+from django.db.models import Q
+
+from brokers.jobs.models import LIVE, Job, JobState
+from brokers.messages.content import ContentReader, load_content_reader
+from brokers.messages.replay.replay_job import describe_target
+from brokers.messages.replay.spec import REPLAY, Spec, Target, parse_replay_spec
+from brokers.registry.models import Broker
+from dashboard.accounts.rights import Power, Rights, Role
+from dashboard.messages.queries.replay_outcome import ReplayResult, get_replay_result
+from dashboard.messages.queries.replays.dry_run import DryRunSummary, load_stored_dry_run_summary
+
+_QUEUES_NAMED = 2
+# Matches a node's host and port in an error message.
+_ADDRESS = re.compile(r"(?<!\S)(\[[0-9a-f:.]+\]|[\w.-]+):[0-9]{2,5}(?=[:.,;]?(\s|$))", re.ASCII)
+
+
+@dataclass(frozen=True, slots=True)
+class Replay:
+    """A replay job, with flags that say which details the current user may see.
+
+    `target` is the broker that receives the messages, or None if that broker was removed from Warren.
+    """
+
+    job: Job
+    spec: Spec
+    target: Broker | None
+    hides_target: bool
+    hides_nodes: bool = False
+    reader: ContentReader = field(default_factory=ContentReader)
+    may_peek: bool = False
+
+    @property
+    def broker_name(self) -> str:
+        """The name of the source broker."""
+        return self.job.broker.name if self.job.broker else "a removed broker"
+
+    @property
+    def noun(self) -> str:
+        """The word that the UI uses for this job: "replay", "deletion" or "archive job"."""
+        return {"nowhere": "deletion", "inbox": "archive job"}.get(self.spec.target.kind, "replay")
+
+    @property
+    def target_vhost(self) -> str:
+        return self.spec.target_vhost
+
+    @property
+    def target_description(self) -> str:
+        """A description of where the messages go. If a dry run found only a few queues, they are listed by name."""
+        if self.hides_target:
+            return "a target you can't access"
+        if not self.spec.target.requires_publishing:
+            return describe_target(self.spec.target)
+        if 0 < len(self.target_queues) <= _QUEUES_NAMED and self.spec.target in {Target(), Target("own_queue")}:
+            return ", ".join(self.target_queues)
+        elsewhere = self.spec.target.broker_id is not None
+        return describe_target(self.spec.target, self.target if elsewhere else None)
+
+    @property
+    def target_queues(self) -> tuple[str, ...]:
+        """The names of the destination queues.
+
+        Empty if the replay doesn't target a specific queue and had no dry run.
+        """
+        target = self.spec.target
+        return (
+            (target.queue,) if target.kind == "queue" else self.dry_run_summary.queues if self.dry_run_summary else ()
+        )
+
+    @property
+    def dry_run_summary(self) -> DryRunSummary | None:
+        """The summary of the dry run, without the details that this user may not see. None if there was no dry run."""
+        dry_run = load_stored_dry_run_summary(self.job.progress)
+        if dry_run is None:
+            return None
+        return dry_run.without_target_names() if self.hides_target else dry_run.with_masked_routing_keys(self.reader)
+
+    @property
+    def stall_reason(self) -> str:
+        """The reason that a running replay is stalled, or ""."""
+        return (
+            self._redact_status_message(str(self.job.progress.get("waits_for") or ""))
+            if self.job.state == JobState.RUNNING
+            else ""
+        )
+
+    @property
+    def result(self) -> ReplayResult:
+        return get_replay_result(self.job, self.spec)
+
+    @property
+    def status_message(self) -> str:
+        """The job's status message, redacted for this user. Empty while the job is running."""
+        return self._redact_status_message(self.job.sentence)
+
+    def _redact_status_message(self, sentence: str) -> str:
+        if self.hides_target and sentence and self.job.state in {JobState.RUNNING, JobState.FAILED}:
+            # A broker's error messages can name its queues and nodes.
+            return "Details are shown only to users who can access the target."
+        if not self.hides_nodes:
+            return sentence
+        censored = _ADDRESS.sub("the broker", sentence)
+        return censored[:1].upper() + censored[1:]
+
+    def get_message_count(self, name: str) -> int:
+        """Return one of the job's message counters, such as "sent", or 0 if it is not set yet."""
+        value = self.job.counts.get(name)
+        return value if isinstance(value, int) else 0
+
+
+def list_visible_replay_ids(
+    rights: Rights, *, states: Iterable[str] = (), which: Q | None = None, broker_id: int | None = None, vhost: str = ""
+) -> list[int]:
+    """Return the IDs of the replays that a user can see, newest first.
+
+    Pass `broker_id` or `vhost` to include only the replays that read from that broker or vhost.
+    """
+    jobs = Job.objects.filter(which or Q(), kind=REPLAY)
+    if states:
+        jobs = jobs.filter(state__in=list(states))
+    if broker_id is not None:
+        jobs = jobs.filter(broker_id=broker_id)
+    places = jobs.order_by("-id").values_list("id", "broker_id", "params__vhost")
+    sees = cache(partial(_can_view_vhost, rights))
+    return [pk for pk, broker, source in places if vhost in {"", str(source)} and sees(broker, str(source))]
+
+
+def describe_active_replays(rights: Rights) -> str:
+    """Return a label such as `2 running` for the user's unfinished replays, or "". Runs one query."""
+    rows = Job.objects.filter(kind=REPLAY, state__in=LIVE).values_list("state", "broker_id", "params__vhost")
+    states = Counter(state for state, broker_id, vhost in rows if _can_view_vhost(rights, broker_id, str(vhost)))
+    running = states[JobState.RUNNING] + states[JobState.QUEUED]
+    if running:
+        return f"{running} running"
+    return f"{states.total()} waiting" if states else ""
+
+
+def load_replays(rights: Rights, ids: Iterable[int]) -> list[Replay]:
+    """Return the replays with these IDs, in order, skipping any that were deleted."""
+    job_ids = list(ids)
+    jobs = Job.objects.select_related("broker").in_bulk(job_ids)
+    return _build_replays_for_user(rights, [jobs[job_id] for job_id in job_ids if job_id in jobs])
+
+
+def get_visible_replay(rights: Rights, job_id: int) -> Replay | None:
+    """Return a replay, or None if it doesn't exist or the user can't see it."""
+    job = Job.objects.select_related("broker").filter(pk=job_id, kind=REPLAY).first()
+    if job is None or not _can_view_vhost(rights, job.broker_id, str(job.params.get("vhost"))):
+        return None
+    return _build_replays_for_user(rights, [job])[0]
+
+
+def can_pause_replay(rights: Rights, replay: Replay) -> bool:
+    """Return whether a user may pause and cancel a replay."""
+    return rights.has_permission(Power.REPLAY, replay.job.broker_id, replay.spec.vhost)
+
+
+def can_resume_replay(rights: Rights, replay: Replay) -> bool:
+    """Return whether a user may resume a replay and resend its messages.
+
+    This requires the replay permission at both the source and the target.
+    """
+    target = (None, None) if replay.target is None else (replay.target.pk, replay.target_vhost)
+    return can_pause_replay(rights, replay) and rights.has_permission(Power.REPLAY, *target)
+
+
+def _can_view_vhost(rights: Rights, broker_id: int | None, vhost: str) -> bool:
+    # The grants of a removed broker are gone, so require access to all brokers.
+    return rights.has_role(Role.VIEWER) if broker_id is None else rights.can_see_vhost(broker_id, vhost)
+
+
+def _build_replays_for_user(rights: Rights, jobs: list[Job]) -> list[Replay]:
+    specs = [parse_replay_spec(job.params) for job in jobs]
+    others = Broker.objects.in_bulk({spec.target.broker_id for spec in specs if spec.target.broker_id is not None})
+    visible, reader = [], load_content_reader() if jobs else ContentReader()
+    for job, spec in zip(jobs, specs, strict=True):
+        target = spec.target
+        broker = job.broker if target.broker_id is None else others.get(target.broker_id)
+        vhost = spec.vhost if target.vhost is None else target.vhost
+        hides_target = not _can_view_vhost(rights, broker.pk if broker else None, vhost)
+        hides_nodes = not all(rights.can_see_whole_broker(end.pk) for end in (job.broker, broker) if end)
+        may_peek = rights.has_permission(Power.LOOK, job.broker_id, spec.vhost)
+        visible.append(Replay(job, spec, broker, hides_target, hides_nodes, reader, may_peek))
+    return visible

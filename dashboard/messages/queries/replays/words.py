@@ -1,0 +1,163 @@
+"""Builds the text on a replay's page, such as the summary and the labels of the message counts."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from brokers.jobs.models import JobState
+from brokers.messages.groups.titles import find_group_title
+from brokers.messages.replay.ledger import MessageOutcome
+from brokers.messages.unacked import describe_unacked_messages
+from dashboard.messages.queries.replays.progress import ReplayProgress
+from dashboard.messages.queries.replays.visible_replays import Replay
+from dashboard.web import formats
+from dashboard.web.wording import format_quantity
+
+# The label, icon and color of each job state.
+STATES = {
+    JobState.QUEUED: ("Queued", "queued", "idle"),
+    JobState.RUNNING: ("Running", "running", "notice"),
+    JobState.WAITING: ("Needs confirmation", "stopped", "warning"),
+    JobState.PAUSED: ("Paused", "paused", "idle"),
+}
+# The label, icon and color of each message outcome.
+OUTCOMES = {
+    MessageOutcome.INTENT: ("Sending", "running", "notice"),
+    MessageOutcome.SENT: ("Sent", "ok", "idle"),
+    MessageOutcome.DOUBT: ("In doubt", "doubt", "warning"),
+    MessageOutcome.UNROUTABLE: ("Unroutable", "critical", "critical"),
+    MessageOutcome.REFUSED: ("Rejected", "critical", "critical"),
+    MessageOutcome.HELD: ("Held back", "paused", "idle"),
+    MessageOutcome.ARRIVED: ("Marked as delivered", "ok", "ok"),
+    MessageOutcome.SENT_AGAIN: ("Sent again", "ok", "ok"),
+    MessageOutcome.DELETED: ("Deleted", "idle", "idle"),
+    MessageOutcome.MISSING: ("No longer in its queue", "idle", "idle"),
+    MessageOutcome.FOUND: ("Found at the target", "ok", "ok"),
+    MessageOutcome.STORED: ("In doubt, archived", "doubt", "warning"),
+    MessageOutcome.SENT_BEFORE: ("Handled earlier", "ok", "idle"),
+}
+_TO = {
+    "own_queue": "Messages are replayed to their source queue",
+    "origin": "Messages are replayed to their original exchange and routing key",
+    "queue": "Messages are sent to one queue",
+    "exchange": "Messages are sent to one exchange",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Tile:
+    """A tile that shows one of a replay's message counts. `key` identifies the count in live updates."""
+
+    key: str
+    word: str
+    icon: str
+    tone: str
+    hint: str
+
+
+def get_state_badge(replay: Replay) -> tuple[str, str, str]:
+    """Return the label, icon and color of a replay's state, or of its result once it has ended."""
+    job = replay.job
+    if job.state == JobState.RUNNING and job.asked:
+        return "Pausing" if job.asked == "pause" else "Canceling", "running", "notice"
+    if not job.is_live:
+        result = replay.result
+        return result.headline, result.tone, result.tone
+    return STATES[JobState(job.state)]
+
+
+def describe_replay(replay: Replay, now_ms: int) -> str:
+    """Describe who started a replay and when, how long it ran, and where its messages go."""
+    job = replay.job
+    by_whom = f" by {job.by_whom}" if job.by_whom else ""
+    begun = f"Started{by_whom} at {formats.format_time_with_seconds(job.created_ms, now_ms=now_ms)}"
+    if job.ended_ms is not None and job.started_ms is not None:
+        begun += f", ended after {formats.format_elapsed_time((job.ended_ms - job.started_ms) / 1000)}"
+    keys = replay.spec.select.group_keys[:3] if replay.may_peek else ()
+    if titles := [
+        title for key in keys if (title := find_group_title(job.broker_id, replay.spec.vhost, replay.spec.queue, key))
+    ]:
+        begun = f"{formats.isolate_bidi_text('; '.join(titles))}. {begun}"
+    if not job.is_live:
+        begun += ". The message was edited" if replay.spec.is_edited else ""
+        return f"{begun}. The messages came from the archive." if replay.spec.inbox else f"{begun}."
+    kind: str = replay.spec.target.kind
+    queue = formats.isolate_bidi_text(replay.spec.queue)
+    if kind == "nowhere":
+        return f"{begun}. Messages are deleted from {queue}."
+    if kind == "inbox":
+        return f"{begun}. Messages are moved from {queue} to the archive."
+    source = "the archive" if replay.spec.inbox else "the queue"
+    if replay.spec.is_edited:
+        return f"{begun}. The original is removed from {source} after the broker confirms the edited message."
+    return f"{begun}. {_TO[kind]}. Each message is removed from {source} after the broker confirms it."
+
+
+def describe_remaining_messages(replay: Replay, progress: ReplayProgress) -> str:
+    """Describe how many messages a replay left in its source queue.
+
+    For an unfinished replay, describe how many messages would be left if it were canceled now.
+    """
+    place = "the archive" if replay.spec.inbox else formats.isolate_bidi_text(replay.spec.queue)
+    stays = progress.uncertain_delivery_count + progress.undelivered_count + progress.skipped_count
+    if replay.job.is_live:
+        waiting = progress.remaining_count
+        left = "the remaining messages" if waiting is None else format_quantity(waiting + stays, "message")
+        return f"Canceling leaves {left} in {place}."
+    left = replay.job.counts.get("left")
+    if not isinstance(left, int):
+        return ""
+    archives = replay.spec.target.kind == "inbox"
+    stored = replay.job.progress.get("at_limit", 0) if archives else replay.get_message_count("to_inbox")
+    more = f" Archived {format_quantity(stored, 'message')} that requeuing would have destroyed." if stored else ""
+    held = describe_unacked_messages(replay.get_message_count("held_by_consumers"))
+    remained = f"{format_quantity(left, 'message')} remained in {place} when the {replay.noun} ended." if left else ""
+    return f"{remained}{more} {held}".strip()
+
+
+def build_count_tiles(progress: ReplayProgress, came_back: int, target: str) -> list[Tile]:
+    """Return the tiles that show a replay's message counts, in display order."""
+    remaining = Tile("page.waiting", "Remaining", "queued", "idle", "still in the source")
+    held = Tile("page.held", "Held back", "paused", "idle", "still in the source; see the ledger for the reason")
+    if target in {"inbox", "nowhere"}:
+        word = "Archived" if target == "inbox" else "Deleted"
+        removed = Tile("page.confirmed", word, "ok", "ok", "removed from the source")
+        in_doubt = _build_tile_colored_if_nonzero(
+            "page.in_doubt", "In doubt", "doubt", "warning", "needs your decision", progress.uncertain_delivery_count
+        )
+        return [removed, in_doubt, held, remaining]
+    refused, returned = progress.outcomes[MessageOutcome.REFUSED], progress.outcomes[MessageOutcome.UNROUTABLE]
+    arrived = progress.outcomes[MessageOutcome.ARRIVED]
+    why = "unroutable or rejected"
+    if refused and returned:
+        why = f"{formats.format_count(returned)} unroutable, {formats.format_count(refused)} rejected"
+    elif refused:
+        why = "rejected by the broker"
+    elif returned:
+        why = "unroutable"
+    why += "; still in the source"
+    doubt = f"; {formats.format_count(arrived)} marked as delivered" if arrived else ""
+    return [
+        Tile("page.confirmed", "Sent", "ok", "idle", "confirmed by RabbitMQ"),
+        _build_tile_colored_if_nonzero(
+            "page.in_doubt",
+            "In doubt",
+            "doubt",
+            "warning",
+            f"sent, not confirmed{doubt}",
+            progress.uncertain_delivery_count,
+        ),
+        _build_tile_colored_if_nonzero(
+            "page.not_delivered", "Not delivered", "critical", "critical", why, refused + returned
+        ),
+        held,
+        _build_tile_colored_if_nonzero(
+            "page.came_back", "Failed again", "dead", "critical", "dead-lettered again after the replay", came_back
+        ),
+        remaining,
+    ]
+
+
+def _build_tile_colored_if_nonzero(key: str, word: str, icon: str, tone: str, hint: str, count: int) -> Tile:
+    """Return a tile that is colored only if its count is not zero."""
+    return Tile(key, word, icon, tone if count else "idle", hint)

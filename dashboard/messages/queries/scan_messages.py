@@ -1,0 +1,150 @@
+"""Loads the messages stored by a queue scan for display, and decides which actions the user may run."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import Final, NamedTuple
+from urllib.parse import parse_qsl, urlencode
+
+from brokers.messages.content import Content, ContentReader
+from brokers.messages.failure_time import read_failure_time
+from brokers.messages.models import InboxLetter, Scan
+from brokers.messages.replay.dead_lettered_again import read_replay_id
+from brokers.messages.scans.index import Rows, ScanIndex
+from brokers.messages.scans.segments import iter_messages
+from brokers.messages.scans.selection import Selection
+from brokers.messages.scans.store import StoredMessage
+from brokers.registry.models import BrokerObject
+from brokers.series.metrics import Kind
+from dashboard.accounts.guards import describe_missing_permission
+from dashboard.accounts.rights import Power, Rights
+from dashboard.common.queues.arrays import decode_queue_detail
+from dashboard.messages.queries.distinguishing_fields import describe_distinguishing_fields, find_distinguishing_fields
+from dashboard.messages.queries.message_view import (
+    MessageEvent,
+    MessageView,
+    build_message_view,
+    parse_header_timestamp,
+)
+from dashboard.messages.queries.scan_status import datetime_from_ms
+from dashboard.messages.queries.selected import build_query_params_for_action
+from dashboard.web import formats
+
+
+class ActionButton(NamedTuple):
+    label: str
+    page: str
+    icon: str = ""
+    css: str = ""
+
+
+_REPLAY: Final = ActionButton("Replay", "pages:replay_selection", "replay")
+_ARCHIVE: Final = ActionButton("Archive", "pages:archive_selection", "inbox")
+_PUT_BACK: Final = ActionButton("Put back", "pages:inbox_put_back")
+_EXPORT: Final = ActionButton("Export", "pages:scan_export", "down")
+_DELETE: Final = ActionButton("Delete", "pages:delete_selection", css="btn--danger")
+
+
+@dataclass(frozen=True, slots=True)
+class AllowedActions:
+    """Whether the user may replay or delete the selected messages.
+
+    `unavailable` gives the reason if neither action is allowed.
+    """
+
+    params: list[tuple[str, str]]
+    is_archive: bool
+    can_replay: bool
+    can_delete: bool
+    unavailable: str = ""
+
+    @property
+    def query(self) -> str:
+        return urlencode(self.params)
+
+    @property
+    def buttons(self) -> list[ActionButton]:
+        buttons = []
+        if self.can_replay:
+            buttons += [_REPLAY, _PUT_BACK if self.is_archive else _ARCHIVE]
+        buttons.append(_EXPORT)
+        if self.can_delete:
+            buttons.append(_DELETE._replace(page="pages:inbox_delete") if self.is_archive else _DELETE)
+        return buttons
+
+
+@dataclass(frozen=True, slots=True)
+class SampleMessage:
+    """One example message from a group of similar dead letters, with a short label that identifies it."""
+
+    letter: MessageView
+    label: str
+    came_back: bool
+
+
+def get_allowed_actions(rights: Rights, scan: Scan, selection: Selection) -> AllowedActions:
+    """Return the actions that the user may run on the selected messages."""
+    query = parse_qsl(urlencode(build_query_params_for_action(scan, selection), doseq=True), keep_blank_values=True)
+    may_purge = rights.has_permission(Power.PURGE, scan.broker_id, scan.vhost)
+    queues = BrokerObject.objects.filter(broker_id=scan.broker_id, kind=Kind.QUEUE.value, vhost=scan.vhost)
+    detail = queues.filter(name=scan.queue).values_list("detail", flat=True).first()
+    if not scan.is_archive and detail is not None and decode_queue_detail(bytes(detail)).type == "stream":
+        unavailable = "Messages can’t be removed from a stream."
+    elif not rights.has_permission(Power.REPLAY, scan.broker_id, scan.vhost):
+        unavailable = describe_missing_permission(rights, Power.REPLAY, scan.broker, scan.vhost)
+    else:
+        return AllowedActions(query, scan.is_archive, can_replay=True, can_delete=may_purge)
+    return AllowedActions(
+        query, scan.is_archive, can_replay=False, can_delete=scan.is_archive and may_purge, unavailable=unavailable
+    )
+
+
+def load_messages_for_display(scan: Scan, index: ScanIndex, reader: ContentReader, rows: Rows) -> list[MessageView]:
+    """Load the scanned messages in `rows` for display, with sensitive values masked.
+
+    Each message's one-line preview shows the body fields that distinguish it from the others.
+    """
+    messages = list(iter_messages(scan, index, rows))
+    contents = [reader.read(message.letter) for message in messages]
+    letters = [
+        _build_scanned_message_view(scan, message, content) for message, content in zip(messages, contents, strict=True)
+    ]
+    texts = describe_distinguishing_fields(contents)
+    return [replace(message, start=text or message.start) for message, text in zip(letters, texts, strict=True)]
+
+
+def load_sample_messages(scan: Scan, index: ScanIndex, reader: ContentReader, rows: Rows) -> list[SampleMessage]:
+    """Load the scanned messages in `rows` as samples, each with a short label.
+
+    Sensitive values are masked.
+    """
+    messages = list(iter_messages(scan, index, rows))
+    contents = [reader.read(message.letter) for message in messages]
+    samples = []
+    for message, content, fields in zip(messages, contents, find_distinguishing_fields(contents), strict=True):
+        letter = _build_scanned_message_view(scan, message, content)
+        name, value = fields[0] if fields else ("", dict(letter.properties).get("message_id", ""))
+        label = f"{name} {value}" if name and value.isdigit() else value or f"Message {message.position:,}"
+        samples.append(SampleMessage(letter, label, came_back=bool(read_replay_id(message.letter.properties))))
+    return samples
+
+
+def _build_scanned_message_view(scan: Scan, message: StoredMessage, content: Content) -> MessageView:
+    count = message.delivery_count
+    detail = "no delivery count" if count is None else f"delivery count {count}"
+    end = MessageEvent(datetime_from_ms(scan.scanned_ms), "ok", "ok", "Scanned by", scan.by_whom or "Warren", detail)
+    note = ""
+    if message.archive_id and (
+        row := InboxLetter.objects.defer("body", "properties").filter(pk=message.archive_id).first()
+    ):
+        end = MessageEvent(datetime_from_ms(row.taken_ms), "ok", "ok", "Archived by", row.taken_by or "Warren", detail)
+        note = row.note
+    letter = build_message_view(message.position, content, message.digest, end, inbox_id=message.archive_id, note=note)
+    letter = replace(
+        letter, died=parse_header_timestamp(read_failure_time(message.letter.properties, message.letter.body))
+    )
+    if not message.is_body_truncated:
+        return letter
+    if not scan.is_archive:
+        note = "The scan stores only the start of this body. Downloading the message reads the queue again."
+    return replace(letter, size=formats.format_size(message.size), note=note, download="")

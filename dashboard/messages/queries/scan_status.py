@@ -1,0 +1,142 @@
+"""Reports the status of a queue's latest scan and of the background job that scans the queue."""
+
+from __future__ import annotations
+
+import datetime as dt
+from dataclasses import dataclass
+from typing import Final
+
+from brokers import clock
+from brokers.clock import HOUR_MS
+from brokers.jobs.models import Job, JobRequest, JobState
+from brokers.jobs.services import get_worker_last_seen
+from brokers.messages.models import Scan
+from brokers.messages.scans.archive import list_archives, update_archive_scan
+from brokers.messages.scans.job import ScanOutdatedError, get_scan_jobs, refresh_scan
+from brokers.messages.scans.store import ScanUnavailableError, count_remaining_messages, find_latest_scan
+from brokers.registry.models import Broker
+from dashboard.accounts.guards import require_permission
+from dashboard.accounts.rights import Power, Rights
+from dashboard.messages.queries.recent_replays import RecentReplay, list_unsuccessful_replays
+
+_NO_WORKER_MS: Final = 10_000
+_SHOW_FAILURE_MS: Final = HOUR_MS
+
+
+@dataclass(frozen=True, slots=True)
+class ScanProgress:
+    """The progress of an unfinished queue scan. `percent` is None until the number of messages is known."""
+
+    job: Job
+    text: str
+    percent: int | None = None
+
+    @property
+    def can_cancel(self) -> bool:
+        """New masking settings must be applied before the scan can be shown."""
+        return "scan" not in self.job.params
+
+
+@dataclass(frozen=True, slots=True)
+class ScanStatus:
+    """A queue's latest completed scan, and the progress or error of any newer scan.
+
+    `scan` is None if the queue was never scanned, or while the scanned messages are being regrouped by error.
+    """
+
+    scan: Scan | None = None
+    progress: ScanProgress | None = None
+    error: str = ""
+    is_archive: bool = False
+
+    @property
+    def scanned_at(self) -> dt.datetime | None:
+        """When the queue was read."""
+        return datetime_from_ms(self.scan.scanned_ms) if self.scan else None
+
+    @property
+    def expires_at(self) -> dt.datetime | None:
+        """When the scan will be deleted."""
+        return datetime_from_ms(self.scan.expires_ms) if self.scan else None
+
+    @property
+    def unsuccessful_replays(self) -> list[RecentReplay]:
+        return list_unsuccessful_replays([self.scan]) if self.scan else []
+
+    @property
+    def remaining_count(self) -> int:
+        """The number of scanned messages that Warren has not removed from the queue."""
+        return count_remaining_messages(self.scan) if self.scan else 0
+
+    @property
+    def removed_message_count(self) -> int:
+        """The number of scanned messages that were replayed, archived or deleted."""
+        return self.scan.count - self.remaining_count if self.scan else 0
+
+
+def datetime_from_ms(at_ms: int | None) -> dt.datetime | None:
+    """Convert Unix milliseconds to a UTC datetime. None is passed through."""
+    return None if at_ms is None else dt.datetime.fromtimestamp(at_ms / 1000, dt.UTC)
+
+
+def get_scan_status(rights: Rights, broker: Broker, vhost: str, queue: str, *, is_archive: bool = False) -> ScanStatus:
+    """Return the status of a queue's latest scan, including any scan that is in progress.
+
+    Raises RefusedError if the user lacks the peek permission.
+    """
+    require_permission(rights, Power.LOOK, broker, vhost)
+    if is_archive and vhost and queue:
+        for archive in list_archives(broker.pk, vhost, queue):
+            update_archive_scan(archive)
+    # The job is read first. If it ends in between, the page polls once more instead of showing the old scan as final.
+    jobs = get_scan_jobs(broker.pk, vhost, queue, is_archive=is_archive)
+    job, scan, error = jobs.first(), find_latest_scan(broker.pk, vhost, queue, is_archive=is_archive), ""
+    try:
+        scan = scan and refresh_scan(scan)
+    except ScanOutdatedError:
+        return ScanStatus(progress=get_scan_progress(jobs[0]), is_archive=is_archive)
+    except ScanUnavailableError as unavailable:
+        scan, error = None, unavailable.sentence
+    if job is not None and job.is_automatic and (scan or not job.is_live):
+        # Its end would reload the page under the user, and the page reports its errors elsewhere.
+        job = None
+    if job is not None and job.is_live:
+        return ScanStatus(scan, get_scan_progress(job), is_archive=is_archive)
+    if job is not None and job.state == JobState.FAILED and clock.now_ms() - (job.ended_ms or 0) < _SHOW_FAILURE_MS:
+        error = describe_scan_failure(rights, broker, job)
+    return ScanStatus(scan, error=error, is_archive=is_archive)
+
+
+def describe_scan_failure(rights: Rights, broker: Broker, job: Job) -> str:
+    """Return the error message for a failed scan.
+
+    Errors from the broker can reveal its host name, so users who can see only some vhosts get a generic message
+    instead.
+    """
+    if job.progress.get("broker_error") and not rights.can_see_whole_broker(broker.pk):
+        return f"Could not read the queue on {broker.name}. An administrator can see why in the audit log."
+    return job.sentence
+
+
+def get_scan_progress(job: Job) -> ScanProgress:
+    """Describe what a scan job is doing."""
+    counts, is_update = job.counts, "scan" in job.params
+    if (
+        job.state == JobState.QUEUED
+        and clock.now_ms() - max(job.created_ms, get_worker_last_seen() or 0) > _NO_WORKER_MS
+    ):
+        return ScanProgress(job, "The scan can’t start because no jobs worker is running.")
+    if job.asked == JobRequest.CANCEL:
+        return ScanProgress(job, "Canceling the scan…")
+    if "total" in counts and counts["analyzed"] == counts["total"]:
+        return ScanProgress(job, "Finding variants and key fields…")
+    if counts.get("total"):
+        verb = "Applying new masking or decoding settings" if is_update else "Grouping messages"
+        text = f"{verb}: {counts['analyzed']:,} of {counts['total']:,}"
+        return ScanProgress(job, text, 100 * counts["analyzed"] // counts["total"])
+    if is_update:
+        return ScanProgress(job, "Applying new masking or decoding settings…")
+    if counts.get("read"):
+        source = "archive" if "archive" in job.params else "queue"
+        return ScanProgress(job, f"Reading the {source}: {counts['read']:,} messages so far")
+    return ScanProgress(job, "Starting the scan…")

@@ -1,0 +1,28 @@
+"""Template tags for letters/message_pane.html."""
+
+from __future__ import annotations
+
+from django import template
+from django.urls import reverse
+
+from dashboard.accounts.rights import Power, get_request_rights
+from dashboard.messages.queries.message_view import MessageView
+
+register = template.Library()
+
+
+@register.simple_tag(takes_context=True)
+def reveal_url(context: template.RequestContext, letter: MessageView) -> str:
+    """Return the URL of the dialog that reveals a message's masked content, or "" if the user may not reveal it."""
+    broker_id = context["broker"].pk
+    vhost, name = (str(template.Variable(f"queue.{part}").resolve(context)) for part in ("vhost", "name"))
+    if not get_request_rights(context.request).has_permission(Power.REVEAL, broker_id, vhost):
+        return ""
+    query: dict[str, str | int] = {"vhost": vhost, "name": name, "position": letter.number, "digest": letter.digest}
+    if letter.inbox_id:
+        query["archived"] = letter.inbox_id
+    elif scan := context.get("scan"):
+        query["scan"] = scan.pk
+    elif start := context.get("begin"):
+        query["from"] = start
+    return reverse("pages:reveal_message", args=[broker_id], query=query)

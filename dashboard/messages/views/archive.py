@@ -1,0 +1,159 @@
+"""The archive pages, which show messages that Warren removed from their queues and stored."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from django.contrib import messages
+from django.db.models import Count, Q
+from django.http import HttpRequest, HttpResponse
+from django.shortcuts import get_object_or_404, redirect, render
+from django.urls import path, reverse
+from django.urls.resolvers import URLPattern
+from django.views.decorators.http import require_http_methods, require_safe
+
+from brokers.jobs.services import JobError
+from brokers.messages.archive_storage import RESTORED
+from brokers.messages.content import load_content_reader
+from brokers.messages.models import InboxLetter, Place
+from brokers.messages.scans.store import ScanUnavailableError
+from brokers.nul_characters import remove_nul_characters
+from brokers.registry.models import Broker
+from dashboard.accounts.audit import ActionRefusedError, get_request_actor
+from dashboard.accounts.guards import (
+    get_broker_or_404,
+    require_permission,
+    require_vhost_access,
+)
+from dashboard.accounts.rights import Power, get_request_rights
+from dashboard.common.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.preview import format_message_count
+from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
+from dashboard.common.failures import convert_broker_errors
+from dashboard.common.links.queues import build_dead_letters_url
+from dashboard.messages.actions import archive
+from dashboard.messages.actions import messages as acting
+from dashboard.messages.actions.replay_request import ReplayRequest, check_source_and_target
+from dashboard.messages.actions.replays import start_audited_replay
+from dashboard.messages.queries.archive import get_archive_url, list_queues_with_archived_messages
+from dashboard.messages.queries.message_view import encode_message_as_json
+from dashboard.messages.queries.messages_page import convert_archive_row_to_raw_message
+from dashboard.messages.queries.selected import ScanSelection, find_selected_messages, read_param
+from dashboard.messages.views.scans import get_queue_or_404, render_archived_groups_page
+from dashboard.messages.views.selection_actions import render_action_error
+from dashboard.web.ids import parse_whole_number
+from dashboard.web.responses import build_download_response
+
+
+@require_safe
+def archive_page(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
+    """List the queues that have archived messages, or one queue's archived messages if the URL names a queue."""
+    rights = get_request_rights(request)
+    broker = None if broker_id is None else get_broker_or_404(rights, broker_id)
+    if broker is not None and "name" in request.GET:
+        return _show_archived_messages(request, broker)
+    queues = list_queues_with_archived_messages(rights, broker_id, remove_nul_characters(request.GET.get("vhost", "")))
+    total = sum(queue.count for queue in queues)
+    return render(request, "messages/archive.html", {"broker": broker, "queues": queues, "total": total})
+
+
+@require_safe
+def download_archived_message(request: HttpRequest, letter_id: int) -> HttpResponse:
+    """Download an archived message as a line of JSON."""
+    rights = get_request_rights(request)
+    row = get_object_or_404(InboxLetter.objects.select_related("broker"), pk=letter_id, place=Place.HERE)
+    require_permission(rights, Power.LOOK, row.broker, row.vhost)
+    exported = load_content_reader(row.queue).read(convert_archive_row_to_raw_message(row)).export()
+    return build_download_response(encode_message_as_json(exported), "application/json", f"message-{row.pk}.json")
+
+
+@require_http_methods(["GET", "POST"])
+def move_queue_to_archive(request: HttpRequest, broker_id: int) -> HttpResponse:
+    """Show a dialog that archives all of a queue's ready messages, without peeking at them first."""
+    (queue, broker), actor = get_queue_or_404(request, broker_id), get_request_actor(request)
+    require_permission(actor.rights, Power.REPLAY, broker, queue.vhost)
+    move, back_url = (
+        ReplayRequest(queue.vhost, queue.name, away="inbox"),
+        build_dead_letters_url(broker.pk, queue.vhost, queue.name),
+    )
+    try:
+        if shown := parse_whole_number(request.POST.get("shown")):
+            return redirect("pages:replay", start_audited_replay(actor, broker, replace(move, first=shown)).pk)
+        with convert_broker_errors(actor.rights, broker):
+            count = check_source_and_target(actor.rights, broker, move)
+    except (ActionRefusedError, JobError) as error:
+        return render_action_error(request, "Archive", str(error), back_url)
+    count = int(max(0, queue.get_metric("ready"))) if count is None else count
+    if not count:
+        return render_action_error(request, "Archive", "The queue has no ready messages.", back_url)
+    context = {"broker": broker, "queue": queue, "count": count, "facts": [("Queue", queue.name)], "back_url": back_url}
+    return render(request, "messages/move_to_archive.html", context)
+
+
+def _show_archived_messages(request: HttpRequest, broker: Broker) -> HttpResponse:
+    vhost = read_param(request.GET, "vhost")
+    require_vhost_access(get_request_rights(request), broker, vhost)
+    if request.GET.get("text") or request.GET.get("group"):
+        query = {name: value for name, value in request.GET.items() if value} | {"archived": "1"}
+        return redirect(reverse("pages:scan_messages", args=[broker.pk], query=query))
+    return render_archived_groups_page(request, broker, vhost, read_param(request.GET, "name"))
+
+
+@require_http_methods(["GET", "POST"])
+def act_on_archive(request: HttpRequest, broker_id: int, power: Power) -> HttpResponse:
+    """Show a dialog that puts back or deletes the selected archived messages. Deleting works without the broker."""
+    rights, query = get_request_rights(request), request.GET.copy()
+    broker, vhost = get_broker_or_404(rights, broker_id), read_param(query, "vhost")
+    require_permission(rights, power, broker, vhost)
+    verb, run = ("Delete", _delete_archived_messages) if power is Power.PURGE else ("Put back", _put_messages_back)
+    query["archived"], back_url = "1", get_archive_url(broker.pk, vhost, read_param(query, "name"))
+    try:
+        found = find_selected_messages(rights, broker, query)
+        if not found.selected.count:
+            return render_action_error(request, verb, "These messages are no longer in the archive.", back_url)
+        ids = tuple(found.selected.index.records["origin"][found.selected.rows].tolist())
+        notes = tuple(f"{label}: {value}" for label, value in found.filters)
+        return run(request, found, archive.ArchiveSelection(vhost, found.scan.queue, ids, notes))
+    except (ScanUnavailableError, ActionRefusedError) as error:
+        return render_action_error(request, verb, str(error), back_url)
+
+
+def _put_messages_back(request: HttpRequest, found: ScanSelection, listed: archive.ArchiveSelection) -> HttpResponse:
+    broker = found.scan.broker
+    rows = listed.find_messages(broker)
+    if request.method == "GET":
+        totals = rows.aggregate(count=Count("pk"), restored=Count("pk", filter=Q(note__contains=RESTORED)))
+        return render(request, "messages/put_back.html", {"broker": broker, "found": found, **totals})
+    # Messages that were being replayed may have returned to the archive since the dialog was opened.
+    if rows.count() > (parse_whole_number(request.POST.get("shown")) or 0):
+        raise ActionRefusedError(
+            "The archive has changed since you opened this page. Review the messages, then try again."
+        )
+    count = acting.restore_archived_messages(get_request_actor(request), broker, listed.vhost, listed.queue, rows)
+    messages.success(request, f"Put {format_message_count(count)} back in {listed.queue}.")
+    return redirect(found.back_url)
+
+
+def _delete_archived_messages(
+    request: HttpRequest, found: ScanSelection, listed: archive.ArchiveSelection
+) -> HttpResponse:
+    actor, consent, broker = get_request_actor(request), parse_posted_confirmation(request), found.scan.broker
+    if not consent.token:
+        preview = archive.preview_archived_message_deletion(actor, broker, listed)
+        return render_confirmation_page(request, preview, found.back_url)
+    try:
+        count = archive.delete_archived_messages(actor, broker, listed, consent)
+    except ConfirmationRequiredError as error:
+        return render_confirmation_page(request, error, found.back_url)
+    messages.success(request, f"Deleted {format_message_count(count)} from the archive.")
+    return redirect(found.back_url)
+
+
+urlpatterns: list[URLPattern] = [
+    path("archive", archive_page, name="inbox"),
+    path("archive/messages/<id:letter_id>", download_archived_message, name="inbox_letter"),
+    path("brokers/<id:broker_id>/archive", archive_page, name="broker_inbox"),
+    path("brokers/<id:broker_id>/dead-letters/move-to-archive", move_queue_to_archive, name="scan_move"),
+    path("brokers/<id:broker_id>/archive/put-back", act_on_archive, {"power": Power.REPLAY}, name="inbox_put_back"),
+    path("brokers/<id:broker_id>/archive/delete", act_on_archive, {"power": Power.PURGE}, name="inbox_delete"),
+]

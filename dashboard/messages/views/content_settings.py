@@ -1,0 +1,247 @@
+"""The settings pages for masking and decoding message contents."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from http import HTTPStatus
+from typing import Any
+
+from django.contrib import messages
+from django.forms.models import model_to_dict
+from django.http import HttpRequest, HttpResponse
+from django.shortcuts import get_object_or_404, redirect, render
+from django.urls import path
+from django.urls.resolvers import URLPattern
+from django.views.decorators.http import require_http_methods
+
+from brokers.content.models import BodySchema, DecodingRule, FailureMapping, MaskingRule
+from brokers.libraries.mapping import FieldPaths
+from brokers.messages.content import load_content_reader
+from brokers.rabbitmq.amqp.raw_message import RawMessage
+from brokers.units.plurals import pluralize
+from dashboard.accounts.audit import ActionRefusedError, get_request_actor
+from dashboard.accounts.guards import require_global_admin
+from dashboard.messages.actions import content as acting
+from dashboard.messages.forms.content import (
+    DecodingRuleForm,
+    FailureMappingForm,
+    MaskingRuleForm,
+    MaskingTestForm,
+    SchemaForm,
+)
+from dashboard.messages.queries.message_view import render_body
+from dashboard.web.forms.base import Form
+
+_get_or_post = require_http_methods(["GET", "POST"])
+
+
+@_get_or_post
+@require_global_admin
+def masking_page(request: HttpRequest) -> HttpResponse:
+    """List the masking rules. On POST, try them on a sample message."""
+    form = MaskingTestForm(_get_post_data(request))
+    rules = [(rule, acting.describe_masking_rule(rule.kind, rule.pattern)) for rule in MaskingRule.objects.all()]
+    context: dict[str, Any] = {"rules": rules, "form": form, "missing": acting.list_missing_recommended_rules()}
+    if form.is_valid():
+        content = load_content_reader().read(RawMessage(b"", b"", body=form.cleaned_data["sample"].encode()))
+        context["result"] = {
+            "body": render_body(content.body)[0],
+            "count": content.masked_value_count,
+            "note": content.body.remark,
+        }
+    return render(request, "messages/content/masking.html", context)
+
+
+@_get_or_post
+@require_global_admin
+def add_masking_rule(request: HttpRequest) -> HttpResponse:
+    form = MaskingRuleForm(_get_post_data(request))
+    if _run_action_if_form_is_valid(
+        form, lambda: acting.add_masking_rule(get_request_actor(request), **form.cleaned_data)
+    ):
+        messages.success(request, "Added the masking rule.")
+        return redirect("pages:masking")
+    return _render_form(request, "messages/content/add_masking_rule.html", form)
+
+
+@_get_or_post
+@require_global_admin
+def add_recommended_masking_rules(request: HttpRequest) -> HttpResponse:
+    """List the recommended masking rules that haven't been added yet, and add them on POST."""
+    if request.method == "POST":
+        count = acting.add_recommended_rules(get_request_actor(request))
+        messages.success(request, f"Added {count} masking {pluralize('rule', count)}.")
+        return redirect("pages:masking")
+    missing = acting.list_missing_recommended_rules()
+    context = {
+        "count": len(missing),
+        "values": [acting.describe_masking_rule(*rule) for rule in missing if rule[0] == MaskingRule.Kind.DETECTOR],
+        "fields": [pattern for kind, pattern in missing if kind == MaskingRule.Kind.FIELD],
+    }
+    return render(request, "messages/content/recommended.html", context)
+
+
+@_get_or_post
+@require_global_admin
+def delete_masking_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
+    rule = get_object_or_404(MaskingRule, pk=rule_id)
+    return _confirm_delete(
+        request,
+        "masking rule",
+        acting.describe_masking_rule(rule.kind, rule.pattern),
+        "Everyone who can peek at messages will see these values, unless another masking rule hides them.",
+        "pages:masking",
+        lambda: acting.delete_masking_rule(get_request_actor(request), rule),
+    )
+
+
+@_get_or_post
+@require_global_admin
+def decoding_page(request: HttpRequest) -> HttpResponse:
+    """List the schemas, decoding rules and failure mappings."""
+    rules = DecodingRule.objects.select_related("schema").defer("schema__content", "schema__types")
+    context = {
+        "schemas": BodySchema.objects.defer("content"),
+        "mappings": FailureMapping.objects.all(),
+        "rules": sorted(rules, key=lambda rule: DecodingRule.Match.values.index(rule.match)),
+    }
+    return render(request, "messages/content/decoding.html", context)
+
+
+@_get_or_post
+@require_global_admin
+def upload_schema(request: HttpRequest) -> HttpResponse:
+    """Add or replace a schema."""
+    form = SchemaForm(_get_post_data(request), request.FILES or None, initial={"name": request.GET.get("name", "")})
+    if _run_action_if_form_is_valid(
+        form, lambda: acting.save_schema(get_request_actor(request), form.schema_name, form.cleaned_data["files"])
+    ):
+        messages.success(request, f"Saved the schema “{form.schema_name}”.")
+        return redirect("pages:decoding")
+    return _render_form(request, "messages/content/upload_schema.html", form)
+
+
+@_get_or_post
+@require_global_admin
+def delete_schema(request: HttpRequest, schema_id: int) -> HttpResponse:
+    schema = get_object_or_404(BodySchema, pk=schema_id)
+    return _confirm_delete(
+        request,
+        "schema",
+        schema.name,
+        "Warren will no longer show field names for this schema’s messages.",
+        "pages:decoding",
+        lambda: acting.delete_schema(get_request_actor(request), schema),
+    )
+
+
+@_get_or_post
+@require_global_admin
+def add_decoding_rule(request: HttpRequest) -> HttpResponse:
+    form = DecodingRuleForm(_get_post_data(request))
+
+    def add_rule() -> None:
+        values = form.cleaned_data
+        acting.add_decoding_rule(get_request_actor(request), values["match"], values["pattern"], *values["decoder"])
+
+    if _run_action_if_form_is_valid(form, add_rule):
+        messages.success(request, "Added the decoding rule.")
+        return redirect("pages:decoding")
+    return _render_form(request, "messages/content/add_decoding_rule.html", form)
+
+
+@_get_or_post
+@require_global_admin
+def delete_decoding_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
+    rule = get_object_or_404(DecodingRule, pk=rule_id)
+    return _confirm_delete(
+        request,
+        "decoding rule",
+        rule.pattern,
+        "Warren may no longer be able to decode the messages that match this rule.",
+        "pages:decoding",
+        lambda: acting.delete_decoding_rule(get_request_actor(request), rule),
+    )
+
+
+@_get_or_post
+@require_global_admin
+def edit_failure_mapping(request: HttpRequest, mapping_id: int | None = None) -> HttpResponse:
+    """Add a failure mapping, or change the one with `mapping_id`."""
+    initial = {} if mapping_id is None else model_to_dict(get_object_or_404(FailureMapping, pk=mapping_id))
+    form = FailureMappingForm(_get_post_data(request), initial=initial)
+
+    def save_mapping() -> None:
+        paths = FieldPaths(*(form.cleaned_data[name] for name in FieldPaths._fields))
+        acting.save_failure_mapping(get_request_actor(request), form.cleaned_data["pattern"], paths, mapping_id)
+
+    if _run_action_if_form_is_valid(form, save_mapping):
+        messages.success(request, "Saved the failure mapping.")
+        return redirect("pages:decoding")
+    return _render_form(request, "messages/content/failure_mapping.html", form)
+
+
+@_get_or_post
+@require_global_admin
+def delete_failure_mapping(request: HttpRequest, mapping_id: int) -> HttpResponse:
+    mapping = get_object_or_404(FailureMapping, pk=mapping_id)
+    return _confirm_delete(
+        request,
+        "failure mapping",
+        mapping.pattern,
+        "Warren will no longer use these fields to group and replay messages.",
+        "pages:decoding",
+        lambda: acting.delete_failure_mapping(get_request_actor(request), mapping),
+    )
+
+
+def _get_post_data(request: HttpRequest) -> Any:
+    return request.POST if request.method == "POST" else None
+
+
+def _run_action_if_form_is_valid(form: Form, action: Callable[[], object]) -> bool:
+    """Run the action if the form is valid, and return whether it succeeded."""
+    if form.is_valid():
+        try:
+            action()
+        except acting.InvalidFieldError as error:
+            form.add_errors({error.field: str(error)})
+    return form.is_valid()
+
+
+def _render_form(request: HttpRequest, template: str, form: Form) -> HttpResponse:
+    status = HTTPStatus.UNPROCESSABLE_ENTITY if form.is_bound else HTTPStatus.OK
+    return render(request, template, {"form": form}, status=status)
+
+
+def _confirm_delete(
+    request: HttpRequest, noun: str, name: str, effect: str, page: str, delete: Callable[[], None]
+) -> HttpResponse:
+    problem = ""
+    if request.method == "POST":
+        try:
+            delete()
+        except ActionRefusedError as error:
+            problem = str(error)
+        else:
+            messages.success(request, f"Deleted the {noun} “{name}”.")
+            return redirect(page)
+    context = {"noun": noun, "name": name, "effect": effect, "back": page, "problem": problem}
+    status = HTTPStatus.UNPROCESSABLE_ENTITY if problem else HTTPStatus.OK
+    return render(request, "messages/content/delete.html", context, status=status)
+
+
+urlpatterns: list[URLPattern] = [
+    path("settings/masking", masking_page, name="masking"),
+    path("settings/masking/add", add_masking_rule, name="masking_add"),
+    path("settings/masking/recommended", add_recommended_masking_rules, name="masking_recommended"),
+    path("settings/masking/<id:rule_id>/delete", delete_masking_rule, name="masking_delete"),
+    path("settings/decoding", decoding_page, name="decoding"),
+    path("settings/decoding/schemas/upload", upload_schema, name="decoding_upload"),
+    path("settings/decoding/schemas/<id:schema_id>/delete", delete_schema, name="decoding_delete_schema"),
+    path("settings/decoding/rules/add", add_decoding_rule, name="decoding_add"),
+    path("settings/decoding/rules/<id:rule_id>/delete", delete_decoding_rule, name="decoding_delete"),
+    path("settings/decoding/mappings/add", edit_failure_mapping, name="decoding_add_mapping"),
+    path("settings/decoding/mappings/<id:mapping_id>", edit_failure_mapping, name="decoding_edit_mapping"),
+    path("settings/decoding/mappings/<id:mapping_id>/delete", delete_failure_mapping, name="decoding_delete_mapping"),
+]

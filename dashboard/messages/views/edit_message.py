@@ -1,0 +1,169 @@
+"""The dialog that edits and replays one message from a queue scan or from the archive."""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+
+from django.contrib import messages
+from django.http import HttpRequest, HttpResponse
+from django.shortcuts import get_object_or_404, redirect, render
+from django.urls import path
+from django.urls.resolvers import URLPattern
+from django.views.decorators.http import require_http_methods
+
+from brokers import clock
+from brokers.jobs.services import JobError
+from brokers.messages.content import Content, load_content_reader
+from brokers.messages.models import InboxLetter, Place
+from brokers.messages.replay.sources import SourceFinder
+from brokers.messages.scans.segments import find_message
+from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
+from brokers.nul_characters import remove_nul_characters
+from brokers.rabbitmq.amqp.fields import CodecError
+from brokers.rabbitmq.amqp.properties import get_text_property
+from brokers.rabbitmq.amqp.raw_message import RawMessage
+from brokers.rabbitmq.errors import BrokerError
+from brokers.registry.models import Broker
+from brokers.topology.reading import get_possibly_stale_topology
+from dashboard.accounts.audit import ActionRefusedError, get_request_actor
+from dashboard.accounts.guards import get_broker_or_404, require_permission
+from dashboard.accounts.rights import Power, get_request_rights
+from dashboard.common.links.queues import build_dead_letters_url
+from dashboard.common.queues.visible_queue import find_queue
+from dashboard.messages.actions.edited_replays import (
+    OriginalMessage,
+    publish_edited_copy,
+    replace_original_with_edited_message,
+)
+from dashboard.messages.actions.scans import record_scan_view_in_audit_log
+from dashboard.messages.forms.edit_message import EditMessageForm
+from dashboard.messages.queries.archive import get_archive_url
+from dashboard.messages.queries.replays.replay_targets import list_target_queue_names
+from dashboard.messages.queries.selected import find_selected_messages, read_param
+from dashboard.web import formats
+from dashboard.web.forms.json_check import InvalidJsonForm, find_json_error_caused_by_edit
+from dashboard.web.ids import parse_id
+from dashboard.web.in_place import get_dialog_parent_url
+
+_TITLE = "Edit and replay"
+_NAMING_PROPERTIES = {"message_id": "Message ID", "correlation_id": "Correlation ID", "type": "Type"}
+
+
+@require_http_methods(["GET", "POST"])
+def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
+    """Edit and replay the scanned or archived message that the query string identifies."""
+    rights = get_request_rights(request)
+    broker = get_broker_or_404(rights, broker_id)
+    vhost = remove_nul_characters(request.GET.get("vhost", ""))
+    for power in (Power.LOOK, Power.REPLAY):
+        require_permission(rights, power, broker, vhost)
+    back_url = build_dead_letters_url(broker.pk, vhost, request.GET.get("name", ""))
+    try:
+        original = (
+            _load_message_from_archive(request, broker, vhost)
+            if "letter" in request.GET
+            else _load_message_from_queue_scan(request, broker)
+        )
+        back_url = (get_archive_url if original.is_archived else build_dead_letters_url)(
+            broker.pk, vhost, original.queue
+        )
+        content = load_content_reader(original.queue).read(original.letter)
+        form = EditMessageForm(
+            request.POST if request.method == "POST" else None,
+            original.letter,
+            content,
+            _infer_source_queue(broker, original, content),
+        )
+    except (ScanUnavailableError, ActionRefusedError, CodecError) as error:
+        problem = f"This message can’t be edited. {error}" if isinstance(error, CodecError) else str(error)
+        return render(
+            request, "messages/replays/unavailable.html", {"title": _TITLE, "problem": problem, "back_url": back_url}
+        )
+    problem = ""
+    json_error = find_json_error_caused_by_edit(original.letter.body, form.message.body) if form.is_valid() else ""
+    if json_error and "send_invalid_json" not in request.POST:
+        form.add_error("body", json_error)
+    if form.is_valid():
+        actor = get_request_actor(request)
+        try:
+            if form.cleaned_data["remove_original"]:
+                return redirect(
+                    "pages:replay",
+                    replace_original_with_edited_message(actor, broker, original, form.message, form.route).pk,
+                )
+            publish_edited_copy(actor, broker, original, form.message, form.route)
+        except (ActionRefusedError, JobError) as error:
+            problem = str(error)
+        else:
+            messages.success(request, "Published the edited message and kept the original.")
+            return redirect(get_dialog_parent_url(request) or back_url)
+    queue = find_queue(rights, broker.pk, vhost, original.queue, clock.now_ms())
+    context = {
+        "broker": broker,
+        "original": original,
+        "facts": _summarize_message(original, content),
+        "form": form,
+        "json_form": InvalidJsonForm(request.POST) if json_error else None,
+        "problem": problem,
+        "back_url": back_url,
+        "queues": list_target_queue_names(broker.pk, vhost, original.queue),
+        "can_remove": original.is_archived or queue is None or queue.detail.type != "stream",
+    }
+    status = HTTPStatus.UNPROCESSABLE_ENTITY if form.errors or problem else HTTPStatus.OK
+    return render(request, "messages/replays/edit.html", context, status=status)
+
+
+def _summarize_message(original: OriginalMessage, content: Content) -> list[tuple[str, str]]:
+    """Return labeled values that identify the message and its source queue, with masking applied."""
+    facts = [("Archived from" if original.is_archived else "Queue", original.queue)]
+    names = {
+        label: get_text_property(content.masked_message.properties, name) for name, label in _NAMING_PROPERTIES.items()
+    }
+    return facts + [
+        (label, formats.escape_bidi_controls(name.decode(errors="replace"))) for label, name in names.items() if name
+    ]
+
+
+def _infer_source_queue(broker: Broker, original: OriginalMessage, content: Content) -> str:
+    """Return the topology's source queue for a message that names none, or "" to let the user choose."""
+    origin = content.unmasked_origin
+    if origin and origin.queue:
+        return ""
+    try:
+        return SourceFinder(original.queue, get_possibly_stale_topology(broker, original.vhost)).find_source_queue(
+            origin
+        )
+    except BrokerError:
+        return ""
+
+
+def _load_message_from_archive(request: HttpRequest, broker: Broker, vhost: str) -> OriginalMessage:
+    row = get_object_or_404(
+        InboxLetter, pk=parse_id(request.GET["letter"]), broker=broker, vhost=vhost, place=Place.HERE
+    )
+    message = RawMessage(bytes(row.exchange), bytes(row.routing_key), bytes(row.properties), bytes(row.body))
+    return OriginalMessage(vhost, row.queue, bytes(row.digest).hex(), message, is_archived=True)
+
+
+def _load_message_from_queue_scan(request: HttpRequest, broker: Broker) -> OriginalMessage:
+    """Return the message to edit, taken from the queue's latest scan.
+
+    Raises ScanUnavailableError if the scan can't be read, and ActionRefusedError if the message can't be edited.
+    """
+    if find_latest_scan(broker.pk, read_param(request.GET, "vhost"), read_param(request.GET, "name")) is None:
+        raise ActionRefusedError("Editing requires a current scan. Scan the queue, then edit the message.")
+    found = find_selected_messages(get_request_rights(request), broker, request.GET)
+    message = find_message(found.scan, request.GET.get("digest", ""))
+    if message is None:
+        raise ActionRefusedError(
+            "This message is not in the queue’s last scan. Rescan the queue, then edit the message."
+        )
+    if not found.selected.count:
+        raise ActionRefusedError("This message was already replayed, archived or deleted.")
+    if message.is_body_truncated:
+        raise ActionRefusedError("This message is too large to be stored in a scan. Archive it, then edit it there.")
+    record_scan_view_in_audit_log(get_request_actor(request), found.scan)
+    return OriginalMessage(found.scan.vhost, found.scan.queue, message.digest, message.letter)
+
+
+urlpatterns: list[URLPattern] = [path("brokers/<id:broker_id>/dead-letters/edit", edit_message, name="edit_message")]

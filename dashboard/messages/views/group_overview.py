@@ -1,0 +1,82 @@
+"""The failure groups on the Dead letters page."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from django.core.paginator import Paginator
+from django.http import HttpRequest, HttpResponse
+from django.shortcuts import redirect
+from django.urls import path, reverse
+from django.urls.resolvers import URLPattern
+from django.views.decorators.http import require_safe
+
+from brokers.messages.models import GroupState
+from brokers.teams.ownership import get_user_team_ids
+from dashboard.accounts.guards import get_broker_or_404
+from dashboard.accounts.rights import get_request_rights
+from dashboard.messages.lists.unscanned_queues import measure_coverage
+from dashboard.messages.queries.group_list import list_all_failure_groups, sort_rows
+from dashboard.messages.queries.recent_replays import list_unsuccessful_replays
+from dashboard.messages.queries.selected import read_param
+from dashboard.messages.queries.visible_scans import ScanScope, load_visible_scans
+
+_PAGE_SIZE: Final = 10
+_SORTS: Final = (("count", "Most messages"), ("last_seen", "Last seen"), ("first_seen", "Newest"))
+# The page's queue list uses these names, so the groups' parameters have a prefix.
+_PARAMS: Final = ("text", "show", "sort", "page")
+
+
+def build_group_overview(request: HttpRequest, broker_id: int | None) -> dict[str, Any]:
+    rights, vhost = get_request_rights(request), read_param(request.GET, "vhost")
+    text, show, sort, page = (read_param(request.GET, f"group_{name}").strip() for name in _PARAMS)
+    visible, my_teams = load_visible_scans(rights, ScanScope(broker_id, vhost)), get_user_team_ids(rights.user_id)
+    rows = list_all_failure_groups(visible.scans)
+    matching = [row for row in rows if row.matches_search(text)]
+    subsets = {
+        "": ("All", matching),
+        "new": ("New", [row for row in matching if row.scanned.group.state in {GroupState.NEW, GroupState.REOPENED}]),
+        "came_back": ("Came back", [row for row in matching if row.scanned.came_back]),
+        "growing": ("Growing", [row for row in matching if row.scanned.growth]),
+        "archived": ("Archived", [row for row in matching if row.scan.is_archive]),
+    }
+    if my_teams:
+        subsets["mine"] = ("My teams", [row for row in matching if row.team and row.team.pk in my_teams])
+    show, sort = show if show in subsets else "", sort if sort in dict(_SORTS) else "count"
+    groups = {
+        "count": len(rows),
+        "messages": sum(row.scanned.count for row in rows),
+        "has_archived": any(row.scan.is_archive for row in rows),
+        "page": Paginator(sort_rows(subsets[show][1], sort), _PAGE_SIZE).get_page(page),
+        "chips": [(name, label, len(found)) for name, (label, found) in subsets.items()],
+        "show": show,
+        "sort": sort,
+        "sorts": _SORTS,
+        "text": text,
+    }
+    return {
+        "groups": groups,
+        "vhost": vhost,
+        "replays": list_unsuccessful_replays(visible.scans),
+        "several_brokers": len({scan.broker_id for scan in visible.scans}) > 1,
+        "coverage": measure_coverage(rights, visible),
+        "search_url": reverse("pages:broker_message_search", args=[broker_id])
+        if broker_id
+        else reverse("pages:message_search"),
+    }
+
+
+@require_safe
+def redirect_to_dead_letters(request: HttpRequest, broker_id: int | None = None) -> HttpResponse:
+    """Redirect from Warren 1.0's separate list of groups."""
+    query = {f"group_{name}" if name in _PARAMS else name: value for name, value in request.GET.items()}
+    if broker_id is None:
+        return redirect(reverse("pages:dead_letters", query=query))
+    get_broker_or_404(get_request_rights(request), broker_id)
+    return redirect(reverse("pages:broker_dead_letters", args=[broker_id], query=query))
+
+
+urlpatterns: list[URLPattern] = [
+    path("failure-groups", redirect_to_dead_letters),
+    path("brokers/<id:broker_id>/failure-groups", redirect_to_dead_letters),
+]

@@ -1,0 +1,56 @@
+"""The search across all scanned and archived messages."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+from urllib.parse import urlencode
+
+from django.core.paginator import Paginator
+from django.http import HttpRequest, HttpResponseBase
+from django.shortcuts import render
+from django.urls import path
+from django.urls.resolvers import URLPattern
+from django.views.decorators.http import require_safe
+
+from brokers.messages.scans.export import ScanExport
+from brokers.messages.scans.store import retry_if_rescanned
+from dashboard.accounts.audit import get_request_actor
+from dashboard.accounts.guards import get_broker_or_404
+from dashboard.messages.actions.message_search import search_messages
+from dashboard.messages.lists.unscanned_queues import measure_coverage
+from dashboard.messages.queries.selected import MAX_SEARCH, read_param
+from dashboard.messages.queries.visible_scans import ScanScope
+from dashboard.messages.views.message_export import render_export
+
+_PAGE_SIZE: Final = 25
+
+
+@require_safe
+@retry_if_rescanned
+def message_search_page(request: HttpRequest, broker_id: int | None = None) -> HttpResponseBase:
+    actor, query = get_request_actor(request), read_param(request.GET, "q").strip()[:MAX_SEARCH]
+    broker = None if broker_id is None else get_broker_or_404(actor.rights, broker_id)
+    search, visible = search_messages(actor, ScanScope(broker_id, read_param(request.GET, "vhost")), query)
+    if "export" in request.GET:
+        exports = [ScanExport(one.scan, one.index, one.mask & one.index.remaining_mask) for one in search.matches]
+        back_url = f"{request.path}?{urlencode({'q': query, 'vhost': visible.scope.vhost})}"
+        return render_export(request, exports, [("Search", query)], back_url)
+    results: Any = search
+    selections = search.list_selections()
+    context = {
+        "broker": broker,
+        "vhost": visible.scope.vhost,
+        "query": query,
+        "page": Paginator(results, _PAGE_SIZE).get_page(request.GET.get("page")),
+        "selections": selections,
+        "export_count": sum(count for _, count, _ in selections),
+        "coverage": measure_coverage(actor.rights, visible),
+        "cut_count": search.cut_count,
+    }
+    return render(request, "messages/search.html", context)
+
+
+urlpatterns: list[URLPattern] = [
+    path("dead-letters/search", message_search_page, name="message_search"),
+    path("brokers/<id:broker_id>/dead-letters/search", message_search_page, name="broker_message_search"),
+]

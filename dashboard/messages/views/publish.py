@@ -1,0 +1,155 @@
+"""The dialog that publishes one message to a queue or an exchange."""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+from urllib.parse import urlencode
+
+from django.conf import settings
+from django.contrib import messages
+from django.core.exceptions import RequestDataTooBig
+from django.http import Http404, HttpRequest, HttpResponse
+from django.shortcuts import redirect, render
+from django.urls import path, reverse
+from django.urls.resolvers import URLPattern
+from django.views.decorators.csrf import csrf_exempt, csrf_protect
+from django.views.decorators.http import require_http_methods
+
+from brokers import clock
+from brokers.messages.publish import PublishOutcome
+from brokers.rabbitmq.amqp.raw_message import InvalidMessageError
+from brokers.registry.models import Broker
+from dashboard.accounts.audit import ActionRefusedError, get_request_actor
+from dashboard.accounts.guards import describe_missing_permission, get_broker_or_404, require_vhost_access
+from dashboard.accounts.rights import Power, get_request_rights
+from dashboard.common.links.queues import build_queue_list_url, build_queue_url
+from dashboard.messages.actions import messages as acting
+from dashboard.messages.forms.publish import PublishForm
+from dashboard.messages.queries.publish.page import (
+    PublishResult,
+    build_publish_result,
+    describe_receiving_consumers,
+    find_destination_queues,
+)
+from dashboard.messages.queries.replays.replay_targets import list_target_queue_names
+from dashboard.web.forms.json_check import parse_headers_json
+from dashboard.web.in_place import get_dialog_parent_url
+
+
+@csrf_exempt  # `_handle_post` checks the token, because the CSRF middleware would reject a large form with a bare 400
+@require_http_methods(["GET", "POST"])
+def publish_page(request: HttpRequest, broker_id: int) -> HttpResponse:
+    """Show the form for publishing a message, and publish the message on POST.
+
+    The query string gives the vhost, and can prefill the queue, exchange and routing key. Responds with 404 if the user
+    can't see the vhost.
+    """
+    broker, vhost = get_broker_and_vhost(request, broker_id)
+    initial = {**request.GET.dict(), "persistent": True}
+    if request.method == "GET":
+        return _render_publish_form(request, broker, vhost, PublishForm(initial=initial))
+    try:
+        return _handle_post(request, broker, vhost)
+    except RequestDataTooBig:
+        most = f"{(settings.DATA_UPLOAD_MAX_MEMORY_SIZE or 0) / (1 << 20):g} MiB"
+        sentence = f"This form accepts at most {most}. Publish a larger message from a file."
+        if get_dialog_parent_url(request):
+            status = HTTPStatus.REQUEST_ENTITY_TOO_LARGE
+            return render(request, "messages/publish_too_large.html", {"error": sentence}, status=status)
+        form = PublishForm(initial)
+        form.errors.clear()  # these errors concern the URL's values, not the submitted ones
+        form.add_error("body", sentence)
+        return _render_publish_form(request, broker, vhost, form, unread=True)
+
+
+@csrf_protect
+def _handle_post(request: HttpRequest, broker: Broker, vhost: str) -> HttpResponse:
+    form = PublishForm(request.POST)
+    if not form.is_valid() and get_request_rights(request).has_permission(Power.REPLAY, broker.pk, vhost):
+        return _render_publish_form(request, broker, vhost, form)
+    done = _publish_message(request, broker, vhost, form)
+    if done.tone == "ok" and (behind := get_dialog_parent_url(request)):
+        messages.success(request, done.title)
+        return redirect(behind)
+    return _render_publish_form(request, broker, vhost, form, done=done)
+
+
+def _publish_message(request: HttpRequest, broker: Broker, vhost: str, form: PublishForm) -> PublishResult:
+    """Publish the form's message and return the outcome. Raises RefusedError."""
+    (exchange, key), message = form.route, form.message
+    to = (exchange or "the default exchange") if form.to_exchange else key
+    outcomes: list[PublishOutcome] = []
+    try:
+        acting.publish_messages(
+            get_request_actor(request), broker, vhost, exchange, [message], key=key, on_outcome=outcomes.append
+        )
+    except ActionRefusedError as error:
+        title = "Not confirmed. The message may have arrived." if outcomes else "Nothing was published."
+        return PublishResult("critical", title, str(error), to, clock.now())
+    return build_publish_result(outcomes[0], to, clock.now())
+
+
+def _render_publish_form(
+    request: HttpRequest,
+    broker: Broker,
+    vhost: str,
+    form: PublishForm,
+    *,
+    done: PublishResult | None = None,
+    unread: bool = False,
+) -> HttpResponse:
+    """Render the publish form. Set `unread` if the request body was too large for Django to parse."""
+    rights = get_request_rights(request)
+    may = rights.has_permission(Power.REPLAY, broker.pk, vhost)
+    queue = form.target_queue
+    page_url = f"{reverse('pages:publish', args=[broker.pk])}?{urlencode({'vhost': vhost})}"
+    context = {
+        "broker": broker,
+        "vhost": vhost,
+        "page_url": page_url,
+        "back_url": get_back_url(request, broker, vhost),
+        "action": request.get_full_path(),
+        "missing": "" if may else describe_missing_permission(rights, Power.REPLAY, broker, vhost),
+        "form": form,
+        "queues": list_target_queue_names(broker.pk, vhost) if may else [],
+        "receivers": describe_receiving_consumers(rights, broker.pk, vhost, queue, clock.now_ms()) if queue else "",
+        "reached": _find_destination_queues(broker, vhost, form) if may else None,
+        "done": done,
+        "unread": unread,
+    }
+    wrong = form.errors or (done and done.tone == "critical")
+    status = HTTPStatus.UNPROCESSABLE_ENTITY if wrong else HTTPStatus.OK
+    return render(request, "messages/publish.html", context, status=status)
+
+
+def get_back_url(request: HttpRequest, broker: Broker, vhost: str) -> str:
+    """Return the URL of the page from which the form was opened."""
+    if queue := request.GET.get("queue"):
+        return build_queue_url(broker.pk, vhost, queue)
+    if "exchange" in request.GET:
+        return reverse("pages:exchange", args=[broker.pk], query={"vhost": vhost, "name": request.GET["exchange"]})
+    return build_queue_list_url(broker.pk, vhost=vhost)
+
+
+def _find_destination_queues(broker: Broker, vhost: str, form: PublishForm) -> tuple[str, ...] | None:
+    """Return the queues to which the exchange would route the message, or None if they are unknown."""
+    exchange, key = form.route
+    if not exchange:
+        return None
+    try:
+        headers = parse_headers_json(form.get_raw_field_value("headers"))
+    except InvalidMessageError:
+        return None
+    return find_destination_queues(broker, vhost, exchange, key, headers)
+
+
+def get_broker_and_vhost(request: HttpRequest, broker_id: int) -> tuple[Broker, str]:
+    rights = get_request_rights(request)
+    broker, vhost = get_broker_or_404(rights, broker_id), request.GET.get("vhost")
+    if vhost is None:
+        raise Http404("The URL has no vhost. Open this page from a queue or exchange.")
+    require_vhost_access(rights, broker, vhost)
+    return broker, vhost
+
+
+urlpatterns: list[URLPattern] = [path("brokers/<id:broker_id>/publish", publish_page, name="publish")]

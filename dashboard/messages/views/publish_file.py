@@ -1,0 +1,106 @@
+"""The dialog that previews and publishes a file of messages.
+
+The browser uploads the file for the preview and again to publish it, so Warren doesn't store it in between.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from http import HTTPStatus
+from typing import Any, Final
+
+from django.contrib import messages
+from django.http import HttpRequest, HttpResponse
+from django.shortcuts import redirect, render
+from django.urls import path
+from django.urls.resolvers import URLPattern
+from django.views.decorators.http import require_http_methods
+
+from brokers.messages.files.read import check_file_size
+from brokers.messages.publish import PublishStatus
+from brokers.text_encoding import FileError
+from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
+from dashboard.accounts.guards import require_permission
+from dashboard.accounts.rights import Power
+from dashboard.common.confirmations.contract import (
+    ConfirmationRequiredError,
+    Consent,
+    issue_confirmation_token,
+    require_confirmation,
+)
+from dashboard.common.confirmations.preview import DestructiveAction, Preview, format_message_count
+from dashboard.messages.actions.publish_file import FileOutcome, PublishTarget, check_file, publish_file
+from dashboard.messages.forms.publish_file import MAX_FILE_BYTES, PublishFileForm
+from dashboard.messages.queries.publish.file_preview import build_file_preview
+from dashboard.messages.queries.replays.replay_targets import list_target_queue_names
+from dashboard.messages.views.publish import get_back_url, get_broker_and_vhost
+from dashboard.web.in_place import get_dialog_parent_url
+
+_STATUS_LABELS: Final = {
+    PublishStatus.ROUTED: "Routed",
+    PublishStatus.UNROUTABLE: "Unroutable",
+    PublishStatus.REFUSED: "Rejected",
+    PublishStatus.UNCONFIRMED: "Unconfirmed",
+}
+
+
+@require_http_methods(["GET", "POST"])
+def publish_file_page(request: HttpRequest, broker_id: int) -> HttpResponse:
+    """Show the form. A POST previews the file, or publishes it if the request has the preview's token."""
+    broker, vhost = get_broker_and_vhost(request, broker_id)
+    actor = get_request_actor(request)
+    require_permission(actor.rights, Power.REPLAY, broker, vhost)
+    is_post = request.method == "POST"
+    form = PublishFileForm(request.POST, request.FILES) if is_post else PublishFileForm(initial=request.GET.dict())
+    context = {"broker": broker, "vhost": vhost, "form": form, "back_url": get_back_url(request, broker, vhost)}
+    if form.is_valid():
+        exchange, key = form.route
+        target = PublishTarget(broker, vhost, exchange, key or None)
+        try:
+            result = _preview_or_publish(actor, target, form.cleaned_data["file"], request.POST.get("token", ""))
+        except (FileError, ActionRefusedError) as error:
+            form.add_error("file" if isinstance(error, FileError) else None, f"{error} Nothing was published.")
+        else:
+            if isinstance(result, FileOutcome):
+                return _render_outcome(request, result, context)
+            context |= result
+    context["queues"] = list_target_queue_names(broker.pk, vhost)
+    status = HTTPStatus.UNPROCESSABLE_ENTITY if form.errors else HTTPStatus.OK
+    return render(request, "messages/publish_file.html", context, status=status)
+
+
+def _preview_or_publish(actor: Actor, target: PublishTarget, upload: Any, token: str) -> FileOutcome | dict[str, Any]:
+    """Publish the file if `token` confirms this file and target. Otherwise, return the context for a preview."""
+    check_file_size(upload.size, MAX_FILE_BYTES)
+    digest = hashlib.file_digest(upload.file, "sha256").hexdigest()
+    upload.seek(0)
+    # This is a replay from a file. The single-use token keeps a repeated request from publishing duplicates.
+    parameters = ["file", digest, target.vhost, target.exchange, target.key]
+    confirmation = Preview(DestructiveAction.REPLAY, (target.broker,), parameters, "Publish a file", always=True)
+    try:
+        require_confirmation(actor, confirmation, Consent(token))
+    except ConfirmationRequiredError as error:
+        notice = error.reason
+    else:
+        return publish_file(actor, target, upload, MAX_FILE_BYTES)
+    entries = check_file(actor, target, upload, MAX_FILE_BYTES)
+    preview = build_file_preview(target.broker, target.vhost, target.exchange, entries)
+    if not preview.count:
+        raise FileError("The file contains no messages.")
+    return {"preview": preview, "notice": notice, "token": issue_confirmation_token(actor, confirmation)}
+
+
+def _render_outcome(request: HttpRequest, outcome: FileOutcome, context: dict[str, Any]) -> HttpResponse:
+    share = "" if outcome.is_success else f"{outcome.counts[PublishStatus.ROUTED]:,} of "
+    summary = f"Published and routed {share}{format_message_count(outcome.total)}."
+    if outcome.is_success and (parent_url := get_dialog_parent_url(request)):
+        messages.success(request, summary)
+        return redirect(parent_url)
+    counts = {label: outcome.counts[status] for status, label in _STATUS_LABELS.items()}
+    counts["Not sent"] = outcome.total - outcome.counts.total()
+    facts = [(label, f"{count:,}") for label, count in counts.items() if count]
+    context = context | {"outcome": outcome, "summary": summary, "facts": facts}
+    return render(request, "messages/publish_file_outcome.html", context)
+
+
+urlpatterns: list[URLPattern] = [path("brokers/<id:broker_id>/publish/file", publish_file_page, name="publish_file")]

@@ -1,0 +1,136 @@
+"""Views for replayed messages whose delivery the broker never confirmed."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from django.contrib import messages
+from django.core.paginator import Paginator
+from django.http import Http404, HttpRequest, HttpResponse
+from django.shortcuts import redirect, render
+from django.urls import path, reverse
+from django.urls.resolvers import URLPattern
+from django.views.decorators.http import require_http_methods, require_POST
+
+from brokers.jobs.services import JobError
+from brokers.messages.content import MASK
+from brokers.messages.replay.ledger import MessageOutcome
+from brokers.nul_characters import remove_nul_characters
+from dashboard.accounts.audit import ActionRefusedError, get_request_actor
+from dashboard.accounts.rights import get_request_rights
+from dashboard.common.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
+from dashboard.messages.actions import replays as acting
+from dashboard.messages.queries.replays.doubts import group_unconfirmed_messages
+from dashboard.messages.queries.replays.ledger import LedgerMessage, parse_ledger_entry_id, read_ledger_messages
+from dashboard.messages.queries.replays.visible_replays import (
+    Replay,
+    can_pause_replay,
+    can_resume_replay,
+    get_visible_replay,
+)
+
+# Each row is a form field, and Django accepts 1,000 fields.
+_PAGE_SIZE: Final = 500
+
+
+@require_http_methods(["GET", "POST"])
+def unconfirmed_messages_page(request: HttpRequest, replay_id: int) -> HttpResponse:
+    """List the replayed messages whose delivery is unconfirmed. A POST filters the list by message ID."""
+    replay, rights = _get_replay_or_404(request, replay_id), get_request_rights(request)
+    rows = list(read_ledger_messages(replay, (MessageOutcome.DOUBT,)))
+    if replay.job.is_live or not rows:
+        return redirect("pages:replay", replay_id)
+    total, ids = len(rows), remove_nul_characters(request.POST.get("ids", "")).strip()
+    excludes = request.POST.get("match") == "exclude"
+    masked = 0
+    if ids:
+        wanted = {*re.split(r"[\s,;\"']+", ids), *map(str.strip, ids.splitlines())} - {""}
+        if not any(row.replay_key in wanted for row in rows):
+            # A message with a masked ID may or may not be in the list, so leave it out of both selections.
+            rows = [row for row in rows if MASK not in row.message_id]
+            masked = total - len(rows)
+        rows = [row for row in rows if _has_matching_id(row, wanted) != excludes]
+    groups = {line: group for group in group_unconfirmed_messages(replay) for line in group.lines}
+    page = Paginator(rows, _PAGE_SIZE).get_page(1 if ids else request.GET.get("page"))
+    context = {
+        "replay": replay,
+        "total": total,
+        "page": page,
+        "rows": [(row, groups.get(parse_ledger_entry_id(row.line))) for row in page],
+        "ids": ids,
+        "excludes": excludes,
+        "masked": masked,
+        "may_steer": can_pause_replay(rights, replay),
+        "may_send": replay.spec.target.kind != "nowhere" and can_resume_replay(rights, replay),
+    }
+    return render(request, "messages/replays/doubt_list.html", context)
+
+
+@require_POST
+def resend_or_delete_unconfirmed_messages(request: HttpRequest, replay_id: int) -> HttpResponse:
+    """Resend or delete the selected messages of a replay, for which the broker never confirmed delivery.
+
+    The user deletes Warren's copies if the messages turn out to have arrived.
+    """
+    replay = _get_replay_or_404(request, replay_id)
+    again, lines = request.POST.get("do") == "again", _get_selected_message_keys(request, replay)
+    actor, consent, back = (
+        get_request_actor(request),
+        parse_posted_confirmation(request),
+        reverse("pages:replay", args=[replay_id]),
+    )
+    if lines is not None and not lines:
+        is_stale = "group" in request.POST
+        messages.warning(
+            request, "These messages were already resolved." if is_stale else "Select at least one message."
+        )
+        return redirect(back)
+    try:
+        if not again and not consent.token:
+            return render_confirmation_page(
+                request, acting.preview_deleting_unconfirmed_messages(actor, replay.job, lines), back
+            )
+        return redirect(
+            "pages:replay",
+            acting.resolve_unconfirmed_messages(actor, replay.job, lines, again=again, consent=consent).pk,
+        )
+    except ConfirmationRequiredError as error:
+        return render_confirmation_page(request, error, back)
+    except (ActionRefusedError, JobError) as error:
+        messages.warning(request, str(error))
+    return redirect(back)
+
+
+def _get_selected_message_keys(request: HttpRequest, replay: Replay) -> list[tuple[int, int]] | None:
+    if "all" in request.POST:
+        return None
+    if "group" in request.POST:
+        return [
+            line
+            for group in group_unconfirmed_messages(replay)
+            if group.key == request.POST["group"]
+            for line in group.lines
+        ]
+    try:
+        return [parse_ledger_entry_id(line) for line in request.POST.getlist("line")]
+    except ValueError as error:
+        raise Http404("This ledger entry does not exist.") from error
+
+
+def _has_matching_id(row: LedgerMessage, ids: set[str]) -> bool:
+    return row.message_id in ids or row.replay_key in ids
+
+
+def _get_replay_or_404(request: HttpRequest, replay_id: int) -> Replay:
+    replay = get_visible_replay(get_request_rights(request), replay_id)
+    if replay is None:
+        raise Http404("This replay does not exist, or you don't have access to it.")
+    return replay
+
+
+urlpatterns: list[URLPattern] = [
+    path("replays/<id:replay_id>/in-doubt", unconfirmed_messages_page, name="replay_doubts"),
+    path("replays/<id:replay_id>/settle", resend_or_delete_unconfirmed_messages, name="replay_settle"),
+]

@@ -1,0 +1,106 @@
+"""The dialog that reveals the masked values of one message. The result is rendered once and never stored."""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+from typing import Any
+
+from django.http import HttpRequest, HttpResponse
+from django.shortcuts import render
+from django.urls import path, reverse
+from django.urls.resolvers import URLPattern
+from django.utils import timezone
+from django.views.decorators.debug import sensitive_variables
+from django.views.decorators.http import require_http_methods
+
+from brokers import clock
+from brokers.messages import archiving
+from brokers.messages.scans import store
+from brokers.messages.scans.segments import find_message
+from brokers.messages.streams import parse_stream_offset
+from brokers.nul_characters import remove_nul_characters
+from brokers.rabbitmq.amqp.raw_message import RawMessage
+from brokers.registry.models import Broker
+from dashboard.accounts.audit import ActionRefusedError, get_request_actor
+from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
+from dashboard.accounts.rights import Power, get_request_rights
+from dashboard.messages.actions import messages as acting
+from dashboard.messages.actions.reveal import get_masked_or_unmasked_content_reader
+from dashboard.messages.forms.content import RevealForm
+from dashboard.messages.queries.message_view import MessageEvent, build_download_url, build_message_view
+from dashboard.messages.queries.messages_page import convert_archive_row_to_raw_message
+from dashboard.messages.queries.peek_callout import parse_peek_count
+from dashboard.web.ids import parse_whole_number
+
+
+@sensitive_variables()
+@require_http_methods(["GET", "POST"])
+def reveal_message(request: HttpRequest, broker_id: int) -> HttpResponse:
+    """Ask the user for a reason, then show a message with its masked values revealed.
+
+    The message can be in the archive, in a stored scan or still in its queue.
+    """
+    rights = get_request_rights(request)
+    broker = get_broker_or_404(rights, broker_id)
+    vhost, queue, digest = (remove_nul_characters(request.GET.get(name, "")) for name in ("vhost", "name", "digest"))
+    require_vhost_access(rights, broker, vhost)
+    require_permission(rights, Power.LOOK, broker, vhost)
+    if request.method == "GET":
+        require_permission(rights, Power.REVEAL, broker, vhost)
+    form = RevealForm(request.POST if request.method == "POST" else None)
+    context: dict[str, Any] = {
+        "form": form,
+        "back": reverse("pages:messages", args=[broker.pk], query={"vhost": vhost, "name": queue}),
+        "reads_queue": not request.GET.keys() & {"archived", "scan"},
+    }
+    if form.is_valid():
+        try:
+            reader = get_masked_or_unmasked_content_reader(
+                get_request_actor(request), broker, vhost, queue, form.cleaned_data["reason"], digest=digest
+            )
+            message, is_complete = _find_message(request, broker, vhost, queue, digest)
+        except (ActionRefusedError, store.ScanUnavailableError) as error:
+            form.add_error(None, str(error))
+        else:
+            end = MessageEvent(clock.now(), "ok", "ok", "Revealed by", rights.username, "")
+            context["letter"] = build_message_view(_parse_message_position(request), reader.read(message), digest, end)
+            context["download"] = build_download_url(message) if is_complete else ""
+    status = HTTPStatus.UNPROCESSABLE_ENTITY if form.errors else HTTPStatus.OK
+    return render(request, "messages/content/reveal.html", context, status=status)
+
+
+def _find_message(request: HttpRequest, broker: Broker, vhost: str, queue: str, digest: str) -> tuple[RawMessage, bool]:
+    """Return the message with the given digest, and whether its body is complete."""
+    if "archived" in request.GET:
+        row = (
+            archiving.get_archived_messages(broker, vhost, queue)
+            .filter(pk=parse_whole_number(request.GET["archived"]) or 0)
+            .first()
+        )
+        if row is None or bytes(row.digest).hex() != digest:
+            raise ActionRefusedError("This message is no longer in the archive.")
+        return convert_archive_row_to_raw_message(row), True
+    if "scan" in request.GET:
+        scan = store.find_latest_scan(broker.pk, vhost, queue)
+        stored = find_message(scan, digest) if scan else None
+        if stored is None:
+            raise store.ScanUnavailableError
+        return stored.letter, not stored.is_body_truncated
+    try:
+        start = parse_stream_offset(request.GET.get("from", ""), timezone.get_current_timezone())
+    except ValueError as error:
+        raise ActionRefusedError("The stream offset is invalid. Peek again.") from error
+    peek = acting.peek_at_messages(
+        get_request_actor(request), broker, vhost, queue, _parse_message_position(request), start, raise_limit=True
+    )
+    for found in peek.letters:
+        if found.digest == digest:
+            return found.letter, True
+    raise ActionRefusedError("This message is no longer at the same position in the queue. Peek again.")
+
+
+def _parse_message_position(request: HttpRequest) -> int:
+    return parse_peek_count(request.GET.get("position", ""), 1)
+
+
+urlpatterns: list[URLPattern] = [path("brokers/<id:broker_id>/messages/reveal", reveal_message, name="reveal_message")]

@@ -1,0 +1,295 @@
+"""Views for scanning a dead-letter queue and browsing the stored results."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import replace
+from typing import Any, Final
+from urllib.parse import urlencode
+
+from django.contrib import messages
+from django.core.paginator import Paginator
+from django.http import Http404, HttpRequest, HttpResponse
+from django.shortcuts import redirect, render
+from django.urls import path, reverse
+from django.urls.resolvers import URLPattern
+from django.views.decorators.http import require_http_methods, require_POST, require_safe
+from django_htmx.http import HttpResponseClientRefresh
+
+from brokers import clock
+from brokers.messages import archiving
+from brokers.messages.archive_storage import RESTORED
+from brokers.messages.content import load_content_reader
+from brokers.messages.models import Scan
+from brokers.messages.queue_lock import find_leftover_temporary_policy, get_read_progress
+from brokers.messages.scans.index import load_summary
+from brokers.messages.scans.job import get_scan_jobs
+from brokers.messages.scans.removals import get_last_replay_ms
+from brokers.messages.scans.selection import Selection, select_messages
+from brokers.messages.scans.store import MAX_MESSAGES, retry_if_rescanned
+from brokers.messages.scans.variants import count_variants
+from brokers.registry.models import Broker
+from dashboard.accounts.audit import get_request_actor
+from dashboard.accounts.guards import describe_missing_permission, get_broker_or_404, require_permission
+from dashboard.accounts.rights import Power, Rights, get_request_rights
+from dashboard.common.links.queues import build_dead_letters_url, build_queue_url
+from dashboard.common.queues.visible_queue import VisibleQueue, find_queue
+from dashboard.messages.actions import scans as acting
+from dashboard.messages.lists.unscanned_queues import STATISTICS_DELAY_MS, measure_coverage
+from dashboard.messages.queries.archive import get_archive_url
+from dashboard.messages.queries.breakdown import build_breakdown
+from dashboard.messages.queries.group_list import build_group_rows
+from dashboard.messages.queries.group_page import split_field_into_label_and_source
+from dashboard.messages.queries.peek_callout import PeekNotice, fetch_peek_notice
+from dashboard.messages.queries.scan_messages import get_allowed_actions, load_messages_for_display
+from dashboard.messages.queries.scan_status import ScanStatus, get_scan_progress, get_scan_status
+from dashboard.messages.queries.selected import (
+    build_place_query,
+    describe_values,
+    get_failure_group_url,
+    get_scan_messages_url,
+    is_archive_requested,
+    parse_message_selection,
+    read_param,
+)
+from dashboard.messages.queries.visible_scans import ScanScope, load_visible_scans
+from dashboard.web.in_place import get_dialog_parent_url
+from dashboard.web.responses import sanitize_local_path
+
+PAGE_SIZE: Final = 50
+
+
+def get_queue_or_404(request: HttpRequest, broker_id: int) -> tuple[VisibleQueue, Broker]:
+    """Return the queue named in the `vhost` and `name` query parameters, and its broker."""
+    rights = get_request_rights(request)
+    queue = find_queue(rights, broker_id, request.GET.get("vhost", ""), request.GET.get("name", ""), clock.now_ms())
+    if queue is None:
+        raise Http404("This queue does not exist, or you don't have access to it.")
+    return queue, get_broker_or_404(rights, broker_id)
+
+
+def build_scan_context(broker: Broker, vhost: str, queue: str, status: ScanStatus) -> dict[str, Any]:
+    """Return the template context that all scan pages share."""
+    return {
+        "broker": broker,
+        "queue": {"vhost": vhost, "name": queue},
+        "status": status,
+        "scan": status.scan,
+        "dead": True,
+        "found": {"read": status.scan.count if status.scan else 0},
+        "whole_url": reverse("pages:whole_letter", args=[broker.pk], query={"vhost": vhost, "name": queue}),
+        "letters_url": (get_archive_url if status.is_archive else build_dead_letters_url)(broker.pk, vhost, queue),
+        "place": urlencode(build_place_query(vhost, queue, is_archive=status.is_archive)),
+    }
+
+
+@retry_if_rescanned
+def render_dead_letter_queue_page(request: HttpRequest, broker: Broker, queue: VisibleQueue) -> HttpResponse:
+    """Show a dead-letter queue's messages, grouped by how they failed.
+
+    If the queue has not been scanned yet, offer to scan it.
+    """
+    rights = get_request_rights(request)
+    can_peek = rights.has_permission(Power.LOOK, broker.pk, queue.vhost)
+    status = get_scan_status(rights, broker, queue.vhost, queue.name) if can_peek else ScanStatus()
+    context = build_scan_context(broker, queue.vhost, queue.name, status) | {
+        "queue": queue,
+        "queue_url": build_queue_url(broker.pk, queue.vhost, queue.name),
+        "left": find_leftover_temporary_policy(broker, queue.vhost, queue.name),
+        "archived": archiving.get_archived_messages(broker, queue.vhost, queue.name).count() if can_peek else 0,
+        "may_purge": rights.has_permission(Power.PURGE, broker.pk, queue.vhost) and queue.detail.type != "stream",
+        "may_replay": rights.has_permission(Power.REPLAY, broker.pk, queue.vhost) and queue.detail.type != "stream",
+    }
+    if status.scan is not None:
+        context |= _build_groups_context(request, status.scan) | _find_changes_since_scan(queue, status)
+    elif status.progress is None:
+        context |= {
+            "plan": _fetch_peek_notice_for_scan(rights, broker, queue),
+            "read": get_read_progress(broker, queue.vhost, queue.name),
+        }
+    return render(request, "messages/scanned_queue.html", context)
+
+
+@retry_if_rescanned
+def render_archived_groups_page(request: HttpRequest, broker: Broker, vhost: str, name: str) -> HttpResponse:
+    status = get_scan_status(get_request_rights(request), broker, vhost, name, is_archive=True)
+    rows = archiving.get_archived_messages(broker, vhost, name)
+    context = build_scan_context(broker, vhost, name, status) | {
+        "queue_url": build_queue_url(broker.pk, vhost, name),
+        "unscanned": max(0, rows.count() - status.remaining_count),
+        "restored": rows.filter(note__contains=RESTORED).count(),
+        "may_replay": get_request_rights(request).has_permission(Power.REPLAY, broker.pk, vhost),
+        "polled_depth": None,
+    }
+    if status.scan is not None:
+        context |= _build_groups_context(request, status.scan)
+    return render(request, "messages/scanned_queue.html", context)
+
+
+def _build_groups_context(request: HttpRequest, scan: Scan) -> dict[str, Any]:
+    selected, field = select_messages(scan, Selection()), read_param(request.GET, "by")
+    if field:
+        acting.record_scan_view_in_audit_log(get_request_actor(request), scan)
+    return {
+        "rows": build_group_rows(scan),
+        "actions": get_allowed_actions(get_request_rights(request), scan, Selection()),
+        "field_names": selected.index.field_names,
+        "breakdown": field and build_breakdown(scan, Selection(), selected, field, read_param(request.GET, "page")),
+    }
+
+
+def _get_place(request: HttpRequest, broker_id: int) -> tuple[Broker, str, str]:
+    """Return the broker, vhost and queue name in the URL. Requires the peek permission."""
+    rights, vhost = get_request_rights(request), read_param(request.GET, "vhost")
+    broker = get_broker_or_404(rights, broker_id)
+    require_permission(rights, Power.LOOK, broker, vhost)
+    return broker, vhost, read_param(request.GET, "name")
+
+
+def _get_back_url(request: HttpRequest, broker: Broker, vhost: str, name: str) -> str:
+    return sanitize_local_path(request.POST.get("next", "")) or build_dead_letters_url(broker.pk, vhost, name)
+
+
+@require_POST
+def cancel_scan(request: HttpRequest, broker_id: int) -> HttpResponse:
+    place = _get_place(request, broker_id)
+    acting.cancel_scan(get_request_actor(request), *place, is_archive=is_archive_requested(request.GET))
+    return redirect(_get_back_url(request, *place))
+
+
+@require_POST
+def start_scan(request: HttpRequest, broker_id: int) -> HttpResponse:
+    """Start scanning a queue. If the scan has side effects, ask the user to confirm them first."""
+    if is_archive_requested(request.GET):
+        place = _get_place(request, broker_id)
+        if archiving.get_archived_messages(*place).exists():
+            acting.start_scan(get_request_actor(request), *place, MAX_MESSAGES, is_archive=True)
+        return redirect(_get_back_url(request, *place))
+    queue, broker = get_queue_or_404(request, broker_id)
+    rights = get_request_rights(request)
+    require_permission(rights, Power.LOOK, broker, queue.vhost)
+    back_url = _get_back_url(request, broker, queue.vhost, queue.name)
+    if "confirmed" not in request.POST:
+        plan = _fetch_peek_notice_for_scan(rights, broker, queue)
+        # Scanning an empty queue clears the groups of the previous scan.
+        if plan.unasked or not (plan.is_safe or (plan.ready == 0 and not plan.take_first)):
+            context = {"broker": broker, "queue": queue, "plan": plan, "back_url": back_url}
+            return render(request, "messages/scan_dialog.html", context)
+    acting.start_scan(get_request_actor(request), broker, queue.vhost, queue.name, MAX_MESSAGES)
+    return redirect(back_url)
+
+
+@require_safe
+def scan_progress(request: HttpRequest, broker_id: int) -> HttpResponse:
+    """Return the progress of a queue's scan for htmx, or reload the page if the scan has ended."""
+    broker, vhost, name = _get_place(request, broker_id)
+    job = get_scan_jobs(broker.pk, vhost, name, is_archive=is_archive_requested(request.GET)).first()
+    if job is None or not job.is_live:
+        return HttpResponseClientRefresh()
+    return render(request, "messages/scan_progress_text.html", {"progress": get_scan_progress(job)})
+
+
+@require_http_methods(["GET", "POST"])
+def discard_scan(request: HttpRequest, broker_id: int) -> HttpResponse:
+    """Delete a queue's stored scan before it expires."""
+    broker, vhost, name = _get_place(request, broker_id)
+    status = ScanStatus(is_archive=is_archive_requested(request.GET))
+    if request.method == "GET":
+        return render(request, "messages/discard_scan.html", build_scan_context(broker, vhost, name, status))
+    acting.discard_scan(get_request_actor(request), broker, vhost, name, is_archive=status.is_archive)
+    messages.success(request, "Discarded the scan.")
+    return redirect(get_dialog_parent_url(request) or build_dead_letters_url(broker.pk, vhost, name))
+
+
+@require_safe
+@retry_if_rescanned
+def scanned_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
+    """List the scanned messages that match the filters in the URL."""
+    rights, vhost, name = get_request_rights(request), read_param(request.GET, "vhost"), read_param(request.GET, "name")
+    broker = get_broker_or_404(rights, broker_id)
+    status = get_scan_status(rights, broker, vhost, name, is_archive=is_archive_requested(request.GET))
+    selection = parse_message_selection(request.GET)
+    context, scan = build_scan_context(broker, vhost, name, status), status.scan
+    if scan is None:
+        return render(request, "messages/scan_messages.html", context)
+    acting.record_scan_view_in_audit_log(get_request_actor(request), scan)
+    selected = select_messages(scan, selection)
+    index, page = selected.index, Paginator(range(selected.count), PAGE_SIZE).get_page(request.GET.get("page"))
+    messages = load_messages_for_display(scan, index, load_content_reader(name), selected.rows[list(page)])
+    groups = scan.groups.filter(group__key__in=selection.groups).select_related("group")
+    names = [load_summary(scan, group).name for group in groups]
+    filters = [
+        (", ".join(names) or "Unknown group", replace(selection, groups=())),
+        (
+            f"{split_field_into_label_and_source(selection.field)[0]} = {describe_values(selection.values)}",
+            replace(selection, field="", values=()),
+        ),
+        (
+            describe_values([one.text for one in count_variants(index, selected.mask)]) or "Selected variants",
+            replace(selection, variants=()),
+        ),
+        (f"Contains {selection.text}", replace(selection, text="")),
+        ("Came back", replace(selection, came_back=False)),
+        ("Selected messages", replace(selection, digests=())),
+    ]
+    context |= {
+        "page": page,
+        "shown": list(zip(messages, [*(message.number for message in messages[1:]), None], strict=False)),
+        "selection": selection,
+        "group_name": names[0] if len(names) == 1 else "",
+        "group_url": get_failure_group_url(broker.pk, vhost, name, groups[0].group.key, is_archive=scan.is_archive)
+        if len(names) == 1
+        else "",
+        "chips": [(label, get_scan_messages_url(scan, without)) for label, without in filters if without != selection],
+        "hidden": [(key, value) for key, values in request.GET.lists() if key not in {"q", "page"} for value in values],
+        "actions": get_allowed_actions(rights, scan, selection),
+        "checked_params": get_allowed_actions(rights, scan, Selection()).params,
+    }
+    if selection.query or selection.text:
+        visible = load_visible_scans(rights, ScanScope(broker.pk, vhost, name, scan.is_archive))
+        cut_count = int((index.records["is_cut"] & index.remaining_mask).sum())
+        context |= {"coverage": measure_coverage(rights, visible), "cut_count": cut_count}
+    return render(request, "messages/scan_messages.html", context)
+
+
+def _fetch_peek_notice_for_scan(rights: Rights, broker: Broker, queue: VisibleQueue) -> PeekNotice:
+    can_peek = rights.has_permission(Power.LOOK, broker.pk, queue.vhost)
+    missing = "" if can_peek else describe_missing_permission(rights, Power.LOOK, broker, queue.vhost)
+    sees_all = queue.facts.sees_all_vhosts
+    return fetch_peek_notice(broker, queue.vhost, queue.name, MAX_MESSAGES, missing, sees_all_vhosts=sees_all)
+
+
+def _find_changes_since_scan(queue: VisibleQueue, status: ScanStatus) -> dict[str, int | None]:
+    """Return the queue's current message counts, so that the page can warn that its scan is outdated.
+
+    - "polled_depth": the number of ready messages, or None if it is unknown or agrees with the scan.
+    - "unacked": the number of unacked messages, or None if it is unknown or zero.
+    """
+    scan, snapshot, ready = status.scan, queue.facts.snapshot, queue.get_metric("ready")
+    changes: dict[str, int | None] = {"polled_depth": None, "unacked": None}
+    if (
+        scan is None
+        or snapshot is None
+        or queue.stale
+        or math.isnan(ready)
+        or queue.is_stalled_by_warren
+        or status.progress
+    ):
+        return changes
+    last_read_ms = max(scan.scanned_ms or 0, get_last_replay_ms(scan))
+    if snapshot.at_ms >= last_read_ms + STATISTICS_DELAY_MS:
+        unacked = queue.get_metric("unacked")
+        changes["unacked"] = int(unacked) if unacked > 0 else None
+        changes["polled_depth"] = (
+            None if int(ready) == (scan.depth or scan.count) - status.removed_message_count else int(ready)
+        )
+    return changes
+
+
+urlpatterns: list[URLPattern] = [
+    path("brokers/<id:broker_id>/dead-letters/scan", start_scan, name="scan"),
+    path("brokers/<id:broker_id>/dead-letters/scan/progress", scan_progress, name="scan_progress"),
+    path("brokers/<id:broker_id>/dead-letters/scan/cancel", cancel_scan, name="scan_cancel"),
+    path("brokers/<id:broker_id>/dead-letters/scan/discard", discard_scan, name="scan_discard"),
+    path("brokers/<id:broker_id>/dead-letters/messages", scanned_messages_page, name="scan_messages"),
+]

@@ -1,0 +1,374 @@
+"""Tests for archiving: messages are stored before they are acknowledged, and recognized after a crash."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import ExitStack
+
+import pytest
+
+from brokers.clock import now_ms
+from brokers.messages import archive_storage, archiving, peeking, queue_lock
+from brokers.messages.models import InboxLetter, Place, QueueHold
+from brokers.messages.peek_planning import CrashProtection, PeekMethod
+from brokers.messages.publish import PublishOutcome, PublishStatus
+from brokers.messages.reader import ConsumerChannel, Reader
+from brokers.rabbitmq.amqp.address import Address
+from brokers.rabbitmq.amqp.channel import Delivery
+from brokers.rabbitmq.amqp.connection import connect
+from brokers.rabbitmq.amqp.fields import Field
+from brokers.rabbitmq.amqp.properties import Properties, decode_headers, edit_properties, encode_properties
+from brokers.rabbitmq.deaths import find_message_origin
+from brokers.rabbitmq.structs import Policy
+from brokers.registry.models import Broker
+from tests.brokers.messages.test_peek_planning_real import dead_letter_by_delivery_limit
+from tests.support.brokers import TestBroker
+from tests.support.builders import make_broker
+from tests.support.letters import enqueue_replay, register_test_broker
+from tests.support.looking import build_amqp_address, declare_and_fill, receive_unacked, string_field
+
+pytestmark = pytest.mark.django_db(transaction=True)
+
+BODIES = [b"%d" % number for number in range(600)]
+
+
+@pytest.fixture
+def address(broker: TestBroker, vhost: str) -> Address:
+    return build_amqp_address(broker, vhost)
+
+
+def list_archived_bodies() -> list[bytes]:
+    return [bytes(one.body) for one in InboxLetter.objects.order_by("id")]
+
+
+@pytest.mark.parametrize("queue_type", ["classic", "quorum"])
+def test_archiving_takes_the_oldest_messages_first(
+    broker: TestBroker, vhost: str, address: Address, queue_type: str
+) -> None:
+    with connect(address, "Warren tests") as connection:
+        declare_and_fill(connection, "dlq", BODIES, ((b"x-queue-type", string_field(queue_type)),))
+        taken = archiving.archive_messages(register_test_broker(broker), vhost, "dlq", 550, "ada")
+        assert (len(taken.ids), taken.again, taken.doubtful, taken.fewer) == (550, 0, 0, "")
+        assert list_archived_bodies() == BODIES[:550]
+        _, rest = receive_unacked(connection, "dlq", 50)
+    assert [one.body for one in rest] == BODIES[550:]
+    assert not any(one.redelivered for one in rest)
+    assert not QueueHold.objects.exists()
+    assert not broker.api("GET", f"policies/{vhost}")
+
+
+def test_messages_over_the_delivery_limit_can_be_archived(broker: TestBroker, vhost: str, address: Address) -> None:
+    if broker.release < (4, 0):
+        pytest.skip("3.10 has no limit unless one is set")
+    dead_letter_by_delivery_limit(address, "quorum")
+    here = register_test_broker(broker)
+    if broker.release >= (4, 3):
+        with pytest.raises(peeking.PeekRefusedError) as refused:
+            peeking.peek_queue(here, vhost, "dlq", 10)
+        assert refused.value.plan.method is PeekMethod.TAKE
+    assert len(archiving.archive_messages(here, vhost, "dlq", 10, "").ids) == 3
+    assert list_archived_bodies() == [b"0", b"1", b"2"]
+
+
+@pytest.mark.parametrize("queue_type", ["classic", "quorum"])
+def test_recognizes_messages_archived_before_a_crash(
+    broker: TestBroker, vhost: str, address: Address, queue_type: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    here = register_test_broker(broker)
+    with_id = encode_properties(Properties(message_id=b"7"))
+    stored, gone = _crash_while_archiving(broker, here, vhost, address, queue_type, monkeypatch, with_id)
+    taken = archiving.archive_messages(here, vhost, "dlq", 200, "")
+    assert (taken.again, taken.doubtful, len(taken.ids)) == (stored - gone, 0, 200)
+    assert list_archived_bodies() == BODIES[: stored + 200]
+
+
+@pytest.mark.parametrize("queue_type", ["classic", "quorum"])
+def test_flags_possible_duplicates_without_message_id(
+    broker: TestBroker, vhost: str, address: Address, queue_type: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if broker.release >= (4, 3) and queue_type == "quorum":
+        pytest.skip("Warren does not peek if messages can arrive over their delivery limit.")
+    here = register_test_broker(broker)
+    stored, gone = _crash_while_archiving(broker, here, vhost, address, queue_type, monkeypatch)
+    # A quorum queue requeues these behind the other returned messages, so new messages come first.
+    peeking.peek_queue(here, vhost, "dlq", 2)
+    archiving.archive_messages(here, vhost, "dlq", stored, "")
+    archiving.archive_messages(here, vhost, "dlq", 300, "")
+    noted = {bytes(one.body) for one in InboxLetter.objects.exclude(note="")}
+    assert noted == set(BODIES[gone:stored])
+    assert len(list_archived_bodies()) == 300 + stored - gone
+    # The queue is empty, so no earlier message can be redelivered.
+    assert not InboxLetter.objects.filter(acknowledged=False).exists()
+
+
+def test_message_archived_twice_is_flagged_as_a_possible_duplicate(
+    broker: TestBroker, vhost: str, address: Address, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if broker.release >= (4, 3):
+        pytest.skip("Warren does not peek if messages can arrive over their delivery limit.")
+    limited = ((b"x-queue-type", string_field("quorum")), (b"x-delivery-limit", Field("I", 1)))
+    with connect(address, "Warren tests") as connection:
+        declare_and_fill(connection, "dlq", BODIES[:3], limited)
+    here = register_test_broker(broker)
+    with monkeypatch.context() as patched:
+        patched.setattr(Reader, "acknowledge", _crash)
+        with pytest.raises(KeyboardInterrupt):
+            archiving.archive_messages(here, vhost, "dlq", 1, "")
+    with connect(address, "Warren tests") as connection:
+        peeking.wait_for_requeue(connection, "dlq", 3)
+    peeking.peek_queue(here, vhost, "dlq", 1)
+    first, second = InboxLetter.objects.order_by("id")
+    assert (bytes(first.body), bytes(second.body)) == (b"0", b"0")
+    assert second.note.endswith(archive_storage.MAY_BE_DOUBLE)
+
+
+def _crash(*_: object) -> None:
+    raise KeyboardInterrupt
+
+
+def _archive_without_recording_acks(here: Broker, vhost: str, address: Address) -> None:
+    """Archive ten messages and simulate a crash after acknowledging them but before recording the acks."""
+    with connect(address, "Warren tests") as connection:
+        declare_and_fill(connection, "dlq", BODIES[:10])
+    archiving.archive_messages(here, vhost, "dlq", 10, "")
+    InboxLetter.objects.update(acknowledged=False)
+
+
+def test_unarchived_messages_can_be_archived_again(broker: TestBroker, vhost: str, address: Address) -> None:
+    here = register_test_broker(broker)
+    _archive_without_recording_acks(here, vhost, address)
+    assert archiving.republish_archived_messages(here, vhost, "dlq", InboxLetter.objects.all()) == 10
+    peeking.peek_queue(here, vhost, "dlq", 10)
+    assert len(archiving.archive_messages(here, vhost, "dlq", 10, "").ids) == 10
+    assert [bytes(one.body) for one in archiving.get_archived_messages(here, vhost, "dlq")] == BODIES[:10]
+
+
+def test_new_message_identical_to_an_archived_one_is_kept(broker: TestBroker, vhost: str, address: Address) -> None:
+    here = register_test_broker(broker)
+    _archive_without_recording_acks(here, vhost, address)
+    with connect(address, "Warren tests") as connection:
+        declare_and_fill(connection, "dlq", BODIES[:10])
+    peeking.peek_queue(here, vhost, "dlq", 10)
+    archiving.archive_messages(here, vhost, "dlq", 10, "")
+    assert list_archived_bodies() == BODIES[:10] * 2
+
+
+def test_message_deleted_from_the_archive_can_be_archived_again(
+    broker: TestBroker, vhost: str, address: Address, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    here = register_test_broker(broker)
+    stored, _ = _crash_while_archiving(broker, here, vhost, address, "classic", monkeypatch)
+    archiving.discard_messages(InboxLetter.objects.all())
+    archiving.archive_messages(here, vhost, "dlq", 200, "")
+    assert [bytes(one.body) for one in archiving.get_archived_messages(here, vhost, "dlq")][:stored] == BODIES[:stored]
+
+
+def _crash_while_archiving(
+    broker: TestBroker,
+    here: Broker,
+    vhost: str,
+    address: Address,
+    queue_type: str,
+    monkeypatch: pytest.MonkeyPatch,
+    properties: bytes = b"\0\0",
+) -> tuple[int, int]:
+    """Crash while archiving from a queue of 300 messages.
+
+    Return how many messages were stored, and how many of those left the queue.
+    """
+    with connect(address, "Warren tests") as connection:
+        declare_and_fill(connection, "dlq", BODIES[:300], ((b"x-queue-type", string_field(queue_type)),), properties)
+    acknowledged: list[int] = []
+    done = Reader.acknowledge
+
+    def acknowledge_or_crash(reader: Reader, consumer: ConsumerChannel, tags: list[int]) -> None:
+        """Crash between the commit and the acknowledgment, once enough messages are stored."""
+        if len(list_archived_bodies()) >= 3:
+            raise KeyboardInterrupt
+        done(reader, consumer, tags)
+        consumer.channel.fetch_queue_counts(b"dlq")  # A round trip, so that the acks reach the broker.
+        acknowledged.extend(tags)
+
+    with monkeypatch.context() as patched:
+        patched.setattr(archiving, "_BATCH", 10)
+        patched.setattr(Reader, "acknowledge", acknowledge_or_crash)
+        with pytest.raises(KeyboardInterrupt):
+            archiving.archive_messages(here, vhost, "dlq", 100, "")
+    # The first letters can arrive alone: always from a quorum queue on 4.0, and sometimes on a busy machine.
+    with connect(address, "Warren tests") as connection:
+        peeking.wait_for_requeue(connection, "dlq", 300 - len(acknowledged))
+        # Only the broker knows which acks it applied before the crash.
+        gone = 300 - connection.channel().fetch_queue_counts(b"dlq")[0]
+    assert gone <= len(acknowledged)
+    return len(list_archived_bodies()), gone
+
+
+def test_temporary_objects_are_removed_after_a_crash(broker: TestBroker, vhost: str, address: Address) -> None:
+    if broker.release < (4, 0):
+        pytest.skip("3.10 has no limit unless one is set")
+    with connect(address, "Warren tests") as connection:
+        limited = ((b"x-queue-type", string_field("quorum")), (b"x-delivery-limit", Field("I", 0)))
+        declare_and_fill(connection, "dlq", [b"0", b"1"], limited)
+    short = Policy(vhost=vhost, name="short", pattern="dlq", definition={"max-length": 9})
+    broker.api("PUT", f"policies/{vhost}/short", {"pattern": "dlq", "definition": short.definition})
+    here = register_test_broker(broker)
+    with queue_lock.lock_queue(here, vhost, "dlq") as hold:
+        hold.create_temporary_policy(CrashProtection.SAFETY_QUEUE, short)
+        [policy] = [one for one in broker.api("GET", f"policies/{vhost}") if one["name"] != "short"]
+        assert policy["definition"]["max-length"] == 9
+        killed = connect(address, "Warren tests: killed")
+        receive_unacked(killed, "dlq", 2)
+        killed.abort()
+        with connect(address, "Warren tests") as connection:
+            peeking.wait_for_requeue(connection, policy["definition"]["dead-letter-routing-key"], 2)
+        # Simulate a crash, so that the lock is never released.
+        hold.release = lambda: None
+    assert queue_lock.release_abandoned_locks() == 0
+    assert QueueHold.objects.count() == 1  # its lease has not run out
+    QueueHold.objects.update(claimed_until_ms=0)
+    assert queue_lock.release_abandoned_locks() == 0
+    assert [one["name"] for one in broker.api("GET", f"policies/{vhost}")] == ["short"]
+    assert [one["name"] for one in broker.api("GET", f"queues/{vhost}")] == ["dlq"]
+    assert not QueueHold.objects.exists()
+    assert list_archived_bodies() == [b"0", b"1"]
+
+
+def test_archive_can_be_searched_by_text_and_by_group(broker: TestBroker, vhost: str, address: Address) -> None:
+    with connect(address, "Warren tests") as connection:
+        declare_and_fill(connection, "dlq", [b"\x00\xffsalmon", "Grüße".encode(), b"%"])
+    here = register_test_broker(broker)
+    archiving.archive_messages(here, vhost, "dlq", 10, "ada")
+    messages = archiving.get_archived_messages(here, vhost, "dlq")
+    assert [len(archiving.search_archive(messages, text)) for text in ("salmon", "üß", "%", "trout", "")] == [
+        1,
+        1,
+        1,
+        0,
+        3,
+    ]
+    assert len(archiving.search_archive(messages, group=messages[0].group_key)) >= 1
+    assert archiving.discard_messages(messages.filter(pk=messages[0].pk)) == 1
+    assert [bytes(one.body) for one in messages.all()] == ["Grüße".encode(), b"%"]
+    assert InboxLetter.objects.get(place=Place.DISCARDED).size == 8
+
+
+@pytest.mark.parametrize("queue_type", ["classic", "quorum"])
+def test_unarchived_messages_keep_their_order_and_properties(
+    broker: TestBroker, vhost: str, address: Address, queue_type: str
+) -> None:
+    with connect(address, "Warren tests") as connection:
+        declare_and_fill(
+            connection, "dlq", BODIES[:150], ((b"x-queue-type", string_field(queue_type)),), b"\x10\x00\x02"
+        )
+        here = register_test_broker(broker)
+        archiving.archive_messages(here, vhost, "dlq", 150, "ada")
+        assert archiving.republish_archived_messages(here, vhost, "dlq", InboxLetter.objects.exclude(body=b"7")) == 149
+        _, there = receive_unacked(connection, "dlq", 149)
+    assert [one.body for one in there] == BODIES[:7] + BODIES[8:150]
+    assert {edit_properties(one.properties, drop_headers={b"x-delivery-count"}) for one in there} == {b"\x10\x00\x02"}
+    assert [bytes(one.body) for one in archiving.get_archived_messages(here, vhost, "dlq")] == [b"7"]
+
+
+def test_unarchived_messages_record_their_original_exchange(broker: TestBroker, vhost: str, address: Address) -> None:
+    with connect(address, "Warren tests") as connection:
+        declare_and_fill(connection, "work", [b"1"])
+        here = register_test_broker(broker)
+        archiving.archive_messages(here, vhost, "work", 1, "ada")
+        InboxLetter.objects.update(exchange=b"amq.topic", routing_key=b"order.created")
+        assert archiving.republish_archived_messages(here, vhost, "work", InboxLetter.objects.all()) == 1
+        _, (message,) = receive_unacked(connection, "work", 1)
+    assert (message.exchange, message.routing_key) == (b"", b"work")
+    origin = find_message_origin(decode_headers(message.properties))
+    assert origin is not None
+    assert (origin.exchange, origin.routing_key) == (b"amq.topic", b"order.created")
+
+
+def test_archived_message_cannot_be_sent_by_two_processes(broker: TestBroker, vhost: str, address: Address) -> None:
+    with connect(address, "Warren tests") as connection:
+        declare_and_fill(connection, "dlq", [b"1", b"2", b"3"])
+    here = register_test_broker(broker)
+    archiving.archive_messages(here, vhost, "dlq", 3, "ada")
+    rows = list(archiving.get_archived_messages(here, vhost, "dlq"))
+    replay = enqueue_replay(here, vhost, "dlq", inbox=True)
+    assert archive_storage.claim_messages_for_sending(rows[:2], None) == {rows[0].pk, rows[1].pk}
+    assert archive_storage.claim_messages_for_sending(rows, replay) == {rows[2].pk}
+    assert archive_storage.claim_messages_for_sending(rows, replay) == {rows[2].pk}
+
+
+def test_messages_stay_archived_if_their_queue_is_gone(broker: TestBroker, vhost: str, address: Address) -> None:
+    with connect(address, "Warren tests") as connection:
+        declare_and_fill(connection, "dlq", [b"1"])
+        here = register_test_broker(broker)
+        archiving.archive_messages(here, vhost, "dlq", 1, "ada")
+        connection.channel().delete_queue(b"dlq", only_empty=True)
+    assert archiving.republish_archived_messages(here, vhost, "dlq", InboxLetter.objects.all()) == 0
+    [message] = archiving.get_archived_messages(here, vhost, "dlq")
+    assert (bytes(message.body), message.note) == (b"1", "The message was not routed to any queue.")
+
+
+def store_messages(*bodies: bytes) -> tuple[Broker, list[InboxLetter]]:
+    """Archive messages of a queue `dlq` without contacting a broker."""
+    here = make_broker()
+    return here, archive_storage.store_messages(
+        here, "/", "dlq", [Delivery(1, False, b"", b"dlq", b"\0\0", one) for one in bodies], ""
+    )
+
+
+def test_message_being_sent_cannot_be_deleted() -> None:
+    _, rows = store_messages(b"1", b"2")
+    archive_storage.claim_messages_for_sending(rows[:1], None)
+    assert archiving.discard_messages(InboxLetter.objects.all()) == 1
+    assert list_archived_bodies() == [b"1", b""]
+
+
+@pytest.fixture
+def slow(monkeypatch: pytest.MonkeyPatch) -> Iterator[list[int]]:
+    """Put messages back one at a time, letting the lock's lease expire after each.
+
+    Return a list that collects the remaining lease time at each publish, in milliseconds.
+    """
+    lasted: list[int] = []
+
+    def publish(*_: object, **__: object) -> Iterator[PublishOutcome]:
+        lasted.append(QueueHold.objects.get().claimed_until_ms - now_ms())
+        yield PublishOutcome(1, PublishStatus.ROUTED)
+        QueueHold.objects.update(claimed_until_ms=0)
+
+    monkeypatch.setattr(archiving, "_BACK_AT_ONCE", 1)
+    monkeypatch.setattr(archiving, "fetch_queue_capacity", lambda *_: None)
+    monkeypatch.setattr(archiving, "publish_messages", publish)
+    return lasted
+
+
+def test_unarchiving_renews_the_queue_lock(slow: list[int]) -> None:
+    here, _ = store_messages(b"1", b"2", b"3")
+    assert archiving.republish_archived_messages(here, "/", "dlq", InboxLetter.objects.all()) == 3
+    assert min(slow) > 80_000
+
+
+def test_unarchiving_stops_if_the_queue_lock_is_lost(slow: list[int], monkeypatch: pytest.MonkeyPatch) -> None:
+    here, _ = store_messages(b"1", b"2", b"3")
+    publish = archiving.publish_messages
+
+    def overtaken(*_: object, **__: object) -> Iterator[PublishOutcome]:
+        yield from publish()
+        queue_lock.release_abandoned_locks()
+
+    monkeypatch.setattr(archiving, "publish_messages", overtaken)
+    with pytest.raises(queue_lock.QueueBusyError) as error:
+        archiving.republish_archived_messages(here, "/", "dlq", InboxLetter.objects.all())
+    assert error.value.sentence.endswith("1 message was put back before the error.")
+    assert [bytes(one.body) for one in archiving.get_archived_messages(here, "/", "dlq")] == [b"2", b"3"]
+
+
+def test_process_that_lost_its_lock_does_not_modify_messages() -> None:
+    here, rows = store_messages(b"1")
+    with ExitStack() as second:
+        with queue_lock.lock_queue(here, "/", "dlq"):
+            QueueHold.objects.update(claimed_until_ms=0)
+            second.enter_context(queue_lock.lock_queue(here, "/", "dlq"))
+            archive_storage.claim_messages_for_sending(rows, None)
+        message = InboxLetter.objects.get()
+        assert (message.place, message.acknowledged) == (Place.LEAVING, False)
+    message.refresh_from_db()
+    assert (message.place, message.note) == (Place.HERE, archive_storage.IN_DOUBT)

@@ -1,0 +1,142 @@
+"""The pure logic that judges and paces a replay."""
+
+from types import SimpleNamespace
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from brokers.jobs.models import Job
+from brokers.messages.replay import disk_write
+from brokers.messages.replay.spec import MessageSelection, ScanSelectionReference, Spec, Target
+from brokers.messages.replay.watch.check import check_targets
+from brokers.messages.replay.watch.protection import TRIAL, FailureWindow, TargetFlow
+from brokers.messages.replay.watch.state import FailureQueue, QueueSample, Watch, WatchedTarget, serialize_watch
+from brokers.rabbitmq.structs import Queue
+from dashboard.messages.queries.replay_outcome import get_replay_result
+from tests.support.cases import all_cases
+
+GROUP = MessageSelection(from_scan=ScanSelectionReference(1, 1, 450))
+
+
+def build_watch(acks=450, verified_ms=301_000, **fields):
+    targets = {"work": WatchedTarget(sent=450, acks=acks, has_delivered=True)}
+    return Watch(
+        targets, {"dead": FailureQueue(0, 0, 0, verified_ms=verified_ms)}, sent_ms=1000, **{"drained_ms": 2000} | fields
+    )
+
+
+@all_cases(
+    ("state", "counts", "watch", "outcome", "headline"),
+    [
+        ("done", {"sent": 450}, build_watch(), "succeeded", "450 sent, none failed again in 5 min"),
+        ("done", {"sent": 460}, build_watch(), "unknown", "460 sent, result unknown"),
+        ("done", {"sent": 450}, Watch(), "unknown", "450 sent, result unknown"),
+        ("done", {"sent": 450}, build_watch(acks=449), "unknown", "450 sent, result unknown"),
+        ("done", {"sent": 450}, build_watch(verified_ms=1500), "unknown", "450 sent, result unknown"),
+        ("done", {"sent": 450}, build_watch(drained_ms=None), "unknown", "450 sent, result unknown"),
+        ("done", {"sent": 450}, build_watch(blind_spot="A stream."), "unknown", "450 sent, result unknown"),
+        ("done", {"sent": 450, "came_back": 3}, build_watch(), "failed_again", "3 of 450 failed again"),
+        ("paused", {"sent": 90, "came_back": 30}, Watch(), "failed_again", "At least 30 of 90 failed again"),
+        ("done", {"sent": 78}, build_watch(), "incomplete", "78 sent, 372 not found"),
+        ("done", {"sent": 440, "in_doubt": 10}, build_watch(), "incomplete", "440 sent, 10 in doubt"),
+        ("failed", {"sent": 78}, build_watch(), "interrupted", "Interrupted after 78 of 450"),
+        ("cancelled", {"sent": 78}, build_watch(), "canceled", "Canceled after 78 of 450"),
+    ],
+)
+def test_only_complete_evidence_is_a_success(state, counts, watch, outcome, headline):
+    job = Job(state=state, counts=counts, progress=serialize_watch(watch))
+    result = get_replay_result(job, Spec("/", "dead", select=GROUP))
+    assert (result.outcome, result.headline.replace("\xa0", " ")) == (outcome, headline)
+
+
+@all_cases(("kind", "name", "headline"), [("inbox", "to_inbox", "450 archived"), ("nowhere", "deleted", "450 deleted")])
+def test_archiving_and_deleting_need_no_consumer(kind, name, headline):
+    job = Job(state="done", counts={"sent": 0, name: 450})
+    result = get_replay_result(job, Spec("/", "dead", select=GROUP, target=Target(kind)))
+    assert (result.outcome, result.headline) == ("succeeded", headline)
+
+
+def test_a_purge_proves_nothing():
+    queue = FailureQueue(0, 100, 100)
+    queue.record_level(100, 1000)
+    queue.record_level(60, 2000)
+    assert queue.verified_ms == 1000
+
+
+@all_cases(("redeliveries", "is_drained"), [(0, True), (90, False)])
+def test_busy_queue_is_drained_when_its_backlog_is_acked_unless_a_message_loops(redeliveries, is_drained):
+    target, drained = WatchedTarget(sent=10), []
+    for now_ms, acks in ((20_000, 50), (30_000, 900), (40_000, 1050)):
+        sample = QueueSample(1000, 1, total=1000, acks=acks, redeliveries=redeliveries * now_ms)
+        target.record_sample(sample, now_ms)
+        target.update_drained(sample, 0, 0, now_ms)
+        drained.append(target.is_drained)
+    assert drained == [False, False, is_drained]
+
+
+@given(st.lists(st.integers(0, 400), min_size=20, max_size=40), st.none() | st.integers(1, 300), st.integers(0, 10))
+def test_flow_never_overestimates_a_consumer_with_late_statistics(speeds, prefetch, lag_s):
+    flow, done, stats = TargetFlow(sent=20), 0, [(0, 0)] * lag_s
+    for now, speed in enumerate(speeds, 100):
+        done = min(flow.sent, done + speed)
+        unacked = min(flow.sent - done, prefetch or flow.sent)
+        stats.append((unacked, done))
+        reported, acks = stats.pop(0)
+        flow.record_sample(QueueSample(flow.sent - done - unacked, 1, reported, prefetch=prefetch), acks, now)
+        assert flow.processed <= done
+        assert flow.sent + flow.count_allowed_by_successes(done, now) == TRIAL
+        flow.sent += max(0, flow.count_allowed_by_backlog(100, now))
+        assert prefetch is None or flow.sent - done <= 100 + prefetch
+
+
+def test_standing_backlog_does_not_starve_a_replay():
+    flow, allowed = TargetFlow(sent=500), []
+    for now, acks in ((100, 0), (105, 1500), (110, 3000)):
+        flow.record_sample(QueueSample(2500, 1, prefetch=10), acks, now)
+        allowed.append(flow.count_allowed_by_backlog(500, now))
+    assert allowed == [0, 0, 500]
+
+
+def test_good_start_does_not_hide_later_failures():
+    window = FailureWindow()
+    assert [window.is_exceeded(20, failures) for failures in (9, 10)] == [False, True]
+    window.advance(15_000, 10)
+    assert [window.is_exceeded(15_500, failures) for failures in (109, 110)] == [False, True]
+
+
+@all_cases(
+    ("record", "sent", "rate", "waits"),
+    [
+        (Queue(type="classic"), 20, 10, True),
+        (Queue(type="classic"), 0, 10, False),
+        (Queue(type="classic"), 20, None, False),
+        (Queue(type="classic"), 990, 10, False),
+        (Queue(type="classic", idle_since="earlier", messages_ready=1000), 20, 10, False),
+        (Queue(type="quorum"), 20, 10, False),
+    ],
+)
+def test_only_a_slow_replay_of_fresh_classic_messages_waits_for_the_disk(monkeypatch, record, sent, rate, waits):
+    monkeypatch.setattr(disk_write, "IDLE_WITHIN_S", 10.0)
+    assert disk_write.DiskWriteWait(record, 1000, 1000, Queue).is_waiting(sent, rate) is waits
+
+
+@all_cases(("messages", "consumers", "waits"), [(0, 0, True), (975, 1, False)])
+def test_idle_time_from_before_the_replay_does_not_end_the_wait(monkeypatch, messages, consumers, waits):
+    monkeypatch.setattr(disk_write, "IDLE_WITHIN_S", 10.0)
+    idle = Queue(idle_since="2026-12-29T20:17:17.606+00:00", messages=messages, consumers=consumers)
+    assert disk_write.DiskWriteWait(Queue(), 1000, 1000, lambda: idle).is_waiting(25, 10) is waits
+
+
+def test_prefetched_messages_and_a_busy_retry_queue_delay_the_result(clock):
+    watch = Watch({"work": WatchedTarget(sent=35)}, retry_queues={"retry": 100}, retry_delay_ms=600_000)
+
+    def is_drained(work, retry_depth):
+        check_targets(watch, SimpleNamespace(fetch_sample={"work": work, "retry": QueueSample(retry_depth)}.get))
+        return watch.drained_ms is not None
+
+    assert not is_drained(QueueSample(0, 1, total=35), 0)
+    acked = QueueSample(0, 1, total=0, acks=35)
+    assert not is_drained(acked, 90)
+    clock.advance(601)
+    assert not is_drained(acked, 135)
+    assert is_drained(acked, 90)

@@ -1,0 +1,46 @@
+"""A queue with dead letters on a real broker, and a worker in the test's own process."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator
+
+import pytest
+
+from brokers.jobs.worker import Worker
+from brokers.registry.models import Broker
+from tests.brokers.messages.conftest import quick_starts  # noqa: F401 - for every test here
+from tests.support.brokers import TestBroker
+from tests.support.letters import Shop, register_test_broker
+
+
+@pytest.fixture
+def worker(transactional_db: None) -> Iterator[Worker]:
+    """A worker that picks up jobs in a background thread until the test ends."""
+    made, over = Worker(), threading.Event()
+
+    def look() -> None:
+        while not over.wait(0.05):
+            made.start_waiting_jobs()
+
+    thread = threading.Thread(target=look)
+    thread.start()
+    yield made
+    over.set()
+    thread.join()
+    made.request_shutdown()
+    assert made.join(20)
+
+
+@pytest.fixture
+def shop(any_broker: TestBroker, vhost: str) -> Iterator[Shop]:
+    """A work queue and its dead-letter queue."""
+    made = Shop(any_broker, vhost)
+    yield made
+    made.close()
+
+
+@pytest.fixture
+def watched_broker(any_broker: TestBroker, transactional_db: None) -> Broker:
+    """The broker `shop` in Warren."""
+    return register_test_broker(any_broker, "shop")

@@ -1,0 +1,111 @@
+"""A protected replay pauses for a broken consumer, and keeps pace with a slow one."""
+
+import pika
+import pytest
+
+from brokers.jobs.services import resume_job
+from brokers.messages.replay.spec import Target
+from brokers.messages.replay.watch import monitor
+from brokers.messages.replay.watch.queues import QueueMeter
+from brokers.rabbitmq.amqp.errors import build_reply_timeout_error
+from tests.brokers.messages.test_replay_failures import running
+from tests.support.letters import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
+from tests.support.outcomes import Application, check_result, expire_numbers
+from tests.support.waiting import wait_until
+
+pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True), pytest.mark.timeout(400)]
+PROTECTED = {"target": Target("own_queue"), "pause_on_failures": True, "max_backlog": 500}
+
+
+@pytest.mark.parametrize(
+    ("kind", "prefetch", "work_s", "max_backlog"),
+    [("classic", 0, 0, 500), ("classic", 0, 0.02, None), ("quorum", 250, 0, None), ("quorum", 1, 0.01, 500)],
+)
+def test_replay_to_a_broken_consumer_pauses_early(broker, vhost, kind, prefetch, work_s, max_backlog, record_property):
+    shop = Shop(broker, vhost, kind)
+    expire_numbers(shop, 20_000)
+    with Application(shop, lambda _: True, prefetch=prefetch, work_s=work_s) as application:
+        job = replay(register_test_broker(broker), vhost, **PROTECTED | {"max_backlog": max_backlog})
+        shop.wait("dead", 20_000, 60)
+    record_property("sent", application.rejected)
+    assert (job.state, "too many messages are failing" in job.sentence) == ("paused", True)
+    assert application.rejected == job.counts["sent"] < 1000
+    assert check_result(job).has_failures
+    shop.close()
+
+
+def test_consumer_that_breaks_midway_pauses_the_replay_until_it_is_fixed(shop, watched_broker, vhost):
+    expire_numbers(shop, 6000)
+    with Application(shop, lambda number: number >= 3000, prefetch=10) as application:
+        job = replay(watched_broker, vhost, **PROTECTED)
+        shop.wait("dead", 3000)
+        assert (job.state, application.rejected < 1000) == ("paused", True)
+        application.fails = lambda _: False
+        assert run_job_inline(resume_job(job.pk)).state == "done"
+        wait_until(lambda: len(application.processed) == 6000 - application.rejected, 30, "the rest is processed")
+    assert sorted([*application.processed.elements(), *map(int, shop.bodies("dead"))]) == list(range(6000))
+
+
+def test_a_few_failures_do_not_pause_the_replay(shop, watched_broker, vhost):
+    expire_numbers(shop, 3000)
+    with Application(shop, lambda number: number % 20 == 0):
+        job = replay(watched_broker, vhost, **PROTECTED)
+    assert (job.state, job.counts["sent"]) == ("done", 3000)
+
+
+def test_another_queues_failures_do_not_pause_the_replay(shop, watched_broker, vhost):
+    arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
+    shop.channel.queue_declare("other", durable=True, arguments=arguments)
+    expire_numbers(shop, 200)
+    with (
+        Application(shop) as application,
+        running(enqueue_replay(watched_broker, vhost, rate=30, first=200, **PROTECTED)) as done,
+    ):
+        while not done:
+            shop.channel.basic_publish("", "other", b"0", pika.BasicProperties(expiration="0"))
+            shop.connection.sleep(0.03)
+        assert done[0].state == "done", done[0].sentence
+        wait_until(lambda: application.processed == dict.fromkeys(range(200), 1), 10, "all are processed once")
+
+
+def test_backlog_stays_within_the_limit(shop, watched_broker, vhost):
+    expire_numbers(shop, 1500)
+    job, depths = enqueue_replay(watched_broker, vhost, **PROTECTED | {"max_backlog": 100}), []
+    with Application(shop, prefetch=5, work_s=0.005), running(job) as done:
+        while not done:
+            depths.append(shop.count("work"))
+            shop.connection.sleep(0.02)
+    assert done[0].counts["sent"] == 1500
+    assert 0 < max(depths) <= 100
+
+
+def test_replay_pauses_if_nothing_consumes_the_target(shop, watched_broker, vhost, monkeypatch):
+    monkeypatch.setattr(monitor, "MAX_STALL_S", 1.0)
+    expire_numbers(shop, 700)
+    job = replay(watched_broker, vhost, **PROTECTED)
+    assert (job.state, shop.count("work"), shop.count("dead")) == ("paused", 500, 200)
+    assert "haven’t been acked" in job.sentence
+
+
+def test_replay_stops_if_rejected_messages_are_dropped(shop, watched_broker, vhost, monkeypatch):
+    monkeypatch.setattr(monitor, "MAX_STALL_S", 15.0)
+    shop.channel.queue_declare("lossy", durable=True)
+    expire_numbers(shop, 2000)
+    with Application(shop, lambda _: True, queue="lossy", prefetch=10) as application:
+        job = replay(watched_broker, vhost, **PROTECTED | {"target": Target("queue", queue="lossy")})
+    assert (job.state, application.rejected, shop.count("dead")) == ("paused", 500, 1500)
+
+
+def test_failed_measurement_does_not_disable_protection(shop, watched_broker, vhost, monkeypatch):
+    fetch_sample = QueueMeter.fetch_sample
+
+    def fail_once(*_):
+        monkeypatch.setattr(QueueMeter, "fetch_sample", fetch_sample)
+        raise build_reply_timeout_error("the broker", 10)
+
+    monkeypatch.setattr(QueueMeter, "fetch_sample", fail_once)
+    expire_numbers(shop, 2000)
+    with Application(shop, lambda _: True) as application:
+        job = replay(watched_broker, vhost, **PROTECTED)
+        shop.wait("dead", 2000)
+    assert (job.state, job.counts["in_doubt"], 0 < application.rejected <= 500) == ("paused", 0, True)

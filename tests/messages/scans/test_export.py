@@ -1,0 +1,42 @@
+"""Any selection can be exported from its page."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from brokers.content.decoding.values import MAX_BYTES
+from brokers.messages import archiving
+from dashboard.accounts.models import AuditEntry
+from tests.messages.pages.test_queue_page import build_queue_url
+from tests.support.pages import Page
+from tests.support.scans import scan_queue
+
+
+def download(dialog):
+    response = dialog.client.get(dialog.path + dialog.links["Download"])
+    return [json.loads(line)["body"].encode() for line in response.getvalue().splitlines()]
+
+
+def test_export_has_exactly_the_selected_messages(here, vhost, shop, admin):
+    scan_queue(here, vhost)
+    dialog = (
+        Page.open(admin, build_queue_url(here, vhost)).follow("CardRefused: card … is not valid").follow("Export 3…")
+    )
+    assert download(dialog) == shop.bodies("dead")[2::3]
+    assert AuditEntry.objects.get(action="letters.export").intent == {"messages": 3}
+    response = admin.get(f"/api/v1/brokers/{here.pk}/queues/{vhost}/dead/scan/export?q=order:4")
+    assert json.loads(response.getvalue())["properties"]["message_id"] == "m-4"
+
+
+@pytest.mark.slow
+def test_large_body_is_exported_whole_or_not_at_all(here, vhost, shop, admin):
+    large = b"x" * (MAX_BYTES + 9)
+    shop.channel.basic_publish("", "dead", large)
+    scan_queue(here, vhost)
+    dialog = Page.open(admin, build_queue_url(here, vhost)).follow("Export 10…")
+    assert "1 message is left out" in dialog.text
+    assert len(download(dialog)) == 9
+    archiving.archive_messages(here, vhost, "dead", 10, "sam")
+    assert download(Page.open(admin, "/dead-letters/search", q="xxx").follow("Export 1…")) == [large]

@@ -1,0 +1,141 @@
+"""A rescan reuses the stored messages, and never changes what a user has selected."""
+
+from __future__ import annotations
+
+import random
+import struct
+
+import pytest
+
+from brokers.messages import archiving
+from brokers.messages.models import GroupEvent, InboxLetter, Scan
+from brokers.messages.replay.spec import Target
+from brokers.messages.scans import analysis, archive, draft, store
+from brokers.messages.scans.index import load_index
+from brokers.messages.scans.job import start_scan
+from brokers.messages.scans.segments import iter_scanned_messages
+from brokers.messages.scans.selection import Selection, select_messages
+from tests.messages.pages.test_queue_page import build_queue_url
+from tests.support.letters import replay, run_job_inline
+from tests.support.pages import Page
+from tests.support.scans import publish_failures, run_replay_job, run_scan_jobs, scan_queue
+
+
+def test_rescan_analyzes_only_new_messages(here, vhost, shop):
+    scan_queue(here, vhost)
+    publish_failures(shop, [("KeyError: 'sku'", 1), ("KeyError: 'sku'", 2)])
+    job = run_job_inline(start_scan(here, vhost, "dead", 100, ""))
+    assert job.counts == {"read": 11, "analyzed": 2, "total": 2}
+    assert sorted(Scan.objects.get().groups.values_list("count", "growth")) == [(2, 2), (3, 0), (6, 0)]
+
+
+def test_open_dialog_survives_a_rescan_and_leaves_new_messages_alone(here, vhost, shop, admin):
+    scan_queue(here, vhost)
+    dialog = Page.open(admin, build_queue_url(here, vhost)).follow("Delete 9…")
+    publish_failures(shop, [("Timeout", "new")])
+    scan_queue(here, vhost)
+    dialog.press("Delete 9 messages", typed="dead")
+    run_replay_job()
+    assert shop.bodies("dead") == [b'"new"']
+
+
+@pytest.mark.slow
+def test_scan_matches_the_queue_after_any_changes(here, vhost, shop, monkeypatch):
+    monkeypatch.setattr(draft, "_MAX_SMALL_SEGMENTS", 3)
+    shop.take("dead")
+    chance, queue, deleted = random.Random(55), [], 0
+    for _ in range(25):
+        new = [chance.randrange(6) for _ in range(chance.randrange(2, 5))]
+        publish_failures(shop, [("ABC"[number % 3] + "Error: failed", number) for number in new])
+        queue += new
+        if chance.random() < 0.3:
+            scan_queue(here, vhost, limit=1)
+        scan = scan_queue(here, vhost)
+        assert [(one.position, int(one.letter.body)) for one in iter_scanned_messages(scan)] == list(
+            enumerate(queue, 1)
+        )
+        assert select_messages(scan, Selection(query="aerror")).count == sum(number % 3 == 0 for number in queue)
+        if chance.random() < 0.5:
+            replay(here, vhost, target=Target("nowhere"), first=1)
+            deleted += 1
+        else:
+            shop.channel.basic_get("dead", auto_ack=True)
+        del queue[0]
+    assert len(load_index(scan_queue(here, vhost)).segments) <= 3
+    assert sum(GroupEvent.objects.filter(kind="deleted").values_list("count", flat=True)) == deleted
+
+
+def test_removed_messages_are_forgotten_after_a_day(here, vhost, shop):
+    scan_queue(here, vhost)
+    archiving.archive_messages(here, vhost, "dead", 4, "sam")
+    Scan.objects.update(scanned_ms=1)
+    InboxLetter.objects.update(taken_ms=2)
+    assert len(load_index(scan_queue(here, vhost))) == 5
+    assert scan_queue(here, vhost).chunks.filter(kind="messages").count() == 1
+
+
+@pytest.mark.parametrize("is_discarded", [False, True])
+def test_rescan_can_be_stopped_during_its_analysis(here, vhost, shop, admin, monkeypatch, is_discarded):
+    scan_queue(here, vhost)
+    publish_failures(shop, [("Timeout", 1)])
+    write_entries = analysis.write_entries
+
+    def stop_and_write(*arguments):
+        page = Page.open(admin, build_queue_url(here, vhost))
+        page.follow("Discard scan…").press("Discard scan") if is_discarded else page.press("Cancel")
+        write_entries(*arguments)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(analysis, "write_entries", stop_and_write)
+        patch.setattr("brokers.jobs.running_job.SYNC_S", 0)
+        job = run_job_inline(start_scan(here, vhost, "dead", 100, "maya"))
+    assert job.sentence == ("The scan was discarded." if is_discarded else "The job was canceled.")
+    assert [len(list(iter_scanned_messages(scan))) for scan in Scan.objects.all()] == ([] if is_discarded else [9])
+    assert scan_queue(here, vhost).count == 10
+
+
+def test_large_archive_is_scanned_by_a_job_that_stays_canceled(here, vhost, shop, admin, monkeypatch):
+    monkeypatch.setattr(archive, "_SMALL", 5)
+    archiving.archive_messages(here, vhost, "dead", 9, "sam")
+    assert "9 messages were not searched" in Page.open(admin, "/dead-letters/search", q="order").text
+    canceled = Page.open(admin, f"/brokers/{here.pk}/archive", vhost=vhost, name="dead").press("Cancel")
+    assert "9 archived messages are not scanned yet" in canceled.text
+    canceled.press("Scan archive")
+    run_scan_jobs()
+    assert "Replay 9…" in Page.open(admin, canceled.address).links
+
+
+def test_variant_is_refused_if_a_rescan_changed_its_messages(here, vhost, shop, admin):
+    publish_failures(shop, [(f"BankError: account {min(number, 12)} refused", number) for number in range(20)])
+    scan_queue(here, vhost)
+    page = Page.open(admin, build_queue_url(here, vhost)).follow("BankError").follow("account … refused")
+    publish_failures(shop, [(f"BankError: account {number} refused", number) for number in range(100, 260)])
+    scan_queue(here, vhost)
+    assert "has regrouped these messages" in page.follow("Delete 12…").text
+
+
+def test_new_exception_gets_a_group_beyond_the_limit(here, vhost, shop, monkeypatch):
+    monkeypatch.setattr(analysis, "MAX_GROUPS", 4)
+    for errors in (["a", "b", "c"], ["d", "e"]):
+        publish_failures(shop, [(f"NoisyError: {error}", 1) for error in errors])
+        scan_queue(here, vhost)
+    publish_failures(shop, [("CardError: declined", 1)])
+    counts = dict(scan_queue(here, vhost).groups.values_list("group__title", "count"))
+    assert counts["CardError"] == 1
+
+
+def test_scan_stored_by_1_0_is_analyzed_again_without_reading_the_queue(here, vhost, shop, admin):
+    scan = scan_queue(here, vhost)
+    index = load_index(scan)
+    columns = index.records[["group", "failed_s", "size", "route", "token", "replays"]].tolist()
+    stored = {name: getattr(index, name) for name in ("group_keys", "routes", "tokens")}
+    stored["digests"] = index.records["digest"].tobytes()
+    stored["records"] = b"".join(struct.pack("<HqIIIH", *row) for row in columns)
+    scan.chunks.exclude(kind__in=["messages", "text"]).delete()
+    store.write_chunk(scan, "index", stored)
+    replay(here, vhost, target=Target("nowhere"), first=1)
+    Scan.objects.update(version="1.2.", revision=0, removed=b"\x80\0", removals_state="0" * 32)
+    shop.take("dead")
+    assert "Applying new" in Page.open(admin, build_queue_url(here, vhost)).text
+    run_scan_jobs()
+    assert select_messages(Scan.objects.get(), Selection(query="order:*"), scan.pk).count == 8
