@@ -47,10 +47,10 @@ def run(options: argparse.Namespace) -> None:
 def _measure_audit(told: dict[str, Any], erlang: str) -> None:
     from django.test import Client
 
+    from dashboard.access.queries.findings_cache import wait_for_findings
+    from dashboard.access.queries.permission_cache import get_cached_permission_index
+    from dashboard.access.queries.user_or_vhost import build_vhost_permission_table
     from dashboard.accounts.rights import Role
-    from dashboard.queries.access.findings_cache import wait_for_findings
-    from dashboard.queries.access.permission_cache import get_cached_permission_index
-    from dashboard.queries.access.user_or_vhost import build_vhost_permission_table
     from tests.support.builders import make_broker, make_user
     from tests.support.played_cluster import simulated_cluster
 

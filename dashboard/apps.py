@@ -51,7 +51,7 @@ class DashboardConfig(AppConfig):
         for kind, module in _JOB_MODULES.items():
             register(kind, partial(_run_job, module))
         access = importlib.import_module("brokers.access.jobs")
-        run_plan = partial(_run_job, "dashboard.actions.access_confirmation")
+        run_plan = partial(_run_job, "dashboard.access.actions.confirmation")
         register(access.KIND, run_plan, longest_step_s=access.LONGEST_STEP_S)
 
 

@@ -103,7 +103,15 @@ def photograph(url: str, password: str) -> None:
 def take_review_screenshots() -> None:
     """Copy the screenshots from the access review's browser test, because the demo has too little usage history."""
     with tempfile.TemporaryDirectory() as folder:
-        command = [sys.executable, "-m", "pytest", "--quiet", "--basetemp", folder, "tests/reviews/test_browser.py"]
+        command = [
+            sys.executable,
+            "-m",
+            "pytest",
+            "--quiet",
+            "--basetemp",
+            folder,
+            "tests/access/reviews/test_browser.py",
+        ]
         subprocess.run(command, cwd=IMAGES.parents[1], check=True)  # noqa: S603 - our own command
         for source, name in (("review-1440", "access-review"), ("report", "access-review-report")):
             shutil.copy(next(Path(folder).glob(f"*/{source}.png")), IMAGES / f"{name}.png")

@@ -10,6 +10,11 @@ from django.views.decorators.csrf import csrf_exempt
 from ninja import NinjaAPI
 from ninja.router import Router
 
+from dashboard.access.api import checks as access_checks
+from dashboard.access.api import plans as access
+from dashboard.access.api import reviews as access_reviews
+from dashboard.access.api import trials as access_trials
+from dashboard.access.api import usage
 from dashboard.accounts.api import members, sessions, sso, tokens
 from dashboard.accounts.api.auth import Person
 from dashboard.accounts.api.broker_names import allow_broker_name_in_url
@@ -18,10 +23,6 @@ from dashboard.alerts.api import alerts, rule_files
 from dashboard.alerts.api import channels as alert_channels
 from dashboard.alerts.api import rules as alert_rules
 from dashboard.api import (
-    access,
-    access_checks,
-    access_reviews,
-    access_trials,
     brokers,
     definitions,
     group_resolution,
@@ -33,7 +34,6 @@ from dashboard.api import (
     readiness,
     retention,
     topology,
-    usage,
 )
 from dashboard.api.error_handlers import install_error_handlers
 from dashboard.charts.api import series, series_metrics

@@ -28,6 +28,7 @@ from brokers.messages.scan import PeekFilter
 from brokers.metrics.registry import get_metric_definition
 from brokers.series.metrics import Kind
 from brokers.units.plurals import pluralize
+from dashboard.access.queries.all_brokers import OBJECT_OPERATIONS, check_access_on_all_brokers, list_visible_brokers
 from dashboard.accounts.audit import ActionOutcome, ActionRefusedError
 from dashboard.accounts.audit_log.queries import search as audit_queries
 from dashboard.accounts.guards import RefusedError
@@ -36,7 +37,6 @@ from dashboard.assistants.caller import CALLER, ToolCallError, build_queue_api_p
 from dashboard.common.links.queues import build_queue_url
 from dashboard.common.queues.visible_queue import find_queue
 from dashboard.messages.actions import messages
-from dashboard.queries.access.all_brokers import OBJECT_OPERATIONS, check_access_on_all_brokers, list_visible_brokers
 from dashboard.queries.find.objects import search_objects
 from dashboard.queries.problems.filters import collapse_incidents, group_similar_problems
 from dashboard.queries.problems.open_problems import list_open_problems

@@ -9,16 +9,14 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
 from brokers import clock
+from dashboard.access.queries.csv_export import build_object_access_table
+from dashboard.access.queries.existence import check_whether_object_exists
+from dashboard.access.queries.queue_or_exchange import compute_user_access_to_object, compute_warren_access_to_object
+from dashboard.access.views.objects import get_vhost_or_404
+from dashboard.access.views.permissions import build_csv_download, get_access_or_error_page
 from dashboard.accounts.rights import get_request_rights
 from dashboard.common.queues.visible_queue import find_queue
-from dashboard.pages.access import build_csv_download, get_access_or_error_page
-from dashboard.pages.access_objects import get_vhost_or_404
 from dashboard.pages.queue_header import build_header_context
-from dashboard.queries.access.csv_export import (
-    build_object_access_table,
-)
-from dashboard.queries.access.existence import check_whether_object_exists
-from dashboard.queries.access.queue_or_exchange import compute_user_access_to_object, compute_warren_access_to_object
 
 
 @require_safe

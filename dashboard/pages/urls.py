@@ -2,6 +2,18 @@
 
 from __future__ import annotations
 
+from dashboard.access.views import edits as access_edits
+from dashboard.access.views import everywhere as access_everywhere
+from dashboard.access.views import findings as access_findings
+from dashboard.access.views import lists as access_lists
+from dashboard.access.views import matches as access_matches
+from dashboard.access.views import objects as access_objects
+from dashboard.access.views import permissions as access
+from dashboard.access.views import review_reports as access_review_reports
+from dashboard.access.views import reviews as access_reviews
+from dashboard.access.views import suggestion as access_suggestion
+from dashboard.access.views import trials as access_trials
+from dashboard.access.views import usage as access_usage
 from dashboard.accounts.audit_log import views as audit
 from dashboard.accounts.views import member_credentials, security, sso
 from dashboard.accounts.views import members as users
@@ -33,18 +45,6 @@ from dashboard.messages.views import (
 from dashboard.operations.views import jobs as operation_jobs
 from dashboard.operations.views import operations, policies
 from dashboard.pages import (
-    access,
-    access_edits,
-    access_everywhere,
-    access_findings,
-    access_lists,
-    access_matches,
-    access_objects,
-    access_review_reports,
-    access_reviews,
-    access_suggestion,
-    access_trials,
-    access_usage,
     alerts,
     broker_settings,
     cluster,

@@ -14,15 +14,15 @@ from brokers.problems.faults import ProblemIdentity, build_problem_code_for_perm
 from brokers.problems.models import Occurrence, Source
 from brokers.rabbitmq.permissions.findings import AccessFinding
 from brokers.registry.models import Broker
-from dashboard.problems.checks import CheckResult
-from dashboard.queries.access.all_findings import compute_all_security_findings, merge_usage_findings
-from dashboard.queries.access.findings import (
+from dashboard.access.queries.all_findings import compute_all_security_findings, merge_usage_findings
+from dashboard.access.queries.findings import (
     build_query_string_for_fix,
     build_query_string_for_suggestion,
     get_edit_label,
     get_finding_key,
 )
-from dashboard.queries.access.index import PermissionIndex
+from dashboard.access.queries.index import PermissionIndex
+from dashboard.problems.checks import CheckResult
 
 _TITLES = {
     "administrators": "Many administrators",

@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from functools import lru_cache
 
+from dashboard.access.queries.visible_permissions import can_view_permissions
 from dashboard.accounts.rights import Rights, Role
 from dashboard.common.links.menu_pages import ALERT_RULES, OPEN_PROBLEMS, RECOMMENDATIONS, TIMELINE, Page
-from dashboard.queries.access.visible_permissions import can_view_permissions
 
 
 @dataclass(frozen=True, slots=True)

@@ -64,7 +64,7 @@ WHOLE = {
     "dashboard.messages.lists.descriptions:_format_ttl": "ms",
     "dashboard.notifying.alert_lines:_format_consumer_count": "count",
     "dashboard.notifying.alert_lines:_format_ready_message_count": "messages",
-    "dashboard.queries.reviews.report_summary:format_observed_time": "ms",
+    "dashboard.access.queries.reviews.report_summary:format_observed_time": "ms",
     "dashboard.queries.topology.words:_format_duration": "ms",
 }
 UTC_TIMES = {

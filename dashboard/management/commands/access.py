@@ -19,9 +19,14 @@ from brokers.rabbitmq.permissions.model import AccessIndex
 from brokers.rabbitmq.permissions.question import parse_access_question
 from brokers.text_encoding import FileError, read_json
 from brokers.units.plurals import format_count_with_noun
+from dashboard.access.actions.plans import apply_plan, plan_edits, preview_message_loss
+from dashboard.access.api.plan_schemas import serialize_plan
+from dashboard.access.queries.all_findings import compute_all_security_findings, merge_usage_findings
+from dashboard.access.queries.findings import split_open_and_accepted_findings
+from dashboard.access.queries.index import PermissionIndex
+from dashboard.access.queries.permission_check import decide_access_with_external_auth
+from dashboard.access.queries.visible_permissions import list_external_auth_backends
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
-from dashboard.actions.access import apply_plan, plan_edits, preview_message_loss
-from dashboard.api.access_schemas import serialize_plan
 from dashboard.cli.access_io import (
     DECISION_STATUS,
     ERROR_STATUS,
@@ -36,11 +41,6 @@ from dashboard.cli.output import CliError
 from dashboard.common.confirmations.contract import Consent
 from dashboard.management.base import SharedCommand
 from dashboard.management.table_commands import convert_db_errors_to_command_errors, get_broker_by_name
-from dashboard.queries.access.all_findings import compute_all_security_findings, merge_usage_findings
-from dashboard.queries.access.findings import split_open_and_accepted_findings
-from dashboard.queries.access.index import PermissionIndex
-from dashboard.queries.access.permission_check import decide_access_with_external_auth
-from dashboard.queries.access.visible_permissions import list_external_auth_backends
 
 # The exit status of argparse for invalid arguments.
 _MISUSED = 2

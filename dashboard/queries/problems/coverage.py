@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 from brokers import clock
 from brokers.problems.models import ROUTINE_CHECKS, URGENT_CHECKS, Check, CheckType
+from dashboard.access.queries.visible_permissions import can_view_permissions
 from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.facts import VisibleBrokerState
-from dashboard.queries.access.visible_permissions import can_view_permissions
 from dashboard.queries.problems.open_problems import OpenProblems
 from dashboard.web import formats
 from dashboard.web.wording import format_quantity, format_truncated_list

@@ -9,11 +9,11 @@ from pathlib import Path
 from pika import BlockingConnection
 from pika.exceptions import ChannelClosedByBroker
 
+from tests.access.usage.conftest import connect_as
 from tests.apps.permissions.catalog import APPLICATIONS
 from tests.apps.permissions.deployment import VHOST
 from tests.support.brokers import TestBroker
 from tests.support.waiting import wait_until
-from tests.usage.conftest import connect_as
 
 OPERATIONS = {"read": "basic_get", "purge": "queue_purge", "delete": "queue_delete"}
 

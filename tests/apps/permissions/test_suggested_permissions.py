@@ -14,10 +14,11 @@ from brokers.reviews.models import Decision
 from brokers.usage.listener import listen_in_background
 from brokers.usage.models import CoveredPeriod, Observation
 from brokers.usage.settings import enable_listener
-from dashboard.queries.access.findings import filter_findings_by_vhost
-from dashboard.queries.access.findings_cache import wait_for_findings
-from dashboard.queries.access.permission_cache import get_cached_permission_index
-from tests.access_editing.conftest import apply
+from dashboard.access.queries.findings import filter_findings_by_vhost
+from dashboard.access.queries.findings_cache import wait_for_findings
+from dashboard.access.queries.permission_cache import get_cached_permission_index
+from tests.access.edits.conftest import apply
+from tests.access.usage.test_listener import wait_for_listener
 from tests.apps.permissions.catalog import APPLICATIONS, PERMISSIONS
 from tests.apps.permissions.deployment import VHOST, Deployment, install_program
 from tests.apps.permissions.probing import (
@@ -30,7 +31,6 @@ from tests.support.lag_run import read_definitions, run_poll_now
 from tests.support.letters import register_test_broker
 from tests.support.own_broker import run_own_broker
 from tests.support.waiting import wait_until
-from tests.usage.test_listener import wait_for_listener
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True), pytest.mark.timeout(1200)]
 # Enabling the log exchange disables the default log file.

@@ -12,8 +12,8 @@ from django.core.management import CommandError, call_command
 
 from brokers.access.plans import plan_storage
 from brokers.access.plans.edits import parse_edits
+from dashboard.access.actions import plans as access
 from dashboard.accounts.audit import get_command_line_actor
-from dashboard.actions import access
 from dashboard.common.confirmations.contract import UNCHECKED
 from dashboard.common.confirmations.preview import DestructiveAction
 from tests.common.confirmations.cases_messages import Previewed, number_after, press, preview_of

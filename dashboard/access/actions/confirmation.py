@@ -1,0 +1,122 @@
+"""Counts the messages that deleting RabbitMQ users or vhosts would destroy, and requires confirmation.
+
+Deleting a vhost deletes all its queues. Deleting a user closes the user's connections, which deletes their temporary
+queues.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from django.db.models import QuerySet
+
+from brokers.access import jobs
+from brokers.access.models import Plan, PlanStep, StepOutcome
+from brokers.access.plans.plan_runner import PlanError
+from brokers.access.plans.plan_storage import load_plan_preview, load_planned_change
+from brokers.access.plans.warnings import list_new_administrators
+from brokers.access.records import Key, RecordKind
+from brokers.jobs.models import Job
+from brokers.jobs.running_job import RunningJob
+from brokers.rabbitmq.operations.operation import Step
+from brokers.rabbitmq.permissions.findings import FindingSeverity
+from brokers.registry.models import Broker
+from dashboard.access.actions.changes import audit_applied_steps
+from dashboard.common.confirmations.allowance import Allowance, MoreThanConfirmedError
+from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
+from dashboard.operations.queries.losses import count_messages_at_risk, count_messages_lost_by_deleting_vhost
+
+# Warnings that mean the plan could lock Warren or every administrator out of the broker.
+_LOCKS_OUT: Final = frozenset({"own_user", "last_administrator"})
+
+
+def get_name_required_to_confirm(plan: Plan) -> str:
+    """Return the name that must be typed to confirm a plan, or "" if none is needed.
+
+    If the plan deletes exactly one user or vhost, this is that user's or vhost's name. If it deletes several, or locks
+    someone out, this is the broker's name.
+    """
+    deleted = [step.key.user or step.key.vhost for step in map(load_planned_change, _list_deletion_steps(plan)[:2])]
+    if len(deleted) == 1:
+        return deleted[0]
+    locks_out = any(
+        warning.code in _LOCKS_OUT and warning.severity is FindingSeverity.CRITICAL
+        for warning in load_plan_preview(plan).warnings
+    )
+    return plan.broker.name if deleted or locks_out else ""
+
+
+def preview_plan(plan: Plan, *, patient: bool = False) -> Preview:
+    """Count the messages that the plan's remaining steps would delete. Raises BrokerError."""
+    deletions = _list_deletion_steps(plan).exclude(outcome=StepOutcome.DONE).order_by("number")
+    # A vhost's queue may also be an exclusive queue of a deleted user. The vhost's count includes its consumers.
+    keys = sorted((load_planned_change(row).key for row in deletions), key=lambda key: key.kind is RecordKind.VHOST)
+    losses = tuple(
+        {
+            loss.key: loss
+            for key in keys
+            for loss in _count_messages_lost_by_deletion(plan.broker, key, patient=patient)
+        }.values()
+    )
+    # The UI also requires confirmation before a user becomes an administrator. API clients don't have to confirm that.
+    promoted = list_new_administrators(map(load_planned_change, plan.steps.filter(kind=RecordKind.USER)))
+    typed = get_name_required_to_confirm(plan) or next(iter(promoted), "")
+    return Preview(
+        DestructiveAction.ACCESS_PLAN,
+        (plan.broker,),
+        {"plan": plan.pk},
+        f"Apply plan {plan.pk}",
+        losses,
+        typed=typed,
+        undo="Undo does not restore queues or messages." if losses else "",
+        always=bool(typed),
+    )
+
+
+def refuse_if_message_loss_exceeds_limit(broker: Broker, allowance: Allowance, key: Key) -> None:
+    """Just before a user or vhost is deleted, check that no more messages would be lost than were confirmed.
+
+    Raises PlanError if the current count is too high.
+    """
+    if allowance.unlimited:
+        return
+    try:
+        allowance.check_losses_within_limits(_count_messages_lost_by_deletion(broker, key, patient=True))
+    except MoreThanConfirmedError as error:
+        what = f"{key.kind.capitalize()} {key.user or key.vhost}"
+        raise PlanError(f"{what} was not deleted: {error} Confirm the plan again to continue.") from error
+
+
+def run(running: RunningJob) -> None:
+    """Run a job that applies the remaining changes to a broker's users and permissions.
+
+    The job stops if it would delete more messages than were confirmed.
+    """
+    plan = Plan.objects.select_related("broker").get(pk=running.params["plan"])
+    # Jobs of earlier versions have no allowance.
+    allowance = Allowance.from_json(running.params.get("allowance", {"unlimited": True}))
+
+    def check_message_loss_before_delete(key: Key) -> None:
+        spare = allowance.spare
+        refuse_if_message_loss_exceeds_limit(plan.broker, allowance, key)
+        if allowance.spare != spare:
+            # Save the reduced allowance, so that a worker that resumes after a crash can't use it twice.
+            with running.transaction():
+                params = {**running.params, "allowance": allowance.as_json()}
+                Job.objects.filter(pk=running.job.pk).update(params=params)
+
+    try:
+        jobs.apply_plan(running, plan, check_message_loss_before_delete)
+    finally:
+        if running.job.audit_id is not None:
+            audit_applied_steps(running.job.audit_id, plan)
+
+
+def _list_deletion_steps(plan: Plan) -> QuerySet[PlanStep]:
+    return plan.steps.filter(kind__in=[RecordKind.USER, RecordKind.VHOST], after__isnull=True)
+
+
+def _count_messages_lost_by_deletion(broker: Broker, key: Key, *, patient: bool) -> tuple[Loss, ...]:
+    if key.kind is RecordKind.VHOST:
+        return count_messages_lost_by_deleting_vhost(broker, key.vhost, patient=patient)
+    return count_messages_at_risk(broker, [Step("user.delete", {"name": key.user})], patient=patient)

@@ -1,0 +1,186 @@
+"""Plans, applies and undoes changes to a broker's users, vhosts and permissions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, Final
+
+from django.db import transaction
+
+from brokers import clock
+from brokers.access import jobs
+from brokers.access.models import Plan, PlanState, StepOutcome
+from brokers.access.plans import plan_runner
+from brokers.access.plans.edits import Edit
+from brokers.access.plans.plan_runner import PlanError
+from brokers.access.plans.plan_storage import create_access_plan, load_planned_change
+from brokers.access.plans.rollback import create_undo_plan as plan_undo
+from brokers.access.records import Key
+from brokers.rabbitmq.errors import BrokerError
+from brokers.registry.models import Broker
+from brokers.units.plurals import format_count_with_noun
+from dashboard.access.actions.changes import audit_applied_steps
+from dashboard.access.actions.confirmation import preview_plan, refuse_if_message_loss_exceeds_limit
+from dashboard.access.queries import permission_cache
+from dashboard.accounts.audit import ActionRefusedError, Actor, act
+from dashboard.accounts.guards import require_role
+from dashboard.accounts.rights import Role
+from dashboard.common.confirmations.allowance import Allowance
+from dashboard.common.confirmations.contract import Consent, require_confirmation
+from dashboard.common.confirmations.preview import Preview
+from dashboard.common.permission_changes import describe_change
+
+# Plans that need more API calls than this continue in a background job.
+AT_ONCE: Final = 25
+# The maximum number of changes listed in the audit log entry. The plan keeps all of them.
+_IN_TRAIL: Final = 500
+
+
+@dataclass
+class AppliedPlan:
+    """The result of applying changes to a broker's users and permissions. A job may still be applying some.
+
+    `passwords` holds any generated passwords. They are not stored anywhere, so the caller must show them immediately.
+    """
+
+    plan: Plan
+    passwords: dict[str, str] = field(default_factory=dict, repr=False)
+
+
+class _StoppedError(Exception):
+    """Raised when applying permission changes stops partway, so that the audit log records a failure.
+
+    `apply_plan` catches this error and returns the partial result.
+    """
+
+    def __init__(self, sentence: str) -> None:
+        super().__init__(sentence)
+        self.sentence = sentence
+
+
+def plan_edits(actor: Actor, broker: Broker, edits: tuple[Edit, ...]) -> Plan:
+    """Plan the steps for the given edits to users, vhosts and permissions, without changing the broker.
+
+    Raises RefusedError (403) if the user isn't an administrator, EditError if an edit is invalid, and
+    ActionRefusedError if the broker doesn't respond.
+    """
+    require_role(actor.rights, Role.ADMINISTRATOR, broker)
+    with _convert_broker_and_plan_errors():
+        return create_access_plan(broker, edits, actor.who)
+
+
+def preview_message_loss(actor: Actor, plan: Plan) -> Preview:
+    """Count the messages that applying a plan would delete. Raises RefusedError (403) and ActionRefusedError."""
+    require_role(actor.rights, Role.ADMINISTRATOR, plan.broker)
+    with _convert_broker_and_plan_errors():
+        return preview_plan(plan)
+
+
+def find_user_whose_password_will_change(plan: Plan) -> str:
+    """Return the name of the user whose password the plan will set, or "" unless there is exactly one such user."""
+    users = list(plan.steps.filter(password=True).exclude(outcome=StepOutcome.DONE).values_list("user", flat=True)[:2])
+    return users[0] if len(users) == 1 else ""
+
+
+def apply_plan(
+    actor: Actor,
+    plan: Plan,
+    consent: Consent,
+    *,
+    in_background: bool = True,
+    password: str = "",
+) -> AppliedPlan:
+    """Apply planned changes to a broker's users and permissions, or resume a plan that stopped partway.
+
+    A plan with many steps continues in a background job, unless `in_background` is False. Pass `password` to choose the
+    new password instead of generating one. This is allowed only if the plan sets exactly one user's password.
+
+    Raises RefusedError (403) and ConfirmationRequiredError. Raises ActionRefusedError if the plan is out of date or the
+    broker returns an error.
+    """
+    if password and not find_user_whose_password_will_change(plan):
+        raise ActionRefusedError("You can set a password for only one user at a time. Nothing was changed.")
+    applied = AppliedPlan(plan)
+    try:
+        with act(
+            actor,
+            "access.undo" if plan.undo_of_id else "access.apply",
+            needs=Role.ADMINISTRATOR,
+            broker=plan.broker,
+            subject=f"plan {plan.pk}",
+            intent=_summarize_plan_for_audit_log(plan),
+        ) as done:
+            with _convert_broker_and_plan_errors():
+                allowance = Allowance(unlimited=True)
+                if consent.requires_message_count:
+                    allowance = require_confirmation(actor, preview_plan(plan, patient=True), consent)
+                done.add_details(**allowance.to_audit_log_details())
+                lease = plan_runner.claim_plan(plan, actor.who)
+            calls = plan.steps.filter(follows=False).exclude(outcome=StepOutcome.DONE)
+            long = in_background and calls.count() > AT_ONCE
+            try:
+                # Passwords can be shown only in this response, so password steps never run in a job.
+                result = plan_runner.run_plan(
+                    plan,
+                    lease,
+                    partial(refuse_if_message_loss_exceeds_limit, plan.broker, allowance),
+                    passwords_only=long,
+                    password=password,
+                )
+            except BrokerError as error:
+                lease.release(ended_ms=clock.now_ms())
+                raise _StoppedError(str(error)) from error
+            finally:
+                audit_applied_steps(done.entry_id, plan)
+            applied.passwords = result.passwords
+            if long and not result.problem:
+                with transaction.atomic():
+                    job = jobs.enqueue_plan(plan, actor.who, allowance.as_json())
+                    lease.release()
+                    done.hand_over_to_background_job(job)
+                plan.refresh_from_db()
+            else:
+                plan_runner.finish_plan(plan, lease, result.problem)
+                done.sentence = plan.sentence
+                if plan.state != PlanState.APPLIED:
+                    raise _StoppedError(plan.sentence)
+    except _StoppedError:
+        # The plan records how far it got.
+        plan.refresh_from_db()
+    permission_cache.forget(plan.broker_id)
+    return applied
+
+
+def create_undo_plan(actor: Actor, plan: Plan, only: Key | None = None) -> Plan:
+    """Create a plan that reverts the changes made by `plan`.
+
+    Pass `only` to revert just the change to one user, vhost or permission. Raises RefusedError (403) and
+    ActionRefusedError.
+    """
+    require_role(actor.rights, Role.ADMINISTRATOR, plan.broker)
+    with _convert_broker_and_plan_errors():
+        return plan_undo(plan, actor.who, only)
+
+
+@contextmanager
+def _convert_broker_and_plan_errors() -> Iterator[None]:
+    """Re-raise BrokerError and PlanError as ActionRefusedError."""
+    try:
+        yield
+    except BrokerError as error:
+        raise ActionRefusedError(f"{error.sentence} {error.remedy}".strip()) from error
+    except PlanError as error:
+        raise ActionRefusedError(str(error)) from error
+
+
+def _summarize_plan_for_audit_log(plan: Plan) -> dict[str, Any]:
+    rows = plan.steps.order_by("number")
+    changes = [
+        str(describe_change(step.change, password=step.password)) for step in map(load_planned_change, rows[:_IN_TRAIL])
+    ]
+    total = rows.count()
+    more = {"more": format_count_with_noun(total - _IN_TRAIL, "change")} if total > _IN_TRAIL else {}
+    return {"changes": changes, **more}

@@ -1,0 +1,190 @@
+"""Audited actions on access reviews, which check whether RabbitMQ users still need their permissions.
+
+Operators can decide to keep, narrow or remove each user's access. Administrators can also start a review, apply its
+decisions and close it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager
+from typing import Any
+
+from brokers import clock
+from brokers.access import definitions
+from brokers.access.models import Plan
+from brokers.access.plans.edits import EditError
+from brokers.access.plans.plan_runner import PlanError
+from brokers.clock import DAY_MS
+from brokers.rabbitmq.errors import BrokerError
+from brokers.registry.models import Broker
+from brokers.reviews import decisions, lifecycle, trials
+from brokers.reviews.decisions import DecisionInput
+from brokers.reviews.lifecycle import NewReview
+from brokers.reviews.models import Entry, Review
+from brokers.reviews.reading import ReviewData, ReviewError, fetch_permissions_and_usage
+from dashboard.access.queries.all_findings import compute_all_security_findings, merge_usage_findings
+from dashboard.access.queries.index import PermissionIndex
+from dashboard.access.queries.reviews.report import build_report, compute_report_checksum, encode_report
+from dashboard.access.queries.reviews.report_members import encode_current_members
+from dashboard.access.queries.visible_permissions import list_external_auth_backends
+from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
+from dashboard.accounts.guards import require_role
+from dashboard.accounts.rights import Rights, Role
+from dashboard.web.wording import format_quantity
+
+
+class ReviewRefusedError(ActionRefusedError):
+    """An action on an access review was refused, and nothing changed. `field` names the invalid input, if any."""
+
+    def __init__(self, message: str, field: str = "") -> None:
+        super().__init__(message)
+        self.field = field
+
+
+def read_permission_suggestions(rights: Rights, broker: Broker, vhost: str, user: str, days: int) -> ReviewData:
+    """Return suggested permission changes for one user, or for all users of a vhost.
+
+    Raises RefusedError and ReviewRefusedError.
+    """
+    require_role(rights, Role.OPERATOR, broker, vhost)
+    with _convert_review_errors(rights, broker):
+        return fetch_permissions_and_usage(broker, vhost, clock.now_ms() - days * DAY_MS, user)
+
+
+def start_review(actor: Actor, broker: Broker, new: NewReview) -> Review:
+    intent = {"vhost": new.vhost, "days": new.days, "lead": new.lead, "due": str(new.due or "")}
+    with (
+        act(
+            actor,
+            "access.review_start",
+            needs=Role.ADMINISTRATOR,
+            broker=broker,
+            subject=new.name,
+            intent=intent,
+        ) as done,
+        _convert_review_errors(actor.rights, broker),
+    ):
+        review = lifecycle.start_review(broker, new, actor.who)
+        done.sentence = f"Started review {review.pk}."
+    return review
+
+
+def record_decision_for_entry(actor: Actor, review: Review, entry: Entry, verdict: DecisionInput) -> Entry:
+    """Record a reviewer's decision to keep, narrow or remove one user's access to a vhost."""
+    intent = {"review": review.pk, "decision": verdict.decision.value, "comment": verdict.comment}
+    with (
+        act(
+            actor,
+            "access.review_decide",
+            needs=Role.OPERATOR,
+            broker=review.broker,
+            vhost=entry.vhost,
+            subject=entry.user,
+            intent=intent,
+        ) as done,
+        _convert_review_errors(actor.rights, review.broker),
+    ):
+        decided = decisions.record_decision(review, entry.pk, verdict, actor.who)
+        done.record_change(_get_decision_values(entry), _get_decision_values(decided))
+        done.sentence = f"Decided to {decided.decision} access."
+    return decided
+
+
+def record_decisions_for_remaining_entries(
+    actor: Actor, review: Review, comment: str, *, use_suggestions: bool, seen: str, include_tentative: bool = False
+) -> int:
+    """Decide all the undecided entries of an access review at once, and return how many there were.
+
+    If `use_suggestions` is true, each decision follows Warren's suggestion. Otherwise, each decision is to keep the
+    user's current permissions.
+    """
+    intent = {"decision": "suggested" if use_suggestions else "keep", "comment": comment}
+    if include_tentative:
+        intent["scope"] = "including suggestions with little evidence"
+    with (
+        _audit_review_action(actor, review, "access.review_decide", Role.OPERATOR, **intent) as done,
+        _convert_review_errors(actor.rights, review.broker),
+    ):
+        count = decisions.record_remaining_decisions(
+            review, actor.who, comment, use_suggestions=use_suggestions, seen=seen, include_tentative=include_tentative
+        )
+        done.sentence = f"Recorded {format_quantity(count, 'decision')}."
+    return count
+
+
+def refresh_review(actor: Actor, review: Review) -> int:
+    """Update an access review with the current permissions and usage. Return how many entries must be decided again."""
+    with (
+        _audit_review_action(actor, review, "access.review_refresh", Role.OPERATOR),
+        _convert_review_errors(actor.rights, review.broker),
+    ):
+        return lifecycle.refresh_review(review)
+
+
+def create_plan_from_decisions(actor: Actor, review: Review) -> Plan:
+    """Turn an access review's unapplied decisions into a plan of permission changes."""
+    require_role(actor.rights, Role.ADMINISTRATOR, review.broker)
+    with _convert_review_errors(actor.rights, review.broker):
+        return trials.create_plan_and_continue_trial(review, actor.who)
+
+
+def close_review(actor: Actor, review: Review) -> None:
+    """Close an access review and store its final report, after rechecking the broker's current permissions."""
+    broker = review.broker
+    with (
+        _audit_review_action(actor, review, "access.review_close", Role.ADMINISTRATOR) as done,
+        _convert_review_errors(actor.rights, broker),
+    ):
+        lifecycle.refresh_review(review)
+        index = PermissionIndex(definitions.fetch_users_and_permissions(broker), broker=broker)
+        findings, backends = (
+            merge_usage_findings(index, compute_all_security_findings(index)),
+            list_external_auth_backends(broker.pk),
+        )
+
+        def freeze(closed: Review) -> str:
+            closed.members = encode_current_members(closed)
+            closed.save(update_fields=["members"])
+            return encode_report(build_report(closed, index, findings, backends))
+
+        lifecycle.close_review(review, actor.who, freeze)
+        done.sentence = f"Closed. The report’s SHA-256 is {compute_report_checksum(review)}."
+
+
+def delete_review(actor: Actor, review: Review) -> None:
+    """Delete an access review that hasn't been closed."""
+    with (
+        _audit_review_action(actor, review, "access.review_delete", Role.ADMINISTRATOR),
+        _convert_review_errors(actor.rights, review.broker),
+    ):
+        lifecycle.delete_review(review)
+
+
+def _audit_review_action(
+    actor: Actor, review: Review, action: str, role: Role, **intent: Any
+) -> AbstractContextManager[AuditedAction]:
+    vhost = review.vhost if role is Role.OPERATOR else ""
+    intent = {"review": review.pk, **intent}
+    return act(actor, action, needs=role, broker=review.broker, vhost=vhost, subject=review.name, intent=intent)
+
+
+def _get_decision_values(entry: Entry) -> dict[str, str]:
+    return {"decision": entry.decision, "comment": entry.comment, **entry.patterns}
+
+
+@contextmanager
+def _convert_review_errors(rights: Rights, broker: Broker) -> Iterator[None]:
+    try:
+        yield
+    except ReviewError as error:
+        raise ReviewRefusedError(str(error), error.field) from error
+    except PlanError as error:
+        raise ReviewRefusedError(str(error)) from error
+    except EditError as error:
+        raise ReviewRefusedError(error.sentence) from error
+    except BrokerError as error:
+        # A broker error can name hosts and users that a member limited to some vhosts may not see.
+        detail = f"{error.sentence} {error.remedy}".strip()
+        hidden = f"Permissions on {broker.name} are currently unavailable."
+        raise ReviewRefusedError(detail if rights.has_role(Role.OPERATOR, broker.pk) else hidden) from error

@@ -1,0 +1,136 @@
+"""Finds security problems in the permissions of a whole broker.
+
+Many users share the same regexes, even on a broker with 100,000 permission entries. To save time, each distinct regex
+is checked only once per vhost.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from typing import Final
+
+from brokers import clock
+from brokers.access.queue_facts import QueueFacts, load_queue_facts
+from brokers.access.queue_findings import drop_covered_findings
+from brokers.access.usage_findings import add_usage_findings
+from brokers.rabbitmq.permissions.expression import EVERY_NAME, Engine
+from brokers.rabbitmq.permissions.findings import (
+    AccessFinding,
+    FindingSeverity,
+    audit_permissions,
+    has_full_permissions,
+)
+from brokers.rabbitmq.permissions.model import AccessIndex, Exchange, PermissionRow
+from brokers.rabbitmq.permissions.reach import list_anchored_prefixes, list_candidate_names
+from dashboard.access.queries.expression_matches import is_simple_regex
+from dashboard.access.queries.index import PermissionIndex
+from dashboard.access.queries.levels import PERMISSIONS
+
+_WORST: Final = list(FindingSeverity)
+# Matches expressions with no pitfalls: anchored at the start, with no alternation or glob-style `*`.
+_SOUND: Final = re.compile(r"\^(?:[^$|*]|(?<=\.)\*)*(?:\$$)?")
+
+
+def compute_all_security_findings(index: PermissionIndex) -> list[AccessFinding]:
+    """Return the security findings that don't depend on usage, most severe first. This needs no database."""
+    index.queue_audit.match_durable_queues()
+    unsorted = [*_audit_users_and_topic_permissions(index.access)]
+    for vhost, rows in index.by_vhost.items():
+        unsorted += _audit_permission_regexes_in_vhost(index, vhost, rows)
+    return sorted(unsorted, key=_get_sort_key)
+
+
+def merge_usage_findings(index: PermissionIndex, findings: list[AccessFinding]) -> list[AccessFinding]:
+    """Return `findings` plus the findings derived from recorded permission usage, sorted by severity."""
+    return drop_covered_findings(merge_overlapping_usage_findings(index, findings), findings)
+
+
+def merge_overlapping_usage_findings(index: PermissionIndex, findings: list[AccessFinding]) -> list[AccessFinding]:
+    """Like `merge_usage_findings`, but also report full permissions per vhost, as `other_queues`."""
+    facts, now_ms = QueueFacts(), clock.now_ms()
+    if index.broker is not None:
+        facts = load_queue_facts(index.broker, now_ms)
+        findings = add_usage_findings(index.broker, index.access, findings, now_ms)
+    per_vhost = index.queue_audit.list_findings(facts)
+    # Full permissions must not rank below a part of them.
+    severe = {(one.user, one.vhost) for one in per_vhost if one.severity is FindingSeverity.WARNING}
+    findings = [
+        replace(one, severity=FindingSeverity.WARNING)
+        if one.code == "everything" and any((one.user, vhost) in severe for vhost in one.names)
+        else one
+        for one in findings
+    ]
+    return sorted([*findings, *per_vhost], key=_get_sort_key)
+
+
+def _get_sort_key(finding: AccessFinding) -> tuple[int, str, str, str, str]:
+    return -_WORST.index(finding.severity), finding.code, finding.user, finding.vhost, finding.permission
+
+
+def _audit_users_and_topic_permissions(access: AccessIndex) -> list[AccessFinding]:
+    """Return the security findings about users and topic permissions."""
+    rows: dict[tuple[str, str], PermissionRow] = {}
+    monitoring = {name for name, user in access.users.items() if "monitoring" in user.tag_list}
+    reaching: set[str] = set()
+    for key, row in access.rows.items():
+        if has_full_permissions(row, access.engine):
+            rows[key] = row
+        elif row.user in monitoring or row.user not in reaching:
+            rows[key] = PermissionRow(row.user, row.vhost, "", "", "")
+        reaching.add(row.user)
+    return audit_permissions(replace(access, rows=rows, exchanges={}, queues={}))
+
+
+def _audit_permission_regexes_in_vhost(
+    index: PermissionIndex, vhost: str, rows: Mapping[str, PermissionRow]
+) -> Iterator[AccessFinding]:
+    """Yield the findings about a vhost's permission expressions.
+
+    Each distinct expression is checked once, and its findings are repeated for every user who has it.
+    """
+    alike: dict[tuple[str, str], list[str]] = {}
+    for user, row in rows.items():
+        for permission in PERMISSIONS:
+            text = getattr(row, permission)
+            if text and text not in EVERY_NAME:
+                alike.setdefault((permission, text), []).append(user)
+    for (permission, text), users in alike.items():
+        if is_simple_regex(text) and _SOUND.fullmatch(text):
+            continue
+        row = PermissionRow(users[0], vhost, **{name: text if name == permission else "" for name in PERMISSIONS})
+        for finding in audit_permissions(_build_access_index_for_one_user(index, row, text)):
+            yield finding
+            says = finding.says.removeprefix(users[0])
+            yield from (replace(finding, user=user, says=f"{user}{says}") for user in users[1:])
+
+
+def _build_access_index_for_one_user(index: PermissionIndex, row: PermissionRow, text: str) -> AccessIndex:
+    """Return a minimal `AccessIndex` for checking one user's permission regex, `text`, in one vhost.
+
+    To speed up the check, queues and exchanges that clearly don't match are left out.
+    """
+    engine, queues, exchanges = index.access.engine, index.queues[row.vhost], index.exchanges[row.vhost]
+    simple = is_simple_regex(text)
+    prefixes = list_anchored_prefixes(text)
+    if simple:
+        names, others = queues.find_matches(text, engine), exchanges.find_matches(text, engine)
+    elif prefixes and "" not in prefixes:
+        names, others = list_candidate_names(text, queues.all), list_candidate_names(text, exchanges.all)
+    else:
+        # If matching is too slow, check only the expression itself.
+        for matcher in (queues, exchanges):
+            matcher.count_matches(text, engine)
+        slow = text in queues.given_up or text in exchanges.given_up
+        names, others = ((), ()) if slow else (queues.all, exchanges.all)
+    return AccessIndex(
+        rabbitmq=index.access.rabbitmq,
+        engine=Engine(old=False, bounded=engine.bounded) if simple else engine,
+        users={},
+        vhosts=frozenset({row.vhost}),
+        rows={(row.user, row.vhost): row},
+        topics={},
+        exchanges={(row.vhost, name): Exchange(name, row.vhost) for name in others},
+        queues={row.vhost: tuple(names)},
+    )

@@ -1,0 +1,104 @@
+"""Exports the tables of the Access pages as CSV.
+
+Each row includes the broker, its RabbitMQ version and the time at which the permissions were read.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+
+from brokers.rabbitmq.permissions.findings import AccessFinding
+from brokers.rabbitmq.permissions.model import PermissionRow, TopicRow
+from dashboard.access.queries.findings import WHY
+from dashboard.access.queries.queue_or_exchange import WARREN_ACTIONS, ObjectAccess
+from dashboard.access.queries.through_warren import AllowedPrincipal, WarrenAccess
+from dashboard.access.queries.user_in_vhost import PermittedObjects
+from dashboard.access.queries.visible_permissions import VisibleAccess
+from dashboard.web.csv_format import escape_spreadsheet_formula, format_csv_line, format_iso_timestamp
+
+Table = tuple[Sequence[str], Iterable[Sequence[str]]]
+
+
+def generate_access_csv(visible: VisibleAccess, table: Table) -> Iterator[str]:
+    """Yield the CSV lines for a table.
+
+    Cells that a spreadsheet would run as a formula are prefixed with an apostrophe.
+    """
+    headings, rows = table
+    origin = (
+        format_iso_timestamp(visible.at_ms),
+        escape_spreadsheet_formula(visible.broker.name),
+        visible.index.access.rabbitmq,
+    )
+    yield format_csv_line(["read_at", "broker", "rabbitmq", *headings])
+    for row in rows:
+        yield format_csv_line([*origin, *map(escape_spreadsheet_formula, row)])
+
+
+def build_permissions_table(
+    visible: VisibleAccess, rows: Iterable[PermissionRow], topics: Iterable[TopicRow] = ()
+) -> Table:
+    """Return a table of vhost permissions followed by topic permissions."""
+    users = visible.index.access.users
+
+    def format_tags(name: str) -> str:
+        return " ".join(users[name].tag_list) if name in users else ""
+
+    def generate_rows() -> Iterator[Sequence[str]]:
+        for row in rows:
+            yield row.user, format_tags(row.user), row.vhost, "", row.configure, row.write, row.read
+        for topic in topics:
+            yield topic.user, format_tags(topic.user), topic.vhost, topic.exchange, "", topic.write, topic.read
+
+    return ("user", "tags", "vhost", "topic_exchange", "configure", "write", "read"), generate_rows()
+
+
+def build_object_access_table(vhost: str, kind: str, name: str, who: ObjectAccess, warren: WarrenAccess) -> Table:
+    """Return a table of each user's access to a queue or exchange, with the reasons."""
+    names = [heading.lower().replace(" ", "_") for heading in who.headings]
+    headings = [heading for name in names for heading in (name, f"{name}_why")]
+    rows = [
+        [person.user.name, *(text for answer in person.may for text in (answer.mark, answer.why)), "rabbitmq_user"]
+        for person in who.people
+    ]
+    rows += [
+        [one.name, *(text for labels in WARREN_ACTIONS[kind] for text in _build_cells(one, labels)), one.kind]
+        for one in warren.principals or ()
+    ]
+    if warren.principals is None:
+        rows.append(["", *["open", warren.note] * len(names), "note"])
+    return ("vhost", kind, "user", *headings, "type"), ([vhost, name, *row] for row in rows)
+
+
+def _build_cells(principal: AllowedPrincipal, labels: Collection[str]) -> tuple[str, str]:
+    allowed = [label for label in labels if label in principal.can]
+    if not allowed:
+        return "no", ""
+    mark = "yes" if len(allowed) == len(labels) else "some"
+    return mark if principal.is_certain else "open", f"Can {' and '.join(allowed)} through Warren. {principal.why}"
+
+
+def build_permitted_objects_table(objects: PermittedObjects) -> Table:
+    """Return a table of the queues and exchanges on which a user has permissions, within one vhost."""
+    rows = (
+        [
+            objects.row.user,
+            objects.row.vhost,
+            entry.kind,
+            entry.name,
+            " ".join(entry.permissions),
+            entry.allowed_operations,
+        ]
+        for entry in objects.permitted
+    )
+    return ("user", "vhost", "kind", "name", "permissions", "may"), rows
+
+
+def build_findings_table(findings: Iterable[AccessFinding]) -> Table:
+    """Return a table of security findings with their explanations and suggested regexes."""
+    fields = ("code", "user", "vhost", "permission", "expression", "fix")
+    rows = (
+        (finding.severity.value, *(getattr(finding, name) for name in fields), finding.says, WHY.get(finding.code, ""))
+        for finding in findings
+    )
+    return ("severity", *fields, "finding", "why"), rows

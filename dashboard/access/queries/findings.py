@@ -1,0 +1,284 @@
+"""Prepares security findings for display, each with an explanation and a link to its fix."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+from urllib.parse import urlencode
+
+from django.utils.safestring import SafeString
+
+from brokers.access.accepted_risks import KEY, AcceptedRisk
+from brokers.access.queue_findings import OTHER_QUEUES
+from brokers.rabbitmq.permissions.findings import AccessFinding
+from brokers.registry.models import Broker
+from dashboard.access.queries.index import PermissionIndex
+from dashboard.access.queries.levels import PERMISSIONS
+from dashboard.access.queries.markup import render_quoted_text_as_code
+
+WHY: Final[Mapping[str, str]] = {
+    "administrators": "Administrators can read and delete everything. Remove the tag from users who rarely need it.",
+    "everything": "A bug or a leaked password can destroy any message. Allow only the names that the user needs.",
+    "glob": "Permissions are regular expressions, so “*” repeats the previous character. For any text, use “.*”.",
+    "guest": "RabbitMQ lets guest sign in from localhost only, unless loopback_users was changed.",
+    "half_anchored": (
+        "This expression can match more names than intended. To match whole names, add parentheses: "
+        "“^(orders|payments)$”."
+    ),
+    "invalid": "RabbitMQ denies access without an explanation. The application only gets ACCESS_REFUSED.",
+    "no_access": "Delete the user if it is no longer needed. A leaked password for an unused account is easy to miss.",
+    "other_queues": "Configure allows deleting a queue, and read allows purging it. Limit both to the user's queues.",
+    "shared_account": (
+        "Give each application its own user, so that you can narrow its permissions and rotate its password separately."
+    ),
+    "topic_slash": "This expression never matches an MQTT topic.",
+    "unanchored": (
+        "The permission applies to every queue and exchange whose name matches the expression. Read permission "
+        "includes purging."
+    ),
+    "unseen_user": "The user may be unused. Enable the event listener to confirm before you delete the user.",
+    "unused_permission": "Warren can't see purges. Check for purges and rare jobs before you remove the permission.",
+    "unused_user": "Delete the user unless a rare job, such as a yearly report, needs the account.",
+    "unused_vhost": "Clear the user's permissions in this vhost unless a rare job needs them.",
+    "upgrade": "An application may lose or gain access. Use [A-Za-z0-9_] instead of classes such as \\w.",
+    "watcher": "RabbitMQ hides a vhost's queues from users without permissions there, so they are not monitored.",
+}
+TITLES: Final[Mapping[str, str]] = {
+    "administrators": "Many administrators",
+    "everything": "Full permissions",
+    "glob": "Wildcards",
+    "guest": "Default user",
+    "half_anchored": "Partly anchored",
+    "invalid": "Invalid expressions",
+    "no_access": "Users without access",
+    "other_queues": "Access to other queues",
+    "shared_account": "Shared users",
+    "topic_slash": "Slashes in topics",
+    "unanchored": "Not anchored",
+    "unseen_user": "Users not seen",
+    "unused_permission": "Unused permissions",
+    "unused_user": "Unused users",
+    "unused_vhost": "Unused vhost access",
+    "upgrade": "Upgrade risks",
+    "watcher": "Monitoring gaps",
+}
+GROUPS_A_PAGE: Final = 50
+ROWS_SHOWN: Final = 20
+_Key = tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class FindingRow:
+    """A security finding, prepared for display.
+
+    `edit` is the query string that prefills the edit form with a fix for the finding, or empty if there is no fix.
+    """
+
+    finding: AccessFinding
+    says: SafeString
+    edit: str
+
+    @property
+    def edit_label(self) -> str:
+        return get_edit_label(self.finding, self.edit)
+
+    @property
+    def suggestion(self) -> str:
+        return build_query_string_for_suggestion(self.finding)
+
+    @property
+    def key(self) -> str:
+        """A query string that identifies the finding."""
+        return urlencode(dict(zip(KEY, get_finding_key(self.finding), strict=True)))
+
+
+@dataclass(frozen=True, slots=True)
+class FindingGroup:
+    """A group of security findings that have the same cause.
+
+    `more` counts those that don't fit in the displayed list.
+    """
+
+    first: FindingRow
+    others: Sequence[FindingRow]
+    more: int
+    why: str
+
+    @property
+    def count(self) -> int:
+        return 1 + len(self.others) + self.more
+
+
+@dataclass(frozen=True, slots=True)
+class FindingTypeOption:
+    """An option in the dropdown that filters security findings by type, with the number of findings of that type."""
+
+    code: str
+    title: str
+    count: int
+
+
+@dataclass(frozen=True, slots=True)
+class AcceptedRiskRow:
+    """A finding that was accepted as a known risk, with its title."""
+
+    risk: AcceptedRisk
+    title: str
+
+
+@dataclass(frozen=True, slots=True)
+class FindingsPage:
+    """One page of security findings, plus the findings accepted as known risks.
+
+    `total` is the number of open findings across all pages.
+    """
+
+    groups: Sequence[FindingGroup]
+    kinds: Sequence[FindingTypeOption]
+    total: int
+    accepted: Sequence[AcceptedRiskRow]
+    # The previous and next page numbers, or 0 if there is no such page.
+    before: int = 0
+    after: int = 0
+
+
+def get_finding_key(finding: AccessFinding | AcceptedRisk) -> _Key:
+    """Return the values that identify a finding."""
+    return tuple(getattr(finding, name) for name in KEY)
+
+
+def split_open_and_accepted_findings(
+    broker: Broker, findings: Iterable[AccessFinding], now: dt.datetime
+) -> tuple[list[AccessFinding], list[AcceptedRisk]]:
+    """Split findings into those that are open and those that were accepted as known risks."""
+    accepted = {get_finding_key(risk): risk for risk in AcceptedRisk.objects.filter(broker=broker, until__gt=now)}
+    if not accepted:
+        return list(findings), []
+    still, risks = [], []
+    # Building a key is too slow to do for every finding of a large broker.
+    places = {(risk.user, risk.vhost) for risk in accepted.values()}
+    for finding in findings:
+        risk = accepted.get(get_finding_key(finding)) if (finding.user, finding.vhost) in places else None
+        if risk is None:
+            still.append(finding)
+        else:
+            risks.append(risk)
+    return still, risks
+
+
+def get_finding_vhosts(finding: AccessFinding) -> Sequence[str]:
+    """Return the vhosts that a finding applies to. The result is empty for a finding about a user account itself."""
+    if finding.code in {"everything", "watcher"}:
+        return finding.names
+    return (finding.vhost,) if finding.vhost else ()
+
+
+def filter_findings_by_vhost(findings: Sequence[AccessFinding], vhost: str) -> Sequence[AccessFinding]:
+    """Return the findings that concern a vhost, or all of them if `vhost` is empty."""
+    return [finding for finding in findings if vhost in get_finding_vhosts(finding)] if vhost else findings
+
+
+def find_similar_findings(finding: AccessFinding, findings: Iterable[AccessFinding]) -> list[AccessFinding]:
+    """Return the findings that are displayed in one group with `finding`, including `finding` itself."""
+    if not finding.expression and finding.code != OTHER_QUEUES:
+        return [finding]
+    return [other for other in findings if _get_grouping_key(other) == _get_grouping_key(finding)]
+
+
+def _get_grouping_key(finding: AccessFinding) -> tuple[str, ...]:
+    if finding.expression:
+        return finding.code, finding.permission, finding.expression
+    return finding.code, finding.user, "" if finding.code == OTHER_QUEUES else finding.vhost
+
+
+def build_findings_page(
+    index: PermissionIndex,
+    findings: Sequence[AccessFinding],
+    accepted: Sequence[AcceptedRisk],
+    params: Mapping[str, str],
+) -> FindingsPage:
+    """Return one page of security findings, filtered by the `kind`, `user` and `vhost` parameters."""
+    counts = Counter(finding.code for finding in findings)
+    alike: dict[tuple[str, ...], list[AccessFinding]] = {}
+    for finding in filter_findings(findings, params):
+        alike.setdefault(_get_grouping_key(finding), []).append(finding)
+    text = params.get("page", "")
+    page = max(1, int(text)) if text.isascii() and text.isdigit() and len(text) < 7 else 1
+    part = list(alike.values())[(page - 1) * GROUPS_A_PAGE : page * GROUPS_A_PAGE]
+    more = len(alike) > page * GROUPS_A_PAGE
+    kinds = [FindingTypeOption(code, TITLES.get(code, code), count) for code, count in counts.items()]
+    return FindingsPage(
+        [_build_finding_group(index, group) for group in part],
+        kinds,
+        len(findings),
+        [AcceptedRiskRow(risk, TITLES.get(risk.code, risk.code)) for risk in accepted],
+        before=page - 1,
+        after=page + 1 if more else 0,
+    )
+
+
+def filter_findings(findings: Iterable[AccessFinding], params: Mapping[str, str]) -> list[AccessFinding]:
+    """Filter findings by `kind`, `user` and `vhost`."""
+    filters = [(field, params[name]) for name, field in _FILTERS if params.get(name)]
+    matching = list(findings)
+    for field, value in filters:
+        matching = [finding for finding in matching if getattr(finding, field) == value]
+    return list(filter_findings_by_vhost(matching, params.get("vhost", "")))
+
+
+_FILTERS: Final = (("kind", "code"), ("user", "user"))
+
+
+def _build_finding_group(index: PermissionIndex, alike: Sequence[AccessFinding]) -> FindingGroup:
+    first, *others = (
+        FindingRow(finding, render_quoted_text_as_code(finding.says), build_query_string_for_fix(index, finding))
+        for finding in alike[:ROWS_SHOWN]
+    )
+    return FindingGroup(first, others, max(0, len(alike) - ROWS_SHOWN), WHY.get(alike[0].code, ""))
+
+
+def get_edit_label(finding: AccessFinding, edit: str) -> str:
+    """Return the label of the link to the edit form. A form that is prefilled with the current regex is no fix."""
+    if edit.startswith("operation=delete_user"):
+        return "Delete…"
+    return "Edit…" if finding.expression and not finding.fix else "Fix…"
+
+
+def build_query_string_for_suggestion(finding: AccessFinding) -> str:
+    """Return the query string of the suggestion dialog, if the remedy is to narrow a user in one vhost."""
+    vhosts = get_finding_vhosts(finding)
+    if finding.code not in {"everything", OTHER_QUEUES} or len(vhosts) != 1:
+        return ""
+    return urlencode({"user": finding.user, "vhost": vhosts[0]})
+
+
+def build_query_string_for_fix(index: PermissionIndex, finding: AccessFinding) -> str:
+    """Return the query string that prefills the edit form with a finding's fix."""
+    access, row = index.access, index.access.rows.get((finding.user, finding.vhost))
+    place = {"user": finding.user, "vhost": finding.vhost}
+    if finding.code == "unused_permission" and not finding.fix:
+        return ""
+    if finding.code != "topic_slash" and finding.permission in PERMISSIONS and row is not None:
+        now = {name: getattr(row, name) for name in PERMISSIONS}
+        now |= {finding.permission: finding.fix} if finding.fix else {}
+        return urlencode({"operation": "set_permissions", **place, **now})
+    match finding.code:
+        case "topic_slash":
+            rows = access.topics.get((finding.user, finding.vhost), ())
+            topic = next((row for row in rows if getattr(row, finding.permission) == finding.expression), None)
+            if topic is None:
+                return ""
+            now = {"exchange": topic.exchange, "write": topic.write, "read": topic.read}
+            return urlencode({"operation": "set_topic_permissions", **place, **now, finding.permission: finding.fix})
+        case "watcher":
+            missing = "\n".join(sorted(access.vhosts - set(index.permissions_by_user.get(finding.user, ()))))
+            empty = dict.fromkeys(PERMISSIONS, "")
+            return urlencode({"operation": "set_permissions", "user": finding.user, "vhosts": missing, **empty})
+        case "unused_vhost":
+            return urlencode({"operation": "clear_permissions", **place})
+        case "no_access" | "guest" | "unused_user":
+            return urlencode({"operation": "delete_user", "user": finding.user})
+    return ""

@@ -1,0 +1,145 @@
+"""Lists each user's access to one queue or exchange, evaluating permissions the way RabbitMQ does."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from brokers.rabbitmq.permissions.decision import AccessDecision, decide_access
+from brokers.rabbitmq.permissions.expression import match_expression
+from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, User
+from brokers.rabbitmq.permissions.question import Question, parse_access_question
+from dashboard.access.queries.index import PermissionIndex, natural_sort_key
+from dashboard.access.queries.levels import MatchLevel, classify_permission_regex
+from dashboard.access.queries.through_warren import (
+    WarrenAccess,
+    check_access_through_warren,
+    decide_for_any_routing_key,
+)
+from dashboard.access.queries.visible_permissions import VisibleAccess
+
+_MARKS: Final = {True: "yes", False: "no", None: "open"}
+_BINDS: Final = "queue.bind"
+# The operation to check for each column heading.
+_HEADINGS: Final[Mapping[str, Sequence[tuple[str, Mapping[str, Any]]]]] = {
+    "queue": (
+        ("Read and purge", {"operation": "basic.consume"}),
+        ("Publish", {"operation": "basic.publish", "exchange": ""}),
+        ("Declare and delete", {"operation": "queue.delete"}),
+    ),
+    "exchange": (
+        ("Publish", {"operation": "basic.publish"}),
+        ("Bind queues", {"operation": _BINDS}),
+        ("Declare and delete", {"operation": "exchange.delete"}),
+    ),
+}
+# Warren's actions for each of those columns. Unlike RabbitMQ, Warren has separate permissions to read and to purge.
+WARREN_ACTIONS: Final[Mapping[str, Sequence[Mapping[str, str]]]] = {
+    "queue": (
+        {"read": "basic.consume", "purge": "queue.purge"},
+        {"publish": "basic.publish"},
+        {"delete": "queue.delete"},
+    ),
+    "exchange": ({"publish": "basic.publish"}, {"bind queues": _BINDS}, {"delete": "exchange.delete"}),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class OperationAccess:
+    """Whether a user may perform an operation, and why.
+
+    `mark` is "yes", "no", "some" (allowed only for certain routing keys) or "open" (can't be determined).
+    """
+
+    mark: str
+    why: str
+
+
+@dataclass(frozen=True, slots=True)
+class UserAccessRow:
+    """A RabbitMQ user, and whether they may perform each operation in the table."""
+
+    user: User
+    may: Sequence[OperationAccess]
+
+
+@dataclass(frozen=True, slots=True)
+class ObjectAccess:
+    """The users who have any access to a queue or exchange, with a summary of those who don't.
+
+    - `others`: the number of users who have permissions in the vhost, but not on this queue or exchange.
+    - `administrators`: the administrators who have no access but could grant it to themselves.
+    """
+
+    headings: Sequence[str]
+    people: Sequence[UserAccessRow]
+    others: int
+    administrators: Sequence[User] = ()
+
+
+def compute_user_access_to_object(index: PermissionIndex, vhost: str, kind: str, name: str) -> ObjectAccess:
+    """Return each user's access to a queue or exchange, whether or not the object exists."""
+    people = []
+    users = sorted(index.by_vhost.get(vhost, {}), key=natural_sort_key)
+    for user in users:
+        may = [
+            _decide_access_for_operation(index, {"user": user, "vhost": vhost, kind: name, **fields})
+            for _, fields in _HEADINGS[kind]
+        ]
+        if any(answer.mark != "no" for answer in may):
+            people.append(UserAccessRow(index.access.users.get(user) or User(user), may))
+    listed = {person.user.name for person in people}
+    others = (account for account in index.access.users.values() if account.name not in listed)
+    able = [account for account in others if "administrator" in account.tag_list]
+    return ObjectAccess([heading for heading, _ in _HEADINGS[kind]], people, len(users) - len(people), able)
+
+
+def compute_warren_access_to_object(visible: VisibleAccess, vhost: str, kind: str, name: str) -> WarrenAccess:
+    """Return the members, service accounts and tokens that can use a queue or exchange through Warren."""
+    queue, exchange = (name, "") if kind == "queue" else ("", name)
+    questions = {
+        label: Question("", vhost, operation, queue=queue, exchange=exchange)
+        for column in WARREN_ACTIONS[kind]
+        for label, operation in column.items()
+    }
+    return check_access_through_warren(visible, questions, _decide_for_management_user)
+
+
+def _decide_for_management_user(index: PermissionIndex, question: Question) -> bool | None:
+    if question.operation == _BINDS and (question.user, question.vhost) in index.access.rows:
+        return _check_read_permission_on_exchange(index, question.user, question.vhost, question.exchange).allowed
+    return decide_for_any_routing_key(index, question)
+
+
+def _decide_access_for_operation(index: PermissionIndex, fields: Mapping[str, Any]) -> OperationAccess:
+    """Return whether a user may perform an operation, taking routing key restrictions into account."""
+    access, exchange = index.access, fields.get("exchange", "")
+    if fields["operation"] == _BINDS:
+        decision = _check_read_permission_on_exchange(index, fields["user"], fields["vhost"], exchange)
+    else:
+        decision = decide_access(index.access_without_topic_permissions, parse_access_question(fields))
+    why = " ".join(decision.why)
+    topics = access.topics.get((fields["user"], fields["vhost"]), ())
+    topic = next((row for row in topics if row.exchange == exchange), None)
+    declared = access.get_exchange(fields["vhost"], exchange)
+    has_key = fields["operation"] in {_BINDS, "basic.publish"}
+    if decision.allowed and has_key and topic and declared and declared.type == "topic":
+        limit = topic.read if fields["operation"] == _BINDS else topic.write
+        if classify_permission_regex(limit, access.engine) is MatchLevel.ALL:
+            return OperationAccess("yes", why)
+        return OperationAccess("some", f"{why} Only with routing keys that match {limit!r}.")
+    return OperationAccess(_MARKS[decision.allowed], why)
+
+
+def _check_read_permission_on_exchange(index: PermissionIndex, user: str, vhost: str, exchange: str) -> AccessDecision:
+    """Check whether a user has the read permission that is needed to bind to an exchange.
+
+    Binding also needs write permission on the queue, which is not checked here.
+    """
+    if exchange in {"", DEFAULT_EXCHANGE}:
+        return AccessDecision(False, ("Nobody can bind the default exchange.",))
+    expression = index.access.rows[user, vhost].read
+    match = match_expression(expression, exchange, index.access.engine)
+    verb = {True: "matches", False: "does not match", None: "may match"}[match.matches]
+    return AccessDecision(match.matches, (f"read {expression!r} {verb} exchange {exchange!r}. {match.why}".strip(),))

@@ -1,0 +1,46 @@
+"""Returns a review's stored report, or a draft while the review is open."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from django.http import Http404
+
+from brokers.reviews.models import Review
+from dashboard.access.queries.findings_cache import wait_for_findings
+from dashboard.access.queries.reviews.report import Report, build_report, decode_stored_report
+from dashboard.access.queries.reviews.report_members import NOT_RECORDED, encode_current_members
+from dashboard.access.queries.visible_permissions import (
+    PermissionsUnavailableError,
+    list_external_auth_backends,
+    load_visible_permissions,
+)
+from dashboard.accounts.guards import require_role
+from dashboard.accounts.rights import Rights, Role
+
+_PATIENCE_S: Final = 60
+
+
+def read_report(rights: Rights, review: Review) -> Report:
+    """Return an access review's report.
+
+    This requires the operator role on the whole broker, because the report lists changes to RabbitMQ users, which don't
+    belong to any one vhost.
+    """
+    require_role(rights, Role.OPERATOR, review.broker)
+    if review.is_closed:
+        return decode_stored_report(review)
+    try:
+        index = load_visible_permissions(rights, review.broker).index
+    except PermissionsUnavailableError:
+        index = None  # The draft shows the findings as unknown.
+    findings = wait_for_findings(index, _PATIENCE_S) if index else None
+    return build_report(review, index, findings, list_external_auth_backends(review.broker_id))
+
+
+def export_review_members(rights: Rights, review: Review) -> str:
+    """Return the JSON list of Warren's members and tokens. This requires the administrator role on all brokers."""
+    require_role(rights, Role.ADMINISTRATOR)
+    if review.is_closed and not review.members:
+        raise Http404(NOT_RECORDED)
+    return review.members or encode_current_members(review)

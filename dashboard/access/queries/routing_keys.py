@@ -1,0 +1,31 @@
+"""Detects when topic permissions restrict an operation to certain routing keys."""
+
+from __future__ import annotations
+
+from brokers.rabbitmq.permissions.decision import AccessDecision, decide_access
+from brokers.rabbitmq.permissions.question import Question
+from dashboard.access.queries.index import PermissionIndex
+from dashboard.access.queries.levels import MatchLevel, classify_permission_regex
+
+
+def check_routing_key_restriction(index: PermissionIndex, question: Question) -> AccessDecision | None:
+    """Check whether topic permissions restrict an otherwise allowed operation to certain routing keys.
+
+    If so, return an "allowed" decision that explains the restriction. Return None if not, or if `question` already
+    specifies a routing key.
+    """
+    publishes = question.operation == "basic.publish"
+    if question.routing_key or not (publishes or question.operation.endswith("bind")):
+        return None
+    access, exchange = index.access, question.source or question.exchange
+    declared = access.get_exchange(question.vhost, exchange)
+    rows = access.topics.get((question.user, question.vhost), ())
+    row = next((topic for topic in rows if topic.exchange == exchange), None)
+    if row is None or declared is None or declared.type != "topic":
+        return None
+    limit = row.write if publishes else row.read
+    if classify_permission_regex(limit, access.engine) is MatchLevel.ALL:
+        return None
+    decision = decide_access(index.access_without_topic_permissions, question)
+    only = f"routing keys that match {limit!r}" if limit else "an empty routing key"
+    return AccessDecision(True, (*decision.why, f"Only with {only}.")) if decision.allowed else None

@@ -1,0 +1,98 @@
+"""Lists the queues and exchanges on which a user has permissions, within one vhost."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from brokers.rabbitmq.permissions.expression import match_expression
+from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, PermissionRow
+from dashboard.access.queries.index import PermissionIndex, natural_sort_key
+from dashboard.access.queries.levels import PERMISSIONS, list_matching_built_in_exchanges
+
+SHOWN: Final = 500
+_GOOD_FOR: Final = {
+    ("queue", "configure"): "declare, delete",
+    ("queue", "write"): "bind",
+    ("queue", "read"): "consume, get, purge",
+    ("exchange", "configure"): "declare, delete",
+    ("exchange", "write"): "publish",
+    ("exchange", "read"): "bind queues",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class PermittedObject:
+    """A queue or exchange, and a user's permissions on it. `name` is empty for the default exchange."""
+
+    kind: str
+    name: str
+    permissions: tuple[str, ...]
+
+    @property
+    def permission_badges(self) -> list[tuple[str, bool]]:
+        """The letters C, W and R (configure, write, read), each paired with whether the user has that permission."""
+        return [(permission[0].upper(), permission in self.permissions) for permission in PERMISSIONS]
+
+    @property
+    def allowed_operations(self) -> str:
+        """The operations that the user may perform on this object, as comma-separated text.
+
+        Declaring and deleting are never listed for `amq.*` exchanges, because RabbitMQ forbids both.
+        """
+        fixed = self.kind == "exchange" and self.name.startswith("amq.")
+        useful = [permission for permission in self.permissions if not (fixed and permission == "configure")]
+        return ", ".join(_GOOD_FOR[self.kind, permission] for permission in useful)
+
+
+@dataclass(frozen=True, slots=True)
+class PermittedObjects:
+    """The queues and exchanges on which a user has permissions, within one vhost.
+
+    `partly` is true if regex matching timed out, which leaves the list incomplete.
+    """
+
+    row: PermissionRow
+    permitted: Sequence[PermittedObject]
+    partly: bool
+
+    @property
+    def displayed_objects(self) -> Sequence[PermittedObject]:
+        """The objects that fit on the page."""
+        return self.permitted[:SHOWN]
+
+    @property
+    def omitted_count(self) -> int:
+        """The number of objects that don't fit on the page."""
+        return len(self.permitted) - len(self.displayed_objects)
+
+    @property
+    def expressions(self) -> list[tuple[str, str]]:
+        """The user's configure, write and read regexes, as (permission name, regex) pairs."""
+        return [(name, getattr(self.row, name)) for name in PERMISSIONS]
+
+
+def find_permitted_objects(index: PermissionIndex, row: PermissionRow) -> PermittedObjects:
+    """Return the existing queues and exchanges that a permission row applies to."""
+    permitted = list(_generate_permitted_objects(index, row))
+    names = (index.queues[row.vhost], index.exchanges[row.vhost])
+    partly = any(getattr(row, permission) in of_kind.given_up for permission in PERMISSIONS for of_kind in names)
+    return PermittedObjects(row, permitted, partly)
+
+
+def _generate_permitted_objects(index: PermissionIndex, row: PermissionRow) -> Iterator[PermittedObject]:
+    engine = index.access.engine
+    if match_expression(row.write, DEFAULT_EXCHANGE, engine).matches:
+        yield PermittedObject("exchange", "", ("write",))
+    for kind, names in (("exchange", index.exchanges[row.vhost]), ("queue", index.queues[row.vhost])):
+        granted: dict[str, list[str]] = {}
+        for permission in PERMISSIONS:
+            expression = getattr(row, permission)
+            built_in = list_matching_built_in_exchanges(expression, engine) if kind == "exchange" else ()
+            for name in (*names.find_matches(expression, engine), *built_in):
+                granted.setdefault(name, []).append(permission)
+        for name in sorted(granted, key=natural_sort_key):
+            entry = PermittedObject(kind, name, tuple(granted[name]))
+            if entry.allowed_operations:
+                yield entry

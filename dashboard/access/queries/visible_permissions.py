@@ -1,0 +1,99 @@
+"""Restricts a member's view of RabbitMQ permissions to the vhosts in which the member has the operator role."""
+
+from __future__ import annotations
+
+import datetime as dt
+from dataclasses import dataclass
+
+import msgspec
+
+from brokers.rabbitmq.errors import BrokerError
+from brokers.registry.details import NodeDetail
+from brokers.registry.models import Broker, BrokerObject
+from brokers.series.metrics import Kind
+from dashboard.access.queries.index import PermissionIndex, restrict_to_vhosts
+from dashboard.access.queries.permission_cache import get_cached_permission_index
+from dashboard.accounts.guards import RefusedError, describe_missing_role
+from dashboard.accounts.rights import Rights, Role
+
+_BACKENDS = {
+    "rabbitmq_auth_backend_oauth2": "OAuth 2",
+    "rabbitmq_auth_backend_ldap": "LDAP",
+    "rabbitmq_auth_backend_http": "HTTP",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class VisibleAccess:
+    """The part of a broker's permissions that one member may see.
+
+    `external` lists the enabled external auth backends. `sees_members` is whether the member may list Warren's
+    members and tokens.
+    """
+
+    broker: Broker
+    index: PermissionIndex
+    at_ms: int
+    external: tuple[str, ...] = ()
+    sees_members: bool = False
+
+    @property
+    def visible_vhosts(self) -> frozenset[str] | None:
+        """The vhosts that the member may see, or None if they may see the whole broker."""
+        return None if self.index.has_all_vhosts else self.index.access.vhosts
+
+    @property
+    def read_at(self) -> dt.datetime:
+        """When the permissions were read."""
+        return dt.datetime.fromtimestamp(self.at_ms / 1000, dt.UTC)
+
+
+class PermissionsUnavailableError(Exception):
+    """Raised when a broker's permissions can't be read. The error text is safe to show to the requesting member."""
+
+    def __init__(self, sentence: str, remedy: str) -> None:
+        super().__init__(sentence)
+        self.sentence = sentence
+        self.remedy = remedy
+        # A remedy may end with a command, which pages show separately so that it can be copied.
+        self.advice, found, arguments = remedy.rpartition(": rabbitmq")
+        self.command = f"rabbitmq{arguments}" if found and ". " not in arguments else ""
+        self.advice = f"{self.advice}:" if self.command else remedy
+
+
+def can_view_permissions(rights: Rights, broker_id: int) -> bool:
+    """Return whether a member may see any of a broker's permissions. Sends no request to the broker."""
+    return any(scope.role >= Role.OPERATOR and scope.broker_id in {None, broker_id} for scope in rights.scopes)
+
+
+def load_visible_permissions(rights: Rights, broker: Broker) -> VisibleAccess:
+    """Return the permissions that a member may see.
+
+    Raises RefusedError or PermissionsUnavailableError.
+    """
+    if not can_view_permissions(rights, broker.pk):
+        raise RefusedError(describe_missing_role(rights, Role.OPERATOR, broker))
+    sees_all_vhosts = rights.has_role(Role.OPERATOR, broker.pk)
+    if broker.paused:
+        sentence = f"Polling is paused for {broker.name}."
+        raise PermissionsUnavailableError(sentence, "Resume polling to view permissions.")
+    try:
+        cached = get_cached_permission_index(broker)
+    except BrokerError as error:
+        if sees_all_vhosts:
+            raise PermissionsUnavailableError(error.sentence, error.remedy) from error
+        raise PermissionsUnavailableError(f"Permissions on {broker.name} are currently unavailable.", "") from error
+    index = (
+        cached.value
+        if sees_all_vhosts
+        else restrict_to_vhosts(cached.value, rights.build_vhost_predicate_for_role(broker.pk, Role.OPERATOR))
+    )
+    return VisibleAccess(broker, index, cached.ended_ms, list_external_auth_backends(broker.pk), rights.is_global_admin)
+
+
+def list_external_auth_backends(broker_id: int) -> tuple[str, ...]:
+    """Return the external auth backends whose plugins are enabled on any node."""
+    nodes = BrokerObject.objects.filter(broker_id=broker_id, kind=Kind.NODE, gone_ms=None)
+    details = [msgspec.json.decode(bytes(row), type=NodeDetail) for row in nodes.values_list("detail", flat=True)]
+    plugins = {plugin for detail in details for plugin in detail.plugins}
+    return tuple(words for plugin, words in _BACKENDS.items() if plugin in plugins)

@@ -1,0 +1,192 @@
+"""The access edit form, and plan files in different encodings."""
+
+from __future__ import annotations
+
+import io
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+from django.core.management import CommandError, call_command
+
+from brokers.access import history
+from brokers.access.models import AccessSeen
+from brokers.access.plans.edits import OPERATIONS, Edit, EditError, parse_edits
+from brokers.access.records import Key, RecordKind
+from brokers.registry.models import Broker
+from dashboard.access.forms.edit import TITLES, AccessEditForm
+from dashboard.accounts.audit import ActionRefusedError, Actor
+from dashboard.accounts.models import Role
+from tests.access.edits.conftest import BrokerSandbox
+from tests.api.conftest import make_api_client
+from tests.support.builders import make_broker, make_user
+from tests.support.cases import all_cases
+from tests.support.pages import read_html
+
+ENTERED = {
+    "user": "billing",
+    "vhost": "/",
+    "exchange": "amq.topic",
+    "configure": "",
+    "write": "a",
+    "read": "b",
+    "tags": "a, b",
+    "max-connections": "1,000",
+    "max-channels": "",
+    "max-queues": "0",
+    "description": "",
+}
+
+
+def submit_edit_form(operation: str, entered: dict[str, str]) -> dict[str, Any]:
+    form = AccessEditForm({}, operation, entered, posted=True)
+    assert form.errors == {}
+    return form.as_json()
+
+
+@all_cases("operation", OPERATIONS)
+def test_each_edit_operation_has_a_working_form(operation: str) -> None:
+    assert TITLES[operation]
+    (edit,) = parse_edits([submit_edit_form(operation, ENTERED)])
+    assert edit.operation == operation
+
+
+def test_names_and_expressions_keep_their_spaces() -> None:
+    edit = submit_edit_form("set_permissions", {"user": " a ", "vhost": " b ", "read": " c "})
+    assert (edit["user"], edit["vhost"], edit["read"]) == (" a ", " b ", " c ")
+
+
+def test_form_accepts_one_vhost_per_line() -> None:
+    entered = {**ENTERED, "vhosts": "one\r\ntwo\r\n\r\n/"}
+    assert submit_edit_form("set_permissions", entered)["vhost"] == ["/", "one", "two"]
+    assert submit_edit_form("clear_permissions", {**entered, "vhost_pattern": "t-*"})["vhost_pattern"] == "t-*"
+
+
+@all_cases(
+    ("given", "says"),
+    [
+        ({}, "list of edits"),
+        ([], "list of edits"),
+        ("text", "list of edits"),
+        ({"edits": [], "more": 1}, "no field “more”"),
+        ([{"operation": "drop"}], "no operation “drop”"),
+        ([{"operation": "add_user"}], "needs `user`"),
+        ([{"operation": "add_user", "user": ""}], "is empty"),
+        ([{"operation": "add_user", "user": ".."}], "as a path"),
+        ([{"operation": "add_user", "user": "a" * 256}], "longer than"),
+        ([{"operation": "add_user", "user": "a", "password": "b"}], "unknown field `password`"),
+        ([{"operation": "add_user", "user": "a\0"}], "can't store"),
+        ([{"operation": "add_user", "user": "a", "tags": ["b,c"]}], "not a valid tag"),
+        ([{"operation": "delete_user", "user": "a", "tags": []}], "does not accept `tags`"),
+        ([{"operation": "set_permissions", "user": "a", "vhost": "b"}], "needs `configure`, `write` or `read`"),
+        ([{"operation": "set_user_limits", "user": "a", "limits": {"max-queues": 1}}], "no limit"),
+        ([{"operation": "set_user_limits", "user": "a", "limits": {"max-channels": -1}}], "0 or greater"),
+        ([{"operation": "delete_vhost", "vhost": "a", "vhost_pattern": "b"}], "not both"),
+    ],
+)
+def test_invalid_edit_raises_a_clear_error(given: Any, says: str) -> None:
+    with pytest.raises(EditError, match=says):
+        parse_edits(given)
+
+
+@pytest.mark.django_db
+def test_form_is_prefilled_from_the_query_string() -> None:
+    broker = make_broker("shop")
+    browser = make_api_client(None).client
+    browser.force_login(make_user("root", Role.ADMINISTRATOR))
+    page = f"/brokers/{broker.pk}/access/edit"
+    shown = read_html(browser.get(page, {"user": "billing", "vhost": "/", "read": "^a$"}))
+    for value in ("billing", "/", "^a$"):
+        assert f'value="{value}"' in shown
+    for operation in OPERATIONS:
+        assert browser.get(page, {"operation": operation}).status_code == 200
+    answer = browser.post(page, {"operation": "add_user", "user": ""})
+    assert (answer.status_code, "name is empty" in read_html(answer)) == (422, True)
+
+
+@pytest.mark.django_db
+def test_non_numeric_limit_shows_a_field_error() -> None:
+    browser = make_api_client(None).client
+    browser.force_login(make_user("root", Role.ADMINISTRATOR))
+    asked = {"operation": "set_user_limits", "user": "billing", "max-connections": "many"}
+    answer = browser.post(f"/brokers/{make_broker('shop').pk}/access/edit", asked)
+    assert (answer.status_code, "Enter a whole number" in read_html(answer)) == (422, True)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-32"])
+def test_dry_run_reads_any_unicode_encoding(any_place: BrokerSandbox, tmp_path: Path, encoding: str) -> None:
+    user, out = any_place.name("größe"), io.StringIO()
+    file = tmp_path / "plan.json"
+    file.write_bytes(json.dumps([{"operation": "add_user", "user": user}], ensure_ascii=False).encode(encoding))
+    call_command("access", "apply", any_place.broker.name, str(file), "--dry-run", stdout=out, stderr=io.StringIO())
+    told = json.loads(out.getvalue())
+    assert (told["state"], told["changes"][0]["user"], told["passwords"]) == ("planned", user, None)
+    assert user not in {one["name"] for one in any_place.real.api("GET", "users")}
+
+
+@pytest.mark.django_db
+@pytest.mark.parametrize(
+    ("data", "says"), [(b"{", "Invalid JSON"), (b'{"\xff": 1}', "not UTF-8"), (None, "Can't read")]
+)
+def test_invalid_plan_file_raises_a_clear_error(tmp_path: Path, data: bytes | None, says: str) -> None:
+    file = tmp_path / "plan.json"
+    if data is not None:
+        file.write_bytes(data)
+    with pytest.raises(CommandError, match=says):
+        call_command("access", "apply", make_broker().name, str(file))
+
+
+def test_form_changes_only_the_chosen_permission() -> None:
+    entered = {**ENTERED, "only": "read"}
+    edit = {"operation": "set_permissions", "user": "billing", "vhost": "/"}
+    assert submit_edit_form("set_permissions", entered) == {**edit, "read": "b"}
+    assert submit_edit_form("set_permissions", ENTERED) == {**edit, "configure": "", "write": "a", "read": "b"}
+    topic = {**edit, "operation": "set_topic_permissions", "exchange": "amq.topic"}
+    assert submit_edit_form("set_topic_permissions", {**entered, "read": "", "of": "billing/%2F/amq.topic"}) == {
+        **topic,
+        "read": "",
+    }
+
+
+@pytest.mark.django_db
+def test_form_loads_current_values_for_user_and_vhost(monkeypatch: pytest.MonkeyPatch) -> None:
+    broker = make_broker("shop")
+    row = {"configure": "", "write": "^a$", "read": "^b$"}
+    other = {"configure": "", "write": "^shop$", "read": "^shop$"}
+    records = {
+        Key(RecordKind.PERMISSIONS, "billing", "/"): row,
+        Key(RecordKind.PERMISSIONS, "billing", "shop"): other,
+        Key(RecordKind.USER_LIMITS, "billing"): {"max-channels": -1, "max-connections": 5},
+    }
+    AccessSeen.objects.create(broker=broker, at_ms=1, records=history.pack_records(records))
+    browser = make_api_client(None).client
+    browser.force_login(make_user("root", Role.ADMINISTRATOR))
+    page, asked = f"/brokers/{broker.pk}/access/edit", {"user": "billing", "vhost": "/", "read": "left over"}
+    answer = browser.get(page, asked, headers={"HX-Target": "edit-values"})
+    assert 'value="^a$"' in read_html(answer)
+    assert "left over" not in read_html(answer)
+    answer = browser.get(page, {"user": "billing", "vhost": ""}, headers={"HX-Target": "edit-values"})
+    assert answer.status_code == 204
+    # Submitting the form before it has loaded the current values does not clear them.
+    planned: list[tuple[Edit, ...]] = []
+
+    def plan_edits(_actor: Actor, _broker: Broker, edits: tuple[Edit, ...]) -> None:
+        planned.append(edits)
+        raise ActionRefusedError("The broker is away.")
+
+    monkeypatch.setattr("dashboard.access.views.edits.acting.plan_edits", plan_edits)
+    assert browser.post(page, {"user": "billing", "vhost": "/"}).status_code == 422
+    browser.post(page, {"user": "billing", "vhost": "/", "write": "", "read": "^c$", "of": "billing/%2F"})
+    assert [(edits[0].write, edits[0].read) for edits in planned] == [("^a$", "^b$"), ("", "^c$")]
+    # Values loaded for another vhost are not applied to this one, but typed values are.
+    shown = {"user": "billing", "write": "^a$", "read": "^typed$", "of": "billing/%2F"}
+    browser.post(page, {**shown, "vhost": "shop"})
+    assert (planned[-1][0].write, planned[-1][0].read) == ("^shop$", "^typed$")
+    limits = read_html(
+        browser.get(page, {"operation": "set_user_limits", "user": "billing"}, headers={"HX-Target": "edit-values"})
+    )
+    assert 'value="5"' in limits
+    assert "-1" not in limits
+    answer = browser.get(page, {"operation": "add_user", "user": "new"}, headers={"HX-Target": "edit-values"})
+    assert answer.status_code == 204
