@@ -33,7 +33,6 @@ from dashboard.api import (
     queues,
     readiness,
     retention,
-    topology,
 )
 from dashboard.api.error_handlers import install_error_handlers
 from dashboard.charts.api import series, series_metrics
@@ -46,6 +45,7 @@ from dashboard.operations.api import operations, policies
 from dashboard.teams.api import team_files, teams
 from dashboard.timeline.api import timeline
 from dashboard.timeline.api.annotations import router as annotations_router
+from dashboard.topology import api as topology
 from dashboard.web.api.errors import ProblemError, build_error_response
 from dashboard.web.api.unknown_params import reject_unknown_params
 

@@ -8,10 +8,10 @@ from typing import Any
 from dashboard.common.lists.listing import Listing
 from dashboard.connections.lists.channels import CHANNELS
 from dashboard.connections.lists.listing import CONNECTIONS
-from dashboard.lists.exchanges import EXCHANGES
 from dashboard.lists.queues.listing import QUEUES
-from dashboard.lists.shovels import SHOVELS
 from dashboard.messages.lists.listing import DEAD_LETTERS
+from dashboard.topology.lists.exchanges import EXCHANGES
+from dashboard.topology.lists.shovels import SHOVELS
 
 LISTS: Mapping[str, Listing[Any, Any, Any]] = {
     listing.name: listing for listing in (QUEUES, DEAD_LETTERS, CONNECTIONS, CHANNELS, EXCHANGES, SHOVELS)

@@ -51,7 +51,6 @@ from dashboard.pages import (
     collector,
     components,
     definitions,
-    exchange,
     flow_probe,
     group_resolution,
     health_checks,
@@ -69,14 +68,14 @@ from dashboard.pages import (
     queue_messages,
     readiness,
     retention,
-    retry,
     scope,
     search,
-    topology,
 )
 from dashboard.teams.views import queue_owners, teams
 from dashboard.timeline.views import notes as chart_notes
 from dashboard.timeline.views import timeline
+from dashboard.topology.views import exchange, retry
+from dashboard.topology.views import graph as topology
 from dashboard.web.time_range import views as time_range
 
 app_name = "pages"

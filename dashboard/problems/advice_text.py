@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from brokers.topology.advice import Advice, AdviceItem
 from dashboard.messages.lists.descriptions import describe_routing_problem
-from dashboard.queries.topology.words import join_names
+from dashboard.topology.queries.words import join_names
 from dashboard.web import formats
 from dashboard.web.wording import format_quantity
 

@@ -18,7 +18,7 @@ from brokers.topology.layout import lay_out_graph
 from brokers.topology.mermaid import render_mermaid
 from brokers.topology.name_groups import group_names_by_prefix
 from brokers.topology.retry import plan_retry
-from dashboard.queries.topology.diagram import NodeStyle, build_diagram
+from dashboard.topology.queries.diagram import NodeStyle, build_diagram
 from tests.support.examples import scale_examples
 from tests.support.topologies import build_topology
 from tests.topology.test_advice import queue

@@ -19,9 +19,9 @@ from brokers.topology.retry import RetryRefusedError, plan_retry
 from brokers.topology.retry_trial import plan_temporary_retry_setup
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import AuditEntry, Role
-from dashboard.actions import retries
 from dashboard.common.confirmations.contract import UNCHECKED
 from dashboard.operations.actions.undo import undo_audit_entry
+from dashboard.topology import actions as retries
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases

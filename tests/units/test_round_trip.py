@@ -65,7 +65,7 @@ WHOLE = {
     "dashboard.notifying.alert_lines:_format_consumer_count": "count",
     "dashboard.notifying.alert_lines:_format_ready_message_count": "messages",
     "dashboard.access.queries.reviews.report_summary:format_observed_time": "ms",
-    "dashboard.queries.topology.words:_format_duration": "ms",
+    "dashboard.topology.queries.words:_format_duration": "ms",
 }
 UTC_TIMES = {
     "brokers.alerts.channels.alertmanager.transport:_format_timestamp": 1000,

@@ -13,8 +13,8 @@ from brokers.topology.journey import trace_message
 from brokers.topology.reading import fetch_topology
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import convert_db_errors_to_command_errors, get_broker_by_name
-from dashboard.queries.topology.route import Route, Step, build_route
-from dashboard.queries.topology.words import format_exchange_name
+from dashboard.topology.queries.route import Route, Step, build_route
+from dashboard.topology.queries.words import format_exchange_name
 from dashboard.web.forms.json_check import parse_headers_json
 
 
@@ -46,7 +46,7 @@ class Command(WarrenCommand):
             raise CommandError(f"Exchange “{exchange}” does not exist in vhost “{options['vhost']}”.")
         journey = trace_message(topology, exchange, options["key"], headers)
         if options["json"]:
-            from dashboard.api.topology import serialize_route  # noqa: PLC0415 - the API takes long to import
+            from dashboard.topology.api import serialize_route  # noqa: PLC0415 - the API takes long to import
 
             self.stdout.write(serialize_route(topology, journey).model_dump_json(indent=2))
         else:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from brokers.registry.models import Broker
 from dashboard.common.queues.visible_queue import VisibleQueue
-from dashboard.queries.topology.clients import get_vhost_clients
+from dashboard.topology.queries.clients import get_vhost_clients
 from dashboard.web import formats
 
 _SHOWN = 50

@@ -23,15 +23,15 @@ from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import describe_missing_role, get_broker_or_404, require_vhost_access
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Role, get_request_rights
-from dashboard.actions import retries
 from dashboard.common.failures import explain_broker_error
 from dashboard.common.links.queues import build_queue_url
 from dashboard.common.metrics.facts import list_broker_states
-from dashboard.forms.topology import DEFAULT_DELAYS, RetryForm
 from dashboard.messages.queries.replays.replay_targets import list_target_queue_names
 from dashboard.operations.views.operations import flash_operation_result
-from dashboard.queries.topology.diagram import NodeStyle, build_diagram
-from dashboard.queries.topology.node_styles import NodeStyler
+from dashboard.topology import actions as retries
+from dashboard.topology.forms import DEFAULT_DELAYS, RetryForm
+from dashboard.topology.queries.diagram import NodeStyle, build_diagram
+from dashboard.topology.queries.node_styles import NodeStyler
 
 
 @require_http_methods(["GET", "POST"])

@@ -8,7 +8,7 @@ from brokers.rabbitmq.routing import Hop
 from brokers.topology.inflow import InboundRoute, QueueSources
 from brokers.topology.journey import DeadLetterStep, MessageTrace
 from brokers.topology.reading import Topology
-from dashboard.queries.topology import words
+from dashboard.topology.queries import words
 
 # The page's limits on queues, and on dead-letter steps per queue. The API returns everything.
 _SHOWN = 50

@@ -21,12 +21,12 @@ from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import get_request_rights
 from dashboard.common.failures import explain_broker_error
 from dashboard.common.metrics.facts import list_broker_states
-from dashboard.forms.topology import GraphForm, SourcesForm
-from dashboard.lists.shovels import list_shovels_and_federation_links
-from dashboard.queries.topology.clients import get_vhost_clients
-from dashboard.queries.topology.diagram import build_diagram
-from dashboard.queries.topology.node_styles import NodeStyler
-from dashboard.queries.topology.page import (
+from dashboard.topology.forms import GraphForm, SourcesForm
+from dashboard.topology.lists.shovels import list_shovels_and_federation_links
+from dashboard.topology.queries.clients import get_vhost_clients
+from dashboard.topology.queries.diagram import build_diagram
+from dashboard.topology.queries.node_styles import NodeStyler
+from dashboard.topology.queries.page import (
     RouteQuery,
     list_bindings_on_route,
     list_names_for_autocomplete,
