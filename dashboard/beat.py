@@ -27,7 +27,7 @@ from brokers.jobs.due_check import has_due_follow_ups, has_waiting_jobs  # noqa:
 from brokers.probe.due_check import has_due_probes  # noqa: E402 - as above
 from brokers.usage.due_check import has_listeners_to_start  # noqa: E402 - as above
 from dashboard.accounts.audit_log.due_check import has_entries_ready_to_forward  # noqa: E402 - as above
-from dashboard.notifying.due_check import has_pending_notifications  # noqa: E402 - as above
+from dashboard.problems.notifications.due_check import has_pending_notifications  # noqa: E402 - as above
 
 logger = logging.getLogger(__name__)
 

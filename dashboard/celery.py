@@ -125,9 +125,9 @@ app.conf.imports = [
     "dashboard.accounts.undo_log",
     "dashboard.accounts.audit_log.forwarding",
     "dashboard.install.tasks",
-    "dashboard.notifying.tasks",
-    "dashboard.problems.tasks",
-    "dashboard.notifying.heartbeat",
+    "dashboard.problems.notifications.tasks",
+    "dashboard.problems.detection.tasks",
+    "dashboard.problems.notifications.heartbeat",
     "dashboard.timeline.tasks",
     "dashboard.accounts.sso.tasks",
 ]

@@ -212,7 +212,7 @@ TEMPLATES = [
                 "names": "dashboard.web.tags.names",
                 "notifications": "dashboard.alerts.tags",
                 "permission_levels": "dashboard.templatetags.permission_levels",
-                "problems": "dashboard.templatetags.problems",
+                "problems": "dashboard.problems.tags",
                 "rows": "dashboard.common.lists.tags",
                 "sso": "dashboard.accounts.sso.tags",
                 "times": "dashboard.web.tags.times",

@@ -22,18 +22,7 @@ from dashboard.accounts.audit_log import api as audit
 from dashboard.alerts.api import alerts, rule_files
 from dashboard.alerts.api import channels as alert_channels
 from dashboard.alerts.api import rules as alert_rules
-from dashboard.api import (
-    brokers,
-    definitions,
-    group_resolution,
-    load_tests,
-    openapi,
-    probe,
-    problem_list,
-    queues,
-    readiness,
-    retention,
-)
+from dashboard.api import brokers, definitions, load_tests, openapi, probe, queues, readiness, retention
 from dashboard.api.error_handlers import install_error_handlers
 from dashboard.charts.api import series, series_metrics
 from dashboard.charts.dashboards.api import router as dashboards_router
@@ -42,6 +31,8 @@ from dashboard.config.base_path import API_ROOT
 from dashboard.lists.registry import LISTS
 from dashboard.messages.api import auto_scans, content, failure_groups, message_search, messages, replays
 from dashboard.operations.api import operations, policies
+from dashboard.problems.api import group_resolution
+from dashboard.problems.api import problems as problem_list
 from dashboard.teams.api import team_files, teams
 from dashboard.timeline.api import timeline
 from dashboard.timeline.api.annotations import router as annotations_router

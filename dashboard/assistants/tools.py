@@ -37,18 +37,18 @@ from dashboard.assistants.caller import CALLER, ToolCallError, build_queue_api_p
 from dashboard.common.links.queues import build_queue_url
 from dashboard.common.queues.visible_queue import find_queue
 from dashboard.messages.actions import messages
-from dashboard.queries.find.objects import search_objects
-from dashboard.queries.problems.filters import collapse_incidents, group_similar_problems
-from dashboard.queries.problems.open_problems import list_open_problems
-from dashboard.queries.problems.page import EXPANDED_MEMBERS, PER_PAGE
-from dashboard.queries.problems.problem import Problem
-from dashboard.queries.problems.rows import build_problem_rows
-from dashboard.queries.problems.summary import (
+from dashboard.problems.queries.filters import collapse_incidents, group_similar_problems
+from dashboard.problems.queries.open_problems import list_open_problems
+from dashboard.problems.queries.page import EXPANDED_MEMBERS, PER_PAGE
+from dashboard.problems.queries.problem import Problem
+from dashboard.problems.queries.rows import build_problem_rows
+from dashboard.problems.queries.summary import (
     describe_broker_reachability,
     format_problem_headline,
     format_recommendation_headline,
     format_severity_counts,
 )
+from dashboard.queries.find.objects import search_objects
 from dashboard.queries.queue_page import read_consumers_and_bindings as queue_asked
 from dashboard.queries.queue_page.consumer_rows import list_stuck_consumers
 from dashboard.queries.queue_page.page import build_queue_page

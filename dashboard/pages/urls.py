@@ -45,14 +45,12 @@ from dashboard.messages.views import (
 from dashboard.operations.views import jobs as operation_jobs
 from dashboard.operations.views import operations, policies
 from dashboard.pages import (
-    alerts,
     broker_settings,
     cluster,
     collector,
     components,
     definitions,
     flow_probe,
-    group_resolution,
     health_checks,
     legacy_redirects,
     lists,
@@ -61,8 +59,6 @@ from dashboard.pages import (
     new_queue,
     overview,
     pins,
-    problem_actions,
-    problems,
     queue,
     queue_access,
     queue_messages,
@@ -71,6 +67,9 @@ from dashboard.pages import (
     scope,
     search,
 )
+from dashboard.problems.views import actions as problem_actions
+from dashboard.problems.views import group_resolution, problems
+from dashboard.problems.views import silences_and_history as alerts
 from dashboard.teams.views import queue_owners, teams
 from dashboard.timeline.views import notes as chart_notes
 from dashboard.timeline.views import timeline

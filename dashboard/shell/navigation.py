@@ -36,8 +36,8 @@ from dashboard.common.scope import (
 )
 from dashboard.messages.lists.message_count import get_cached_dead_letter_count
 from dashboard.messages.queries.replays.visible_replays import describe_active_replays
+from dashboard.problems.queries.open_problems import ProblemCount, get_problem_count
 from dashboard.queries.collector.page import STATES
-from dashboard.queries.problems.open_problems import ProblemCount, get_problem_count
 from dashboard.shell import menu
 from dashboard.shell.menu import Section
 from dashboard.web import formats

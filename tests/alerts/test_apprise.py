@@ -22,7 +22,7 @@ from brokers.alerts.message import Message
 from brokers.alerts.models import Channel, Notification, Rule
 from brokers.clock import now_ms
 from brokers.registry.models import Broker
-from dashboard.notifying.compose import create_due_notifications
+from dashboard.problems.notifications.compose import create_due_notifications
 from tests.alerts.rows import end_alerts, make_alerts, make_rule, make_webhook
 from tests.support.builders import make_broker
 from tests.support.cases import all_cases

@@ -8,7 +8,7 @@ import pytest
 
 from brokers.alerts.channels import services
 from brokers.alerts.models import Channel, Notification, Recipient
-from dashboard.notifying.compose import create_due_notifications
+from dashboard.problems.notifications.compose import create_due_notifications
 from tests.alerts.rows import NOW, end_alerts, make_alerts, make_rule, make_webhook
 from tests.support.builders import make_broker
 

@@ -16,9 +16,9 @@ from brokers.health.problem import Severity
 from brokers.rabbitmq.errors import build_grant_command
 from brokers.registry.unreachable_address import UnreachableAddress
 from dashboard.common.metrics.facts import VisibleBrokerState
-from dashboard.queries.attention.broker import build_broker_notices
-from dashboard.queries.attention.problem_notice import ProblemNotice
-from dashboard.queries.problems.summary import describe_empty_problem_list
+from dashboard.problems.queries.health.broker import build_broker_notices
+from dashboard.problems.queries.health.problem_notice import ProblemNotice
+from dashboard.problems.queries.summary import describe_empty_problem_list
 
 GIB = 1024**3
 HOSTILE = "<script>alert(1)</script>'\"/%\u202e\n"

@@ -4,7 +4,7 @@ import pytest
 
 from brokers.clock import now_ms
 from dashboard.accounts.models import Role
-from dashboard.problems.tracking import EVERYTHING
+from dashboard.problems.detection.tracking import EVERYTHING
 from dashboard.queries.overview.page import build_overview
 from tests.problems.support import store_poll
 from tests.support.builders import make_user, snapshot_queue

@@ -9,8 +9,8 @@ from brokers.lag.state import ConsumerState
 from brokers.registry.details import NodeDetail, QueueDetail, VhostDetail
 from brokers.series.metrics import Kind
 from brokers.teams.models import Team
-from dashboard.notifying.compose import create_due_notifications
-from dashboard.problems.tracking import record_new_and_resolved_problems
+from dashboard.problems.detection.tracking import record_new_and_resolved_problems
+from dashboard.problems.notifications.compose import create_due_notifications
 from tests.alerts.rows import make_webhook
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, snapshot_queue
 

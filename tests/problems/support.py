@@ -12,10 +12,10 @@ from brokers.registry.details import VhostDetail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
-from dashboard.problems.tracking import EVERYTHING
-from dashboard.queries.problems.open_problems import list_open_problems
-from dashboard.queries.problems.page import build_top_problem_rows
-from dashboard.queries.problems.rows import ProblemRow
+from dashboard.problems.detection.tracking import EVERYTHING
+from dashboard.problems.queries.open_problems import list_open_problems
+from dashboard.problems.queries.page import build_top_problem_rows
+from dashboard.problems.queries.rows import ProblemRow
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, snapshot_queue
 
 

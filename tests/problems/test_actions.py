@@ -16,9 +16,9 @@ from brokers.problems.faults import ProblemIdentity
 from brokers.registry.details import QueueDetail
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.common.links.problems import get_problem_url
-from dashboard.notifying.compose import create_due_notifications
-from dashboard.problems.tracking import record_new_and_resolved_problems
-from dashboard.queries.problems.filters import LISTED_SINGLY
+from dashboard.problems.detection.tracking import record_new_and_resolved_problems
+from dashboard.problems.notifications.compose import create_due_notifications
+from dashboard.problems.queries.filters import LISTED_SINGLY
 from tests.alerts.rows import make_rule, make_webhook
 from tests.problems.support import (
     fire_alert,

@@ -12,8 +12,8 @@ from brokers.problems.models import URGENT_CHECKS, Check, CheckType, Occurrence,
 from brokers.rabbitmq.errors import ErrorKind, ResponseError
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
-from dashboard.problems import tasks
-from dashboard.problems.checks import EVERY_MS, LONGEST_REST_MS, CheckResult, list_due_checks, run_check
+from dashboard.problems.detection import tasks
+from dashboard.problems.detection.checks import EVERY_MS, LONGEST_REST_MS, CheckResult, list_due_checks, run_check
 from tests.collect.conftest import register
 from tests.problems.support import get_problem_statuses, list_problem_rows, store_poll
 from tests.support.brokers import TestBroker

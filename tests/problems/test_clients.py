@@ -13,9 +13,9 @@ from brokers.rabbitmq.management import Management
 from brokers.registry.details import QueueDetail
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
-from dashboard.problems import tasks
-from dashboard.problems.tracking import EVERYTHING
-from dashboard.queries.problems.open_problems import list_open_problems
+from dashboard.problems.detection import tasks
+from dashboard.problems.detection.tracking import EVERYTHING
+from dashboard.problems.queries.open_problems import list_open_problems
 from dashboard.timeline.models import ObservedChange
 from tests.collect.conftest import read, register, tick
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue

@@ -26,9 +26,9 @@ from brokers.teams.models import Team
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.common.links.problems import get_problem_url
 from dashboard.messages.queries.selected import get_failure_group_url
-from dashboard.notifying.compose import create_due_notifications
-from dashboard.problems.failures.occurrences import sync_failure_problems
-from dashboard.problems.failures.stopped_scans import sync_stopped_scan_problems
+from dashboard.problems.detection.failures.occurrences import sync_failure_problems
+from dashboard.problems.detection.failures.stopped_scans import sync_stopped_scan_problems
+from dashboard.problems.notifications.compose import create_due_notifications
 from dashboard.timeline.annotations.models import Annotation
 from tests.alerts.receivers import http_receiver, status
 from tests.alerts.rows import make_webhook

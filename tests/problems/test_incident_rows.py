@@ -10,8 +10,8 @@ from django.test import Client
 from brokers.clock import now_ms
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Grant, Role
-from dashboard.problems.tracking import EVERYTHING, record_new_and_resolved_problems
-from dashboard.queries.problems.open_problems import list_open_problems
+from dashboard.problems.detection.tracking import EVERYTHING, record_new_and_resolved_problems
+from dashboard.problems.queries.open_problems import list_open_problems
 from tests.api.test_alerts import api_for
 from tests.problems.outage import store_node_outage
 from tests.support.builders import make_user

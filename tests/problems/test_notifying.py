@@ -15,7 +15,7 @@ from brokers.teams.models import Team
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Role
 from dashboard.common.links.problems import get_problem_url
-from dashboard.notifying.compose import create_due_notifications
+from dashboard.problems.notifications.compose import create_due_notifications
 from dashboard.timeline.annotations.models import Annotation
 from tests.alerts.rows import make_rule, make_webhook
 from tests.problems.cluster import Cluster, create_teams

@@ -20,8 +20,8 @@ from brokers.teams.models import Membership, Team
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import Rights, load_rights
 from dashboard.common.metrics.facts import list_broker_states
-from dashboard.queries.problems.open_problems import ProblemCount, get_problem_count, list_problems_for_object
-from dashboard.queries.problems.page import PER_PAGE
+from dashboard.problems.queries.open_problems import ProblemCount, get_problem_count, list_problems_for_object
+from dashboard.problems.queries.page import PER_PAGE
 from tests.alerts.rows import make_rule
 from tests.problems.support import fire_alert, list_problem_rows, queue_without_consumers, store_poll
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue

@@ -11,9 +11,9 @@ from brokers.collect.models import PollState
 from brokers.problems.models import Occurrence
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import Role
-from dashboard.actions.problems import acknowledge_problems
 from dashboard.common.links.problems import get_alerts_url
-from dashboard.problems.tracking import GRACE_MS, record_new_and_resolved_problems
+from dashboard.problems.actions.problems import acknowledge_problems
+from dashboard.problems.detection.tracking import GRACE_MS, record_new_and_resolved_problems
 from tests.alerts.rows import make_rule
 from tests.problems.support import (
     fire_alert,

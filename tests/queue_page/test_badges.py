@@ -17,7 +17,7 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, AuditStep, Role
 from dashboard.common.queues.badges import BadgeInputs, ConsumerPresence, classify_consumer_presence, select_badges
 from dashboard.common.queues.states import State
-from dashboard.notifying.compose import create_due_notifications
+from dashboard.problems.notifications.compose import create_due_notifications
 from dashboard.queries.queue_page import status
 from dashboard.queries.queue_page.read_consumers_and_bindings import FetchedQueueDetails
 from tests.alerts.rows import make_webhook

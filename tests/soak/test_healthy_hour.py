@@ -23,7 +23,7 @@ from brokers.alerts.templates import TEMPLATES
 from brokers.collect.poll import PollOutcome
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
-from dashboard.problems.advice import collect_configuration_advice
+from dashboard.problems.detection.advice import collect_configuration_advice
 from tests.soak.size import SOAK_MARKS, choose_size
 from tests.support.brokers import TestBroker
 from tests.support.lag_run import read_definitions, run_poll_now

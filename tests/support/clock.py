@@ -14,8 +14,8 @@ import brokers.clock
 _TIMERS = (
     "brokers.collect.disk._seen",
     "dashboard.config.heap._next_trim",
-    "dashboard.notifying.tasks._rests_until",
-    "dashboard.problems.tasks._rests_until",
+    "dashboard.problems.notifications.tasks._rests_until",
+    "dashboard.problems.detection.tasks._rests_until",
 )
 
 

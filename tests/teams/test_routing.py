@@ -15,8 +15,8 @@ from brokers.alerts.recurring import RecurringAlertDetector, RecurringAlertMute
 from brokers.registry.models import Broker
 from brokers.teams import storage
 from brokers.teams.models import Team
-from dashboard.notifying.compose import create_due_notifications
-from dashboard.notifying.due_check import has_pending_notifications
+from dashboard.problems.notifications.compose import create_due_notifications
+from dashboard.problems.notifications.due_check import has_pending_notifications
 from tests.alerts.receivers import Receiver, http_receiver
 from tests.alerts.rows import NOW, end_alerts, make_alerts, make_rule, make_webhook
 

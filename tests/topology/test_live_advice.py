@@ -17,9 +17,9 @@ from brokers.topology.clients import Client
 from brokers.topology.live_advice import LiveMetrics, get_advice_from_live_metrics
 from brokers.topology.reading import fetch_topology
 from dashboard.accounts.models import Role
-from dashboard.problems.advice import collect_configuration_advice
-from dashboard.problems.advice_fixes import build_fix_links
-from dashboard.problems.advice_text import describe_advice
+from dashboard.problems.detection.advice import collect_configuration_advice
+from dashboard.problems.detection.advice_fixes import build_fix_links
+from dashboard.problems.detection.advice_text import describe_advice
 from tests.collect.conftest import register
 from tests.problems.support import store_poll
 from tests.support.brokers import TestBroker

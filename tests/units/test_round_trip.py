@@ -62,8 +62,8 @@ WHOLE = {
     "dashboard.cli.reports:format_message_count": "messages",
     "dashboard.common.confirmations.preview:format_message_count": "messages",
     "dashboard.messages.lists.descriptions:_format_ttl": "ms",
-    "dashboard.notifying.alert_lines:_format_consumer_count": "count",
-    "dashboard.notifying.alert_lines:_format_ready_message_count": "messages",
+    "dashboard.problems.notifications.alert_lines:_format_consumer_count": "count",
+    "dashboard.problems.notifications.alert_lines:_format_ready_message_count": "messages",
     "dashboard.access.queries.reviews.report_summary:format_observed_time": "ms",
     "dashboard.topology.queries.words:_format_duration": "ms",
 }

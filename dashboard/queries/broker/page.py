@@ -18,6 +18,11 @@ from dashboard.common.metrics.cell_keys import build_vhost_key
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.metrics.metric_cells import explain_why_metric_is_unknown
 from dashboard.common.metrics.read_time import add_read_time_to_tooltip, get_metric_last_read_time_ms
+from dashboard.problems.queries.open_problems import OpenProblems, list_open_problems
+from dashboard.problems.queries.page import build_top_problem_rows
+from dashboard.problems.queries.problem import Problem
+from dashboard.problems.queries.rows import build_live_problem_values
+from dashboard.problems.queries.summary import format_silenced_count, summarize_in_few_words
 from dashboard.queries.broker.exchanges import ExchangeTable, build_exchange_table
 from dashboard.queries.broker.nodes import HealthCheckRow, build_health_check_rows, build_node_table_cells
 from dashboard.queries.broker.own_unacked import count_messages_held_by_warren
@@ -25,11 +30,6 @@ from dashboard.queries.broker.publishing import PublishingCards, build_publishin
 from dashboard.queries.collector.broker_polling import PollingSummary, build_polling_summary, load_poll_state
 from dashboard.queries.overview.broker_rows import build_broker_state_cell
 from dashboard.queries.overview.totals import compute_backlog_growth, describe_connection_churn
-from dashboard.queries.problems.open_problems import OpenProblems, list_open_problems
-from dashboard.queries.problems.page import build_top_problem_rows
-from dashboard.queries.problems.problem import Problem
-from dashboard.queries.problems.rows import build_live_problem_values
-from dashboard.queries.problems.summary import format_silenced_count, summarize_in_few_words
 from dashboard.timeline.queries import Category, Event, TimelineTarget, list_chart_markers, read_timeline
 from dashboard.web import formats
 from dashboard.web.cells import Cell, Cells, View, hash_static_content

@@ -24,7 +24,7 @@ from dashboard.common.queues.failures import describe_queue_failure
 from dashboard.common.queues.overflow import describe_full_queue
 from dashboard.common.queues.states import determine_queue_state
 from dashboard.common.queues.visible_queue import VisibleQueue
-from dashboard.queries.attention.state_start import find_when_queues_entered_states
+from dashboard.problems.queries.health.state_start import find_when_queues_entered_states
 from dashboard.queries.queue_page import metric_tiles
 from dashboard.queries.queue_page import state as queue_state
 from dashboard.queries.queue_page.alert_rules import QueueThreshold, list_queue_thresholds

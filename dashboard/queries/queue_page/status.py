@@ -23,9 +23,9 @@ from dashboard.common.queues.badges import (
 )
 from dashboard.common.queues.states import Badge, State
 from dashboard.common.queues.visible_queue import VisibleQueue
-from dashboard.queries.problems.open_problems import list_problems_for_object
-from dashboard.queries.problems.problem import ProblemStatus
-from dashboard.queries.problems.rows import ProblemRow, build_problem_rows
+from dashboard.problems.queries.open_problems import list_problems_for_object
+from dashboard.problems.queries.problem import ProblemStatus
+from dashboard.problems.queries.rows import ProblemRow, build_problem_rows
 from dashboard.queries.queue_page.consumer_rows import ConsumerRow, list_stuck_consumers
 from dashboard.queries.queue_page.read_consumers_and_bindings import (
     get_cached_queue_details,

@@ -10,7 +10,7 @@ from brokers.teams.models import Team
 from brokers.usage import coverage
 from brokers.usage.operations import AMQP_091, UsageSource
 from dashboard.accounts.models import Role
-from dashboard.problems.narrowing import find_access_problems
+from dashboard.problems.detection.narrowing import find_access_problems
 from tests.access.edits.conftest import apply
 from tests.access.reviews.conftest import EVERYTHING
 from tests.problems.cluster import Cluster, create_teams

@@ -18,8 +18,8 @@ from brokers.usage import coverage
 from brokers.usage.evidence import read_refused_operations
 from brokers.usage.operations import AMQP_091, UsageSource
 from dashboard.accounts.models import AuditEntry, Role
-from dashboard.problems.checks import run_check
-from dashboard.problems.narrowing import find_access_problems
+from dashboard.problems.detection.checks import run_check
+from dashboard.problems.detection.narrowing import find_access_problems
 from tests.access.edits.conftest import apply
 from tests.access.reviews.conftest import EVERYTHING
 from tests.api.conftest import make_api_client

@@ -39,7 +39,12 @@ from tests.support.builders import make_user
 from tests.support.clock import Clock, install_clock
 
 # The tasks that lead from a poll to a notification, in that order.
-_TASKS = ("brokers.alerts.tasks.", "dashboard.problems.", "dashboard.notifying.tasks.", "brokers.alerts.delivery.")
+_TASKS = (
+    "brokers.alerts.tasks.",
+    "dashboard.problems.",
+    "dashboard.problems.notifications.tasks.",
+    "brokers.alerts.delivery.",
+)
 
 
 class _SteppedClock(Clock):

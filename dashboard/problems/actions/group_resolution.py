@@ -1,0 +1,31 @@
+"""The audited action that marks a failure group as resolved or unresolved."""
+
+from __future__ import annotations
+
+from brokers import clock
+from brokers.messages.models import FailureGroup, GroupEvent, GroupState
+from dashboard.accounts.audit import Actor, act
+from dashboard.accounts.rights import Power
+from dashboard.problems.detection.failures.occurrences import sync_failure_problems
+from dashboard.problems.queries.open_problems import clear_problem_count_cache
+
+
+def set_group_resolved(actor: Actor, group: FailureGroup, *, resolved: bool) -> None:
+    """Resolve a group and end its problem. Unresolving doesn't open a problem, because nothing new has failed."""
+    with act(
+        actor,
+        "letters.describe_group",
+        needs=None,
+        power=Power.LOOK,
+        broker=group.broker,
+        vhost=group.vhost,
+        subject=group.queue,
+        intent={"group": group.key, "resolved": resolved},
+    ) as done:
+        state = GroupState.RESOLVED if resolved else GroupState.OPEN
+        kind = GroupEvent.Kind.RESOLVED if resolved else GroupEvent.Kind.UNRESOLVED
+        while resolved != (group.state == GroupState.RESOLVED):
+            group.change_state(state, clock.now_ms(), kind, actor.who)
+        sync_failure_problems(clock.now_ms())
+        done.sentence = f"Marked the group as {kind}."
+    clear_problem_count_cache()

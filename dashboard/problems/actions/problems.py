@@ -1,0 +1,163 @@
+"""Audited actions on detected problems: acknowledging and silencing one or more problems of a broker."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager
+from typing import TypeVar
+
+from django.db import models, transaction
+
+from brokers import clock
+from brokers.alerts import silences
+from brokers.alerts.models import OPEN, Alert, Silence
+from brokers.problems.models import Occurrence, Source
+from brokers.registry.slots import BATCH
+from brokers.units.patterns import escape_glob
+from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
+from dashboard.accounts.rights import Role
+from dashboard.problems.detection.tracking import build_problem_record
+from dashboard.problems.queries.open_problems import clear_problem_count_cache
+from dashboard.problems.queries.problem import RANKS, Problem, ProblemStatus
+
+_T = TypeVar("_T")
+
+
+class SilenceScope(models.TextChoices):
+    """How much a silence covers: one problem, or all problems of the same object (such as a queue), vhost or broker."""
+
+    PROBLEM = "problem"
+    OBJECT = "object"
+    VHOST = "vhost"
+    BROKER = "broker"
+
+
+def acknowledge_problems(actor: Actor, problems: Sequence[Problem], comment: str = "", severity: str = "") -> None:
+    """Acknowledge problems, which stops the reminders and escalation of their alerts.
+
+    If `severity` is given, alerts with a higher severity are not acknowledged. If a problem is already acknowledged,
+    its comment is replaced. Raises ActionRefusedError.
+    """
+    for similar in _split_into_similar(problems):
+        own = similar[0].severity.value
+        _acknowledge_similar(actor, similar, comment, max(own, severity or own, key=RANKS.__getitem__))
+
+
+def _acknowledge_similar(actor: Actor, problems: Sequence[Problem], comment: str, severity: str) -> None:
+    with _audit_problem_action(actor, "problem.acknowledge", problems, {"comment": comment}), transaction.atomic():
+        if inactive := next((problem for problem in problems if not problem.active), None):
+            raise ActionRefusedError(f"This problem is {inactive.status.value}, so it can’t be acknowledged.")
+        now, broker = clock.now_ms(), problems[0].broker
+        values = {"acknowledged_ms": now, "acknowledged_by": actor.who[:150], "comment": comment}
+        new = [build_problem_record(problem, now, after_gap=True) for problem in problems if problem.stored is None]
+        Occurrence.objects.bulk_create(new, ignore_conflicts=True, batch_size=BATCH)
+        for keys in _split_into_batches([problem.fault.key for problem in problems]):
+            rows = Occurrence.objects.filter(broker=broker, key__in=keys, ended_ms=None)
+            rows.update(**values, acknowledged_severity=severity, confirmed_ms=now, missing_ms=None)
+        alerts = [alert for problem in problems for alert in problem.notifying]
+        for ids in _split_into_batches([alert.id for alert in alerts if RANKS[alert.severity] >= RANKS[severity]]):
+            Alert.objects.filter(pk__in=ids, state__in=OPEN).update(**values)
+    clear_problem_count_cache()
+
+
+def unacknowledge_problems(actor: Actor, problems: Sequence[Problem]) -> None:
+    """Remove the acknowledgment, so that reminders and escalation resume."""
+    for similar in _split_into_similar(problems):
+        _unacknowledge_similar(actor, similar)
+
+
+def _unacknowledge_similar(actor: Actor, problems: Sequence[Problem]) -> None:
+    values = {"acknowledged_ms": None, "acknowledged_by": "", "comment": ""}
+    with _audit_problem_action(actor, "problem.unacknowledge", problems, {}), transaction.atomic():
+        for ids in _split_into_batches([problem.stored.id for problem in problems if problem.stored]):
+            Occurrence.objects.filter(pk__in=ids, ended_ms=None).update(**values, acknowledged_severity="")
+        for ids in _split_into_batches([alert.id for problem in problems for alert in problem.alerts]):
+            Alert.objects.filter(pk__in=ids, state__in=OPEN).update(**values)
+    clear_problem_count_cache()
+
+
+def list_silence_scopes(problems: Sequence[Problem]) -> list[SilenceScope]:
+    """Return the choices for how broadly these problems can be silenced, narrowest first."""
+    fault = problems[0].fault
+    if any(problem.fault.vhost != fault.vhost for problem in problems):
+        return [SilenceScope.PROBLEM]
+    has_object = len(problems) == 1 and fault.kind in {"queue", "exchange", "node"}
+    widest = SilenceScope.VHOST if fault.vhost else SilenceScope.BROKER
+    return [SilenceScope.PROBLEM, *([SilenceScope.OBJECT] if has_object else []), widest]
+
+
+def silence_problems(
+    actor: Actor, problems: Sequence[Problem], scope: SilenceScope, ends_ms: int, reason: str
+) -> list[Silence]:
+    """Silence the given problems until `ends_ms`.
+
+    A wider `scope` also silences all other problems of the same object (such as a queue), vhost or broker. Raises
+    SilenceError and ActionRefusedError.
+    """
+    if scope not in (allowed := list_silence_scopes(problems)):
+        raise silences.SilenceError({"scope": f"Use one of these scopes: {', '.join(allowed)}."})
+    silences.validate_silence(reason=reason, ends_ms=ends_ms)
+    parts = _split_into_similar(problems) if scope is SilenceScope.PROBLEM else [problems]
+    return [silence for part in parts for silence in _create_silences(actor, part, scope, ends_ms, reason)]
+
+
+def _create_silences(
+    actor: Actor, problems: Sequence[Problem], scope: SilenceScope, ends_ms: int, reason: str
+) -> list[Silence]:
+    first, allowed = problems[0], list_silence_scopes(problems)
+    names_by_code: dict[str, list[str]] = {}
+    for problem in problems:
+        names = names_by_code.setdefault(problem.fault.code if scope is SilenceScope.PROBLEM else "", [])
+        if scope in {SilenceScope.PROBLEM, SilenceScope.OBJECT} and problem.fault.kind != "broker":
+            names.append(problem.fault.name)
+    intent = {"reason": reason, "ends_ms": ends_ms, "scope": scope.value}
+    with _audit_problem_action(actor, "alert.silence", problems, intent), transaction.atomic():
+        if first.status is ProblemStatus.RESOLVED:
+            raise ActionRefusedError("This problem is already resolved.")
+        created = [
+            silences.create_silence(
+                reason=reason,
+                ends_ms=ends_ms,
+                by_whom=actor.who,
+                broker=escape_glob(first.broker.name),
+                vhost=escape_glob(first.fault.vhost),
+                object_=escape_glob(first.fault.name) if names and SilenceScope.OBJECT in allowed else "",
+                fault=code,
+                title=first.title if code else "",
+                severity=first.severity.value if code else "",
+                kind=first.fault.kind if scope is SilenceScope.OBJECT else "",
+                names=names or None,
+            )
+            for code, names in names_by_code.items()
+        ]
+    clear_problem_count_cache()
+    return created
+
+
+def _audit_problem_action(
+    actor: Actor, action: str, problems: Sequence[Problem], intent: dict[str, object]
+) -> AbstractContextManager[AuditedAction]:
+    first = problems[0]
+    # Viewers may see the subject, but not the names of a broker's users.
+    name = first.title if first.source == Source.PERMISSIONS else first.fault.name or first.title
+    return act(
+        actor,
+        action,
+        needs=Role.OPERATOR,
+        broker=first.broker,
+        vhost=first.fault.vhost,
+        subject=name if len(problems) == 1 else f"{len(problems):,} problems",
+        intent={"problem": first.title, "keys": [problem.fault.key for problem in problems[:100]], **intent},
+    )
+
+
+def _split_into_similar(problems: Sequence[Problem]) -> list[Sequence[Problem]]:
+    """Split problems into parts that can share a permission check, an audit entry and a silence."""
+    parts: dict[tuple[str, ...], list[Problem]] = {}
+    for problem in problems:
+        parts.setdefault((problem.fault.vhost, problem.fault.kind, problem.title, problem.severity), []).append(problem)
+    return list(parts.values())
+
+
+def _split_into_batches(items: Sequence[_T]) -> Iterator[Sequence[_T]]:
+    return (items[first : first + BATCH] for first in range(0, len(items), BATCH))

@@ -1,0 +1,230 @@
+"""`/problems`: health checks, alerts, advice and permission findings as one list."""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+from typing import Any
+
+from django.http import Http404, HttpRequest, HttpResponse
+from ninja import Query, Router, Schema, Status
+from pydantic import Field
+
+from brokers import clock
+from brokers.alerts.silences import SilenceError
+from brokers.health.problem import Severity
+from brokers.problems.models import Source
+from brokers.teams.ownership import get_user_team_ids
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
+from dashboard.accounts.api.broker_names import BrokerId
+from dashboard.accounts.guards import get_broker_or_404
+from dashboard.alerts.api.schemas import Acknowledgement, SilenceItem, serialize_silence
+from dashboard.config.base_path import API_ROOT
+from dashboard.problems.actions import problems as acting
+from dashboard.problems.queries.details import build_problem_details
+from dashboard.problems.queries.filters import Filters, filter_by_owner
+from dashboard.problems.queries.open_problems import find_problem, list_open_problems
+from dashboard.problems.queries.page import build_problem_page, filter_problems
+from dashboard.problems.queries.problem import Incident, Problem, ProblemStatus
+from dashboard.problems.queries.rows import ProblemRow, build_problem_rows
+from dashboard.web.api import timestamps
+from dashboard.web.api.errors import ProblemError
+from dashboard.web.api.schemas import Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
+from dashboard.web.api.timestamps import FORMATS, SentTime
+
+router = Router(tags=["problems"])
+_ONE = "/brokers/{id:broker_id}/problems/{key}"
+
+
+class ProblemsQuery(PageQuery):
+    """The filters of the problem list."""
+
+    broker_id: BrokerId | None = None
+    vhost: Text = Field("", max_length=255, description="Includes the problems of the whole broker.")
+    severity: Severity | None = None
+    source: Source | None = None
+    status: ProblemStatus | None = Field(None, description="Defaults to unacknowledged and acknowledged problems.")
+    owner: str = Field("", pattern=r"^(mine|none|[0-9]{0,18})$", description="A team ID, `mine` or `none`.")
+    q: Text = Field("", max_length=255, description="Words in the title, object, vhost, broker or team.")
+    recommendation: bool | None = Field(
+        None, description="`false` lists only what needs action now, and `true` only recommendations. Defaults to both."
+    )
+    incident: Text = Field("", max_length=1000, description="An incident's key.")
+
+
+class IncidentItem(Schema):
+    """The evident cause of several problems, such as a down node."""
+
+    key: str = Field(description="Identifies the incident on its broker.")
+    title: str
+    cause: str | None = Field(description="The key of the problem that caused the others, if there is one.")
+
+
+class ProblemItem(Schema):
+    """A problem that affects one object, such as a queue or a node."""
+
+    key: str = Field(description="Identifies the problem on its broker. It is the same each time the fault occurs.")
+    broker_id: int
+    kind: str = Field(description="queue, exchange, vhost, node, broker, policy, client or user.")
+    vhost: str | None
+    name: str
+    severity: Severity
+    status: ProblemStatus
+    title: str
+    detail: str
+    recommendation: bool = Field(description="The problem needs no action today, and sends no notifications.")
+    incident: IncidentItem | None
+    sources: list[Source]
+    alert_ids: list[int]
+    team_id: int | None
+    team: str | None
+    runbook: str | None
+    started_at: Moment | None = Field(description="Null for up to two minutes after a health check first fails.")
+    started_before: bool = Field(description="The problem began at `started_at` or earlier.")
+    resolved_at: Moment | None
+    acknowledged_at: Moment | None
+    acknowledged_by: str
+    comment: str
+    silenced_until: Moment | None
+    url: str = Field(description="The path of the problem's page.")
+
+
+class ProblemWithAdvice(ProblemItem):
+    """A problem, with what to do about it and who knows about it."""
+
+    advice: str
+    notifications: list[str] = Field(description="Sentences about who was notified, or why nobody was.")
+
+
+class ProblemSilence(StrictSchema):
+    """A silence to create for a problem."""
+
+    reason: Text = Field(min_length=1, max_length=2000)
+    ends: SentTime = Field(max_length=40, description=f"{FORMATS}.")
+    scope: acting.SilenceScope = Field(
+        acting.SilenceScope.PROBLEM, description="Only the problem, or all problems of its object, vhost or broker."
+    )
+
+
+@router.get("/problems", operation_id="list_problems", response=Page[ProblemItem], summary="List problems")
+def list_problems(request: HttpRequest, query: Query[ProblemsQuery]) -> dict[str, Any]:
+    """List the problems that you can see, most severe first.
+
+    If you filter for resolved problems, the most recently resolved come first instead.
+    """
+    user, now = get_api_rights(request), clock.now_ms()
+    if query.broker_id is not None:
+        get_broker_or_404(user, query.broker_id)
+    problems, filters = (
+        list_open_problems(user, query.broker_id, query.vhost, now),
+        Filters.from_query_params(dict(query)),
+    )
+    listed = filter_by_owner(
+        filter_problems(user, problems, query.vhost, filters), query.owner, get_user_team_ids(user.user_id)
+    )
+    if query.recommendation is not None:
+        listed = [problem for problem in listed if problem.is_recommendation == query.recommendation]
+    if query.incident:
+        listed = [problem for problem in listed if problem.incident and problem.incident.key == query.incident]
+    rows = build_problem_rows(user, problems.facts, [(problem,) for problem in listed[query.page_slice]], now)
+    return build_page(request, query, [_serialize_problem(row) for row in rows], len(listed))
+
+
+@router.get(_ONE, operation_id="get_problem", response=ProblemWithAdvice, summary="Get a problem")
+def get_problem(request: HttpRequest, broker_id: int, key: str) -> ProblemWithAdvice:
+    """Return a problem that is open or was resolved in the last 30 days.
+
+    For a resolved problem, the response describes its last occurrence.
+    """
+    rights, now = get_api_rights(request), clock.now_ms()
+    problem = _get_problem_or_404(request, broker_id, key)
+    # An incident only shows among all of the broker's problems.
+    listed = list_open_problems(rights, broker_id, None, now, live=True).all
+    problem.incident = next((one.incident for one in listed if one.fault == problem.fault), None)
+    row = build_problem_page(rights, problem, now).row
+    details = build_problem_details(rights, row, now)
+    return ProblemWithAdvice(
+        **dict(_serialize_problem(row)), advice=details.advice, notifications=list(details.notifications)
+    )
+
+
+@router.post(
+    f"{_ONE}/acknowledge", operation_id="acknowledge_problem", response=ProblemItem, summary="Acknowledge a problem"
+)
+def acknowledge_problem(request: HttpRequest, broker_id: int, key: str, body: Acknowledgement) -> ProblemItem:
+    """Stop the problem's reminders and escalation. Requires the operator role on its vhost or broker."""
+    acting.acknowledge_problems(get_api_actor(request), [_get_problem_or_404(request, broker_id, key)], body.comment)
+    return get_problem(request, broker_id, key)
+
+
+@router.delete(
+    f"{_ONE}/acknowledge",
+    operation_id="unacknowledge_problem",
+    response={204: None},
+    summary="Remove an acknowledgment",
+)
+def unacknowledge_problem(request: HttpRequest, broker_id: int, key: str) -> Status[None]:
+    """Resume the problem's reminders and escalation. Requires the operator role on its vhost or broker."""
+    acting.unacknowledge_problems(get_api_actor(request), [_get_problem_or_404(request, broker_id, key)])
+    return Status(HTTPStatus.NO_CONTENT, None)
+
+
+@router.post(
+    f"{_ONE}/silence", operation_id="silence_problem", response={201: SilenceItem}, summary="Silence a problem"
+)
+def silence_problem(
+    request: HttpRequest, response: HttpResponse, broker_id: int, key: str, body: ProblemSilence
+) -> Status[SilenceItem]:
+    """Hide the problem and stop its notifications. Requires the operator role on its vhost or broker."""
+    problem, ends_ms = (
+        _get_problem_or_404(request, broker_id, key),
+        timestamps.parse_timestamp_field("ends", body.ends) or 0,
+    )
+    try:
+        [silence] = acting.silence_problems(get_api_actor(request), [problem], body.scope, ends_ms, body.reason)
+    except SilenceError as error:
+        raise ProblemError(422, errors=error.problems) from error
+    response.headers["Location"] = f"{API_ROOT}/alerts/silences/{silence.pk}"
+    return Status(HTTPStatus.CREATED, serialize_silence(silence, {problem.broker.name: broker_id}))
+
+
+def _get_problem_or_404(request: HttpRequest, broker_id: int, key: str) -> Problem:
+    get_broker_or_404(get_api_rights(request), broker_id)
+    problem = find_problem(get_api_rights(request), broker_id, key, clock.now_ms())
+    if problem is None:
+        raise Http404("Problem not found, or you don't have access to it.")
+    return problem
+
+
+def _serialize_incident(incident: Incident) -> IncidentItem:
+    return IncidentItem(key=incident.key, title=incident.title, cause=incident.cause.key if incident.cause else None)
+
+
+def _serialize_problem(row: ProblemRow) -> ProblemItem:
+    problem, acknowledgment = row.problem, row.acknowledgment
+    fault, team = problem.fault, problem.team
+    return ProblemItem(
+        key=fault.key,
+        broker_id=fault.broker_id,
+        kind=fault.kind,
+        vhost=fault.vhost or None,
+        name=problem.broker.name if fault.kind == "broker" else fault.name,
+        severity=problem.severity,
+        status=problem.status,
+        title=row.title,
+        detail=f"{row.detail} {row.command}".strip(),
+        recommendation=problem.is_recommendation,
+        incident=_serialize_incident(problem.incident) if problem.incident else None,
+        sources=problem.sources,
+        alert_ids=[alert.id for alert in problem.alerts],
+        team_id=team.pk if team else None,
+        team=team.name if team else None,
+        runbook=row.runbook or None,
+        started_at=format_timestamp(row.since_ms),
+        started_before=row.since_before,
+        resolved_at=format_timestamp(row.ended_ms),
+        acknowledged_at=format_timestamp(acknowledgment.at_ms) if acknowledgment else None,
+        acknowledged_by=acknowledgment.by if acknowledgment else "",
+        comment=acknowledgment.comment if acknowledgment else "",
+        silenced_until=format_timestamp(problem.silence.ends_ms) if problem.silence else None,
+        url=row.url,
+    )

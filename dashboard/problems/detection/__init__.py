@@ -1,0 +1,1 @@
+"""Background tasks that detect problems and record when they start and end."""

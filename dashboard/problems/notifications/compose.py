@@ -1,0 +1,91 @@
+"""Creates notifications from open problems: evidence, then owners, then channels.
+
+Safe to run in several processes at once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from django.db import transaction
+
+from brokers import clock
+from brokers.alerts.models import Channel, Notification, Silence
+from brokers.alerts.silences import BrokerSilences, get_active_silences
+from brokers.teams.ownership import load_owners
+from dashboard.problems.detection.tracking import EVERYTHING
+from dashboard.problems.notifications import messages
+from dashboard.problems.notifications.due_check import get_ended_silences, get_failing_channels, get_open_recipients
+from dashboard.problems.notifications.firing import FiringNotifier
+from dashboard.problems.notifications.firing_message import FiringMessageBuilder
+from dashboard.problems.notifications.outbox import enqueue_notification
+from dashboard.problems.notifications.recipients import Entry, RecipientList
+from dashboard.problems.notifications.resolutions import notify_about_resolutions, record_ended_alerts
+from dashboard.problems.queries.audience import Audience
+from dashboard.problems.queries.evidence import list_evidence
+from dashboard.problems.queries.open_problems import OpenProblems, list_open_problems
+
+
+def create_due_notifications(now: int | None = None, problems: OpenProblems | None = None) -> int:
+    """Create the notifications that are due, and return how many were created.
+
+    Pass `problems` if the open problems of all brokers were just loaded.
+    """
+    now = clock.now_ms() if now is None else now
+    channels, ended, count = list(Channel.objects.filter(enabled=True)), list(get_ended_silences(now)), 0
+    if channels or get_open_recipients().exists():
+        record_ended_alerts()
+        count += _notify_about_problems(
+            problems or list_open_problems(EVERYTHING, None, None, now), channels, ended, now
+        )
+        count += notify_about_resolutions(now) + _notify_about_failing_channels(now)
+    Silence.objects.filter(pk__in=[silence.pk for silence in ended]).update(done=True)
+    return count
+
+
+def _notify_about_problems(
+    problems: OpenProblems, channels: Sequence[Channel], ended: Sequence[Silence], now: int
+) -> int:
+    owners, silences, count = load_owners(), list(get_active_silences(now)), 0
+    for facts in problems.facts:
+        own = [problem for problem in problems.all if problem.fault.broker_id == facts.id]
+        found = list_evidence(facts, own, BrokerSilences(silences, facts.name), now)
+        audience = Audience(facts.snapshot, owners, channels)
+        recipients = RecipientList(facts.id, audience, now)
+        entries = recipients.match(found)
+        recipients.retire_others(found, entries, has_fresh_data=facts.has_fresh_data)
+        for silence in ended:
+            _schedule_after_silence(recipients, entries, silence, facts.name)
+        sent = FiringNotifier(facts.id, recipients, FiringMessageBuilder(facts, audience, own, now), now).notify(
+            entries
+        )
+        if sent:
+            recipients.match(found)  # starts the escalation delays
+        count += sent
+    return count
+
+
+def _schedule_after_silence(recipients: RecipientList, entries: Sequence[Entry], silence: Silence, broker: str) -> None:
+    """Notify again about the problems that outlasted a silence."""
+    if silence.ends_ms <= silence.starts_ms:  # canceled before it started
+        return
+    index = BrokerSilences([silence], broker)
+    for row, evidence in entries:
+        if row.sent_ms and row.sent_ms < silence.ends_ms and not row.escalation and evidence.is_silenced_by(index):
+            recipients.update(row, due_ms=silence.ends_ms)
+
+
+def _notify_about_failing_channels(now: int) -> int:
+    """Report each failing notification channel, with its undelivered messages, to the fallback channels."""
+    written = 0
+    for channel in get_failing_channels(now):
+        others = list(Channel.objects.filter(enabled=True, fallback=True).exclude(pk=channel.pk))
+        if not others:
+            continue
+        waiting = Notification.objects.filter(channel=channel, outcome=Notification.Outcome.DUE).order_by("-pk")
+        titles = [row.message["title"] for row in waiting[: messages.MOST_LINES]]
+        message = messages.build_channel_failure_message(channel, titles, waiting.count(), now)
+        with transaction.atomic():
+            if get_failing_channels(now).filter(pk=channel.pk).update(failure_told_ms=now):
+                written += len([enqueue_notification(message, other.pk) for other in others])
+    return written

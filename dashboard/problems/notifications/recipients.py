@@ -1,0 +1,169 @@
+"""Keeps a broker's `Recipient` rows in step with its open problems and their routes."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from django.db.models import Q
+
+from brokers.alerts.causes import QUEUE_SLACK_MS
+from brokers.alerts.models import Hold, Recipient
+from brokers.registry.slots import BATCH
+from dashboard.problems.queries.audience import Audience
+from dashboard.problems.queries.evidence import Evidence
+
+
+class Entry(NamedTuple):
+    """A channel that should know about a piece of evidence."""
+
+    row: Recipient
+    evidence: Evidence
+
+
+class RecipientList:
+    """A broker's open and recently closed recipients. Changes are collected, and `save` writes them in bulk."""
+
+    def __init__(self, broker_id: int, audience: Audience, now_ms: int) -> None:
+        self._broker_id, self._audience, self._now_ms = broker_id, audience, now_ms
+        self._changes: dict[int, dict[str, object]] = defaultdict(dict)
+        self.rows: list[Recipient] = []
+        self._by_evidence: dict[int | str, list[Recipient]] = defaultdict(list)
+        self._load()
+
+    def get_open_rows(self, evidence: Evidence) -> Sequence[Recipient]:
+        return self._by_evidence.get(evidence.id, ())
+
+    def match(self, found: Sequence[Evidence]) -> list[Entry]:
+        """Return the current recipients of all evidence, and create those that are missing."""
+        entries = [entry for evidence in found for entry in self._iter_entries(evidence)]
+        if new := [entry.row for entry in entries if entry.row.pk is None]:
+            self.save()
+            Recipient.objects.bulk_create(new, ignore_conflicts=True, batch_size=BATCH)
+            self._load()
+            entries = [entry for evidence in found for entry in self._iter_entries(evidence) if entry.row.pk]
+        return entries
+
+    def retire_others(self, found: Sequence[Evidence], entries: Sequence[Entry], *, has_fresh_data: bool) -> None:
+        """Update the rows whose problem is gone or is now routed elsewhere."""
+        current, open_ids = {entry.row.pk for entry in entries}, {(one.id, one.level) for one in found}
+        # A backlog isn't resolved when the queue starts to lose messages instead.
+        levels: dict[object, int] = {}
+        for one in sorted((one for one in found if not one.alert), key=lambda one: one.level):
+            fault = one.problem.fault
+            levels[(fault.vhost, fault.name) if fault.is_queue_condition else one.key] = one.level
+        unused = []
+        for row in self.rows:
+            if row.closed_ms is not None or row.pk in current:
+                continue
+            is_gone = row.alert_id is None and (row.evidence_id, row.level) not in open_ids
+            if is_gone and not has_fresh_data:
+                self.update(
+                    row, hold=row.hold or Hold.NO_DATA, ended_ms=row.ended_ms if row.hold == Hold.SUPERSEDED else None
+                )
+                continue
+            if row.alert_id is None:
+                self.update(row, ended_ms=min(row.ended_ms or self._now_ms, self._now_ms) if is_gone else None)
+            if row.sent_ms is not None:
+                is_about_queue = row.kind == "queue" and not row.failure_group_id
+                level = levels.get((row.vhost, row.name) if is_about_queue else row.problem_key, -1)
+                self.update(row, hold=Hold.SUPERSEDED if is_gone and level >= row.level else Hold.RETIRED)
+            elif is_gone:
+                self.update(row, hold=row.hold or Hold.RECOVERING)
+            elif row.ended_ms is None:
+                unused.append(row.pk)
+        for first in range(0, len(unused), BATCH):
+            Recipient.objects.filter(pk__in=unused[first : first + BATCH], sent_ms=None).delete()
+
+    def update(self, row: Recipient, **values: object) -> None:
+        for name, value in values.items():
+            if getattr(row, name) != value:
+                setattr(row, name, value)
+                self._changes[row.pk][name] = value
+
+    def save(self) -> None:
+        """Write the changes, except to rows that another process has notified meanwhile."""
+        if not self._changes:
+            return
+        sent_ms, groups = {row.pk: row.sent_ms for row in self.rows}, defaultdict(list)
+        for pk, values in self._changes.items():
+            groups[sent_ms[pk], tuple(values.items())].append(pk)
+        self._changes.clear()
+        for (at_ms, items), ids in groups.items():
+            for first in range(0, len(ids), BATCH):
+                Recipient.objects.filter(pk__in=ids[first : first + BATCH], sent_ms=at_ms).update(**dict(items))
+
+    def _load(self) -> None:
+        recent = Q(closed_ms=None) | Q(closed_ms__gte=self._now_ms - QUEUE_SLACK_MS)
+        self.rows = list(Recipient.objects.filter(recent, broker_id=self._broker_id).order_by("pk"))
+        self._by_evidence.clear()
+        for row in self.rows:
+            if row.closed_ms is None:
+                self._by_evidence[row.evidence_id].append(row)
+
+    def _iter_entries(self, evidence: Evidence) -> Iterator[Entry]:
+        rows, entries = self.get_open_rows(evidence), dict[tuple[int, bool], Entry]()
+        notified = [row for row in rows if row.sent_ms is not None]
+        # The escalation delay starts when the first channels know.
+        may_escalate = any(row.level == evidence.level and (row.sent_ms or row.cause) for row in rows)
+        escalating = {row.channel_id for row in rows if row.escalation and may_escalate}
+        for route in self._audience.list_routes(evidence, [row.team_id for row in notified]):
+            first = route.first or [channel for channel in route.second if channel.pk not in escalating]
+            second = [channel for channel in route.second if route.first or channel not in first] * may_escalate
+            for escalation, channels, delay_ms in (
+                (False, first, evidence.delay_ms),
+                (True, second, route.escalate_after_ms),
+            ):
+                for channel in channels:
+                    if (channel.pk, escalation) not in entries:
+                        row = self._get_row(evidence, channel.pk, route.team_id, delay_ms, escalation=escalation)
+                        entries[channel.pk, escalation] = Entry(row, evidence)
+        yield from entries.values()
+
+    def _get_row(
+        self, evidence: Evidence, channel_id: int, team_id: int, delay_ms: int, *, escalation: bool
+    ) -> Recipient:
+        """Return a channel's row for the evidence, brought up to date. A new row is not saved."""
+        own = [
+            row for row in self.get_open_rows(evidence) if (row.channel_id, row.escalation) == (channel_id, escalation)
+        ]
+        row = next((row for row in own if row.level == evidence.level), None)
+        if row and row.sent_ms is not None:
+            self.update(row, ended_ms=None, problem_key=evidence.key, topic=row.topic or evidence.topic)
+            if row.failure_group_id and row.began_ms < evidence.began_ms:
+                # The group has reopened before its resolution was sent.
+                self.update(row, began_ms=evidence.began_ms, due_ms=self._now_ms)
+            return row
+        values = {
+            "team_id": team_id,
+            "level": evidence.level,
+            "severity": evidence.severity,
+            "title": evidence.title,
+            "topic": evidence.topic,
+            "problem_key": evidence.key,
+        }
+        due_ms, fault = self._now_ms + delay_ms, evidence.problem.fault
+        if row:
+            # An escalation delay that runs out during a silence starts again afterward.
+            has_run_out = escalation and evidence.hold == Hold.SILENCED and (row.due_ms or 0) <= self._now_ms
+            self.update(row, ended_ms=None, due_ms=None if has_run_out else min(row.due_ms or due_ms, due_ms), **values)
+            return row
+        # A problem that gets worse before it is sent doesn't start its delay again.
+        waiting = [one.due_ms for one in own if one.due_ms and one.due_ms > self._now_ms and one.level < evidence.level]
+        if not escalation:  # Nor does one that gets a new owner.
+            same = (one for one in self.get_open_rows(evidence) if one.level == evidence.level and not one.escalation)
+            waiting += [one.first_sent_ms or one.due_ms or due_ms for one in same]
+        has_changed = any(one.level != evidence.level and one.began_ms >= evidence.began_ms for one in own)
+        return Recipient(
+            broker_id=self._broker_id,
+            alert_id=evidence.alert.id if evidence.alert else None,
+            channel_id=channel_id,
+            escalation=escalation,
+            kind=fault.kind,
+            vhost=fault.vhost,
+            name=fault.name,
+            began_ms=self._now_ms if has_changed else evidence.began_ms,
+            due_ms=min([due_ms, *waiting]),
+            **values,
+        )

@@ -1,0 +1,68 @@
+"""Sends "resolved" notifications to the channels that were notified about a problem."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from django.db.models import Min, OuterRef, Q, QuerySet, Subquery
+
+from brokers.alerts.message import Message
+from brokers.alerts.models import Alert, AlertPhase, Hold, Recipient
+from dashboard.problems.detection.tracking import GRACE_MS
+from dashboard.problems.notifications import messages
+from dashboard.problems.notifications.due_check import get_open_recipients
+from dashboard.problems.notifications.firing import AGAIN_MS
+from dashboard.problems.notifications.outbox import enqueue_resolved_notification
+
+# While others in the group still fire, resolutions are batched for this long.
+ENDS_WAIT_MS = 180_000
+
+
+def record_ended_alerts() -> None:
+    """Copy the end time of each resolved alert to its recipients."""
+    ended = get_open_recipients().filter(alert__state=AlertPhase.ENDED, ended_ms=None)
+    if ended.exists():
+        ended.update(ended_ms=Subquery(Alert.objects.filter(pk=OuterRef("alert_id")).values("ended_ms")))
+
+
+def notify_about_resolutions(now_ms: int) -> int:
+    """Queue the resolutions that are due, and return how many were queued."""
+    notified = get_open_recipients().exclude(sent_ms=None)
+    is_over = Q(alert__isnull=False, ended_ms__isnull=False) | Q(ended_ms__lte=now_ms - GRACE_MS)
+    is_over &= ~Q(hold=Hold.SUPERSEDED)
+    _close_unsent(get_open_recipients().filter(is_over, sent_ms=None), now_ms)
+    groups = notified.filter(is_over).values_list("broker_id", "group", "channel_id").annotate(Min("ended_ms"))
+    count = 0
+    for broker_id, group, channel_id, first_ms in list(groups.order_by("group", "channel_id")):
+        own = Q(broker_id=broker_id, group=group, channel_id=channel_id)
+        still = notified.filter(own).exclude(is_over)
+        if still.exists():
+            recent = Recipient.objects.filter(own, closed_ms__range=(now_ms - AGAIN_MS + 1, now_ms))
+            if abs(now_ms - (first_ms or now_ms)) < ENDS_WAIT_MS or recent.exists():
+                continue
+        if rows := list(notified.filter(own, is_over).order_by("pk").prefetch_related("broker")):
+            alerts = messages.load_alerts([row.alert_id for row in rows if row.alert_id])
+            message = build_resolution(rows, alerts, list(still), now_ms)
+            count += enqueue_resolved_notification(
+                message, rows, broker_id=broker_id, rule=alerts[0].rule if alerts else None
+            )
+    return count
+
+
+def _close_unsent(rows: QuerySet[Recipient], now_ms: int) -> None:
+    """Keep only the rows that explain why a resolved problem was never sent."""
+    if rows.exists():
+        rows.filter(~Q(cause="") | Q(hold__in=[Hold.SILENCED, Hold.ACKNOWLEDGED])).update(closed_ms=now_ms)
+        rows.delete()
+
+
+def build_resolution(
+    rows: Sequence[Recipient], alerts: Sequence[Alert], still: Sequence[Recipient], now_ms: int, ending: str = ""
+) -> Message:
+    """Return the message for the resolved `rows` of a group. A pager's incident stays open if `still` shares it."""
+    open_incidents = {name for row in still for name in row.incidents[-1:]}
+    incidents = dict.fromkeys(name for row in rows for name in row.incidents if name not in open_incidents)
+    subjects = (
+        messages.describe_resolved_alerts(alerts) if alerts else messages.describe_resolved_problems(rows, ending)
+    )
+    return messages.build_resolved_message(subjects, now_ms, tuple(incidents), len({row.evidence_id for row in still}))

@@ -1,0 +1,130 @@
+"""Filters the problem list and groups an incident, or similar problems, into one row."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, fields
+from functools import lru_cache
+from typing import Any
+
+from brokers.health.problem import Severity
+from brokers.problems.models import Source
+from dashboard.problems.queries.problem import Problem, ProblemStatus
+from dashboard.web.cells import hash_static_content
+
+MY_TEAMS, NO_OWNER = "mine", "none"
+# Up to this many similar problems get their own rows.
+LISTED_SINGLY = 5
+_LONGEST = 255
+
+
+@dataclass(frozen=True, slots=True)
+class Filters:
+    """The filters of the problem list.
+
+    `owner` is "mine", "none" or a team ID. `group` is the ID of an incident or a group of similar problems.
+    """
+
+    owner: str = ""
+    severity: str = ""
+    source: str = ""
+    status: str = ""
+    rule: str = ""
+    group: str = ""
+    q: str = ""
+
+    @classmethod
+    def from_query_params(cls, params: Mapping[str, Any]) -> Filters:
+        """Read the filters from a query string, ignoring an invalid severity, source or status."""
+        choices = {"severity": [*Severity], "source": Source.values, "status": ProblemStatus.values}
+        values = {field.name: str(params.get(field.name) or "").strip()[:_LONGEST] for field in fields(cls)}
+        return cls(**{name: value for name, value in values.items() if value in choices.get(name, [value])})
+
+    @property
+    def params(self) -> dict[str, str]:
+        """The filters that are set."""
+        return {field.name: value for field in fields(self) if (value := getattr(self, field.name))}
+
+    def filter_problems(self, problems: Sequence[Problem]) -> Sequence[Problem]:
+        """Return the problems that match every filter except the owner filter."""
+        if self.status:
+            problems = [problem for problem in problems if problem.status == self.status]
+        if self.severity:
+            problems = [problem for problem in problems if problem.severity == self.severity]
+        if self.source:
+            problems = [problem for problem in problems if self.source in problem.sources]
+        if self.rule:
+            problems = [one for one in problems if any(str(alert.rule.pk) == self.rule for alert in one.alerts)]
+        if self.group:
+            problems = [problem for problem in problems if compute_group_id(problem) == self.group]
+        if words := self.q.casefold().split():
+            problems = [problem for problem in problems if all(map(_build_search_text(problem).__contains__, words))]
+        return problems
+
+
+def filter_by_owner(problems: Sequence[Problem], owner: str, my_team_ids: Collection[int]) -> Sequence[Problem]:
+    if not owner:
+        return problems
+    if owner == NO_OWNER:
+        return [problem for problem in problems if problem.team is None]
+    wanted = {str(team_id) for team_id in my_team_ids} if owner == MY_TEAMS else {owner}
+    return [problem for problem in problems if problem.team and str(problem.team.pk) in wanted]
+
+
+def group_similar_problems(problems: Iterable[Problem]) -> list[Sequence[Problem]]:
+    """Group problems so that each group can be shown as a single row, at the position of its first problem.
+
+    The problems of an incident always form a group, which starts with the cause. Other problems are similar if they
+    have the same title, vhost, owner, severity and status. If only a few are similar, each keeps its own row.
+    """
+    groups: dict[Hashable, list[Problem]] = {}
+    placed = []
+    for problem in problems:
+        state = None if problem.incident else (problem.severity, problem.status)
+        group = groups.setdefault((_get_similarity_key(problem), state), [])
+        group.append(problem)
+        placed.append((problem, group))
+    rows: list[Sequence[Problem]] = []
+    for problem, group in placed:
+        if not problem.incident and len(group) <= LISTED_SINGLY:
+            rows.append([problem])
+        elif problem is group[0]:
+            rows.append(sorted(group, key=is_incident_cause, reverse=True) if problem.incident else group)
+    return rows
+
+
+def is_incident_cause(problem: Problem) -> bool:
+    return problem.incident is not None and problem.incident.cause == problem.fault
+
+
+def collapse_incidents(problems: Iterable[Problem]) -> list[Problem]:
+    """Return the problems with only the first one of each incident, so that an incident is counted once."""
+    first: dict[Hashable, Problem] = {}
+    return [one for one in problems if not one.incident or first.setdefault(_get_similarity_key(one), one) is one]
+
+
+def compute_group_id(problem: Problem) -> str:
+    """Return the ID of the incident or group of similar problems that this problem belongs to.
+
+    The ID doesn't depend on the problem's severity or status.
+    """
+    return _hash_similarity_key(_get_similarity_key(problem))
+
+
+def _get_similarity_key(problem: Problem) -> Hashable:
+    fault, team = problem.fault, problem.team
+    if problem.incident:
+        return fault.broker_id, problem.incident.key
+    return fault.broker_id, fault.vhost, fault.kind, problem.title, team.id if team else 0
+
+
+@lru_cache(maxsize=4096)
+def _hash_similarity_key(similarity: Hashable) -> str:
+    return hash_static_content(similarity)
+
+
+def _build_search_text(problem: Problem) -> str:
+    fault, team = problem.fault, problem.team.name if problem.team else ""
+    titles = [problem.title, problem.health.title if problem.health else "", *(one.rule.name for one in problem.alerts)]
+    incident = problem.incident.title if problem.incident else ""
+    return "\n".join((*titles, incident, fault.name, fault.vhost, problem.broker.name, team)).casefold()

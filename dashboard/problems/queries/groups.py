@@ -1,0 +1,94 @@
+"""Summarizes the problems that share a row: an incident, or many similar problems."""
+
+from __future__ import annotations
+
+import zlib
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from urllib.parse import urlencode
+
+from django.urls import reverse
+
+from brokers.health.problem import Severity
+from brokers.teams.models import Team
+from dashboard.accounts.rights import Rights
+from dashboard.problems.queries.filters import compute_group_id, is_incident_cause
+from dashboard.problems.queries.problem import RANKS, Problem, ProblemStatus
+from dashboard.web import formats
+from dashboard.web.wording import format_truncated_list
+
+_NAMED_EFFECTS = 3
+
+
+@dataclass(frozen=True, slots=True)
+class ProblemGroup:
+    """A group has its problems' highest severity, and is unacknowledged until all of them are acknowledged."""
+
+    key: str
+    count: int
+    members: str
+    label: str
+    severity: Severity
+    status: ProblemStatus
+    vhost: str
+    teams: tuple[Team, ...]
+    url: str
+    action_base_url: str
+    action_query_string: str
+
+
+def summarize_group(
+    problems: Sequence[Problem], operable: Sequence[Problem], filters: Mapping[str, str]
+) -> ProblemGroup:
+    """Summarize a group. Its URLs include `filters`, so that an action covers only the problems that were listed.
+
+    `operable` has those problems that the user may acknowledge.
+    """
+    first, group_id = problems[0], compute_group_id(problems[0])
+    state = {} if first.incident else {"severity": first.severity.value, "status": first.status.value}
+    vhost = first.fault.vhost if len({problem.fault.vhost for problem in problems}) == 1 else ""
+    query = {name: value for name, value in filters.items() if value}
+    page = "pages:broker_recommendations" if first.is_recommendation else "pages:broker_problems"
+    return ProblemGroup(
+        key="-".join((group_id, *state.values())),
+        count=len(problems),
+        members=hash_members(operable),
+        label=_count_objects(
+            len(problems), "problem" if first.incident or first.fault.is_failure_group else first.fault.kind
+        ),
+        severity=min({problem.severity for problem in problems}, key=RANKS.__getitem__),
+        status=ProblemStatus.OPEN if any(one.status is ProblemStatus.OPEN for one in problems) else first.status,
+        vhost=vhost,
+        teams=tuple(sorted({one.team for one in problems if one.team}, key=lambda team: team.name)),
+        url=reverse(
+            page, args=[first.broker.pk], query=query | ({"vhost": vhost} if vhost else {}) | {"group": group_id}
+        ),
+        action_base_url=f"{reverse('pages:broker_problems', args=[first.broker.pk])}/groups/{group_id}",
+        action_query_string=f"?{urlencode(query | state)}" if query or state else "",
+    )
+
+
+def hash_members(problems: Sequence[Problem]) -> str:
+    """Return a value that changes when a problem joins or leaves a group."""
+    return str(sum(zlib.crc32("\0".join(problem.fault[1:]).encode(errors="replace")) for problem in problems))
+
+
+def select_operable_problems(rights: Rights, problems: Sequence[Problem]) -> list[Problem]:
+    """Return the problems of one broker that the user may acknowledge and silence."""
+    examples = {problem.fault.vhost: problem for problem in problems}
+    vhosts = {vhost for vhost, problem in examples.items() if problem.can_acknowledge_and_silence(rights)}
+    return [problem for problem in problems if problem.fault.vhost in vhosts]
+
+
+def describe_incident(problems: Sequence[Problem]) -> str:
+    """Return an incident's effects, such as `No consumers (12 queues).`"""
+    counts = Counter((one.title, one.fault.kind) for one in problems if not is_incident_cause(one))
+    effects = [f"{title} ({_count_objects(count, kind)})" for (title, kind), count in counts.items()]
+    text = f"{format_truncated_list(effects[:_NAMED_EFFECTS], len(effects))}."
+    return f"Effects: {text}" if is_incident_cause(problems[0]) else text
+
+
+def _count_objects(count: int, kind: str) -> str:
+    plural = "policies" if kind == "policy" else f"{kind}s"
+    return f"{formats.format_count(count)} {kind if count == 1 else plural}"

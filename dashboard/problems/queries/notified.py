@@ -1,0 +1,94 @@
+"""Reports who was notified about a problem, or why nobody was."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+
+from django.db.models import Q
+
+from brokers.alerts.causes import ALARM
+from brokers.alerts.models import Channel, Hold, Notification, Recipient
+from brokers.health.problem import Code
+from brokers.series.latest_snapshot import get_latest_snapshot
+from brokers.teams.ownership import load_owners
+from dashboard.problems.queries.audience import Audience
+from dashboard.problems.queries.evidence import iter_evidence
+from dashboard.problems.queries.problem import Problem, ProblemStatus
+from dashboard.web import formats
+from dashboard.web.wording import join_as_english_list
+
+_REASONS: dict[str, str] = {
+    Hold.SILENCED: "the problem was silenced",
+    Hold.ACKNOWLEDGED: "the problem was acknowledged",
+    Hold.NO_DATA: "Warren has no current data from the broker",
+    Hold.PENDING: "the alert is still pending",
+    Hold.RECOVERING: "the problem is recovering",
+    Hold.RECURRING: "the alert is muted",
+}
+
+
+def describe_notifications(problem: Problem, alert_ids: Sequence[int], now_ms: int) -> tuple[str, ...]:
+    """Return sentences about the notifications of a problem and its alerts. A recommendation has none."""
+    rows = _load_recipients(problem, alert_ids)
+    if not rows:
+        return () if problem.is_recommendation else (_explain_missing_recipients(problem, now_ms),)
+    notified = {row.channel_id for row in rows if row.sent_ms is not None}
+    channels: dict[tuple[str, str], list[str]] = defaultdict(list)
+    for row in rows:
+        is_canceled = row.escalation and (row.hold or problem.status is not ProblemStatus.OPEN)
+        if row.sent_ms is not None or not (is_canceled or (row.hold and row.channel_id in notified)):
+            channels[_describe_recipient(row, now_ms)].append(f"“{row.channel.name}”")
+    return tuple(
+        f"{start} {join_as_english_list(sorted(set(names)))}{end}." for (start, end), names in channels.items()
+    )
+
+
+def _load_recipients(problem: Problem, alert_ids: Sequence[int]) -> list[Recipient]:
+    fault, stored = problem.fault, problem.stored
+    # Users who can't see nodes get "Publishers blocked" instead of the alarm that was sent.
+    own = Q(topic=ALARM) if fault.code == Code.PUBLISHERS_BLOCKED else Q(problem_key=fault.key, alert=None)
+    period = Q(closed_ms=None)
+    if stored and stored.ended_ms:
+        period = (period | Q(ended_ms__gte=stored.started_ms)) & Q(began_ms__lte=stored.ended_ms)
+    rows = Recipient.objects.filter(Q(alert__in=alert_ids) | (own & period), broker_id=fault.broker_id)
+    return list(rows.select_related("channel", "notification").defer("notification__message").order_by("pk"))
+
+
+def _describe_recipient(row: Recipient, now_ms: int) -> tuple[str, str]:
+    """Return the words before and after the channel's name."""
+    if row.sent_ms is not None:
+        at, outcome = formats.format_time_of_day(row.sent_ms), row.notification and row.notification.outcome
+        if outcome == Notification.Outcome.DUE:
+            return "Still trying to notify", f" since {at}"
+        if outcome == Notification.Outcome.GIVEN_UP:
+            return "Could not notify", f" at {at}"
+        return "Escalated to" if row.escalation else "Notified", f" at {at}"
+    if row.cause:
+        return "Not sent to", f", which already got “{row.cause}”"
+    if reason := _REASONS.get(row.hold):
+        return "Not sent to", f", because {reason}"
+    at = formats.format_time_of_day(max(row.due_ms or now_ms, now_ms))
+    if row.escalation:
+        return "Warren will escalate this problem to", f" at {at} if nobody acknowledges it"
+    return "Warren will notify", " with the next batch" if row.hold else f" at {at} if the problem continues"
+
+
+def _explain_missing_recipients(problem: Problem, now_ms: int) -> str:
+    channels, found = list(Channel.objects.filter(enabled=True)), list(iter_evidence(problem, now_ms))
+    audience = Audience(get_latest_snapshot(problem.broker.pk), load_owners(), channels)
+    if problem.status is ProblemStatus.RESOLVED:
+        return "Nobody was notified before the problem was resolved."
+    if not channels:
+        reason = "there is no enabled channel. Add one in Settings › Notifications"
+    elif problem.status is ProblemStatus.PENDING:
+        reason = _REASONS[Hold.PENDING]
+    elif not found:
+        reason = "this kind of problem doesn’t send notifications"
+    elif any(route.channels for evidence in found for route in audience.list_routes(evidence)):
+        return "Nobody has been notified yet, because the problem has just started."
+    elif problem.detection and not any(channel.problems for channel in channels):
+        reason = "problem notifications are disabled. Enable them in Settings › Notifications"
+    else:
+        reason = "no owner or fallback channel accepts this problem. Check Settings › Notifications"
+    return f"Nobody was notified, because {reason}."

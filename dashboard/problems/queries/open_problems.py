@@ -1,0 +1,302 @@
+"""Lists the open problems for the selected brokers and vhost, worst first.
+
+Every page that shows a number of problems gets it from this module.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Hashable, Iterable
+from dataclasses import dataclass, replace
+from functools import cached_property
+from itertools import chain, islice
+
+from django.db.models import F
+
+from brokers import clock
+from brokers.alerts import silences
+from brokers.by_broker import BrokerCache
+from brokers.collect.state import Condition
+from brokers.health.problem import Code
+from brokers.problems.faults import KEY_LENGTH, ProblemIdentity
+from brokers.problems.models import Occurrence
+from brokers.registry.models import Broker
+from brokers.teams.ownership import load_owners
+from dashboard.accounts.models import AuditEntry
+from dashboard.accounts.rights import Rights
+from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
+from dashboard.problems.queries.filters import collapse_incidents
+from dashboard.problems.queries.health.broker import build_duplicate_broker_notices
+from dashboard.problems.queries.incidents import assign_incidents
+from dashboard.problems.queries.merge import merge_problems_from_all_sources
+from dashboard.problems.queries.problem import RANKS, SEVERITIES, Problem, ProblemStatus, StoredProblem
+from dashboard.problems.queries.sources import (
+    ProblemSelection,
+    convert_notice_to_health_report,
+    iter_failed_health_checks,
+    iter_stored_problems,
+)
+from dashboard.web.batch import can_share_results_with_many_pages, run_query_once_per_batch
+
+MOST_RESOLVED = 1_000
+# The sidebar is on every page, so its counts may be this old. Overview and Problems refresh them.
+_COUNT_MS = 10_000
+# Lists longer than _LONG_LIST are cached, so that rebuilding them takes at most _TIME_SHARE of the time.
+_LONG_LIST, _TIME_SHARE = 500, 0.03
+
+
+@dataclass(frozen=True, slots=True)
+class ProblemCount:
+    """The number of active problems that need action, for display in a badge. An incident counts once.
+
+    `severity` is the highest severity among the problems, or "" if there are none. `worst` is the number of problems
+    with that severity.
+    """
+
+    total: int = 0
+    severity: str = ""
+    worst: int = 0
+    recommendations: int = 0
+
+
+@dataclass(frozen=True)
+class OpenProblems:
+    """The selected brokers and their open problems.
+
+    `duplicates` holds the IDs of brokers that point to the same cluster as another broker.
+    """
+
+    facts: tuple[VisibleBrokerState, ...]
+    brokers: dict[int, Broker]
+    duplicates: frozenset[int]
+    active: tuple[Problem, ...]
+    inactive: tuple[Problem, ...]
+
+    @property
+    def all(self) -> tuple[Problem, ...]:
+        """The active problems, followed by the pending, suppressed and silenced ones."""
+        return self.active + self.inactive
+
+    @cached_property
+    def count(self) -> ProblemCount:
+        """The number of active problems and their worst severity, as shown in badges."""
+        urgent = [problem for problem in self.active if not problem.is_recommendation]
+        severities = [problem.severity for problem in collapse_incidents(urgent)]
+        recommendations = len(self.active) - len(urgent)
+        if not severities:
+            return ProblemCount(recommendations=recommendations)
+        return ProblemCount(len(severities), severities[0].value, severities.count(severities[0]), recommendations)
+
+    def select(self, *, recommendations: bool) -> OpenProblems:
+        """Return only the recommendations, or only the problems that need action now."""
+        return replace(
+            self,
+            active=tuple(one for one in self.active if one.is_recommendation == recommendations),
+            inactive=tuple(one for one in self.inactive if one.is_recommendation == recommendations),
+        )
+
+    @property
+    def brokers_awaiting_first_poll(self) -> tuple[VisibleBrokerState, ...]:
+        """The brokers whose first poll has not finished."""
+        return tuple(facts for facts in self.facts if facts.condition is Condition.NEW and not facts.failures)
+
+
+# Both caches are keyed by broker ID, with 0 for all brokers. A count starts with its creation time, and a list with its
+# expiry time.
+_counts: BrokerCache[dict[Hashable, tuple[int, ProblemCount]]] = BrokerCache(lambda _: {})
+_long_lists: BrokerCache[dict[Hashable, tuple[float, int | None, OpenProblems]]] = BrokerCache(lambda _: {})
+
+
+def list_open_problems(
+    rights: Rights, broker_id: int | None, vhost: str | None, now_ms: int, *, live: bool = False
+) -> OpenProblems:
+    """Return the open problems of one broker or of all brokers.
+
+    If `vhost` is given, return only that vhost's problems and those that affect a whole broker. Long lists are slow to
+    build, so live pages can pass `live=True` to accept a recently cached list.
+    """
+    key, entries = (rights.scopes, vhost or ""), _long_lists[broker_id or 0]
+    if live and (entry := entries.get(key)) and clock.monotonic() < entry[0] and entry[1] == _get_last_audit_entry_id():
+        return entry[2]
+    began, last_action = time.thread_time(), _get_last_audit_entry_id()
+    problems = _load_open_problems(rights, broker_id, ProblemSelection(vhost or ""), now_ms)
+    took_s, now = time.thread_time() - began, clock.monotonic()
+    for expired in [other for other, (until, *_) in list(entries.items()) if until < now or other == key]:
+        entries.pop(expired, None)
+    if len(problems.active) + len(problems.inactive) > _LONG_LIST:
+        entries[key] = now + took_s / _TIME_SHARE, last_action, problems
+    count = problems.count
+    # The sidebar treats a single broker as selected.
+    for scope_id in {broker_id, *(problems.brokers if len(problems.brokers) == 1 else ())}:
+        _cache_problem_count(rights, scope_id, vhost, now_ms, count)
+    return problems
+
+
+def get_problem_count(rights: Rights, broker_id: int | None, vhost: str | None, now_ms: int) -> ProblemCount:
+    """Return the problem counts shown in badges. The result is cached briefly."""
+    entry = _counts[broker_id or 0].get((rights.scopes, vhost or ""))
+    if entry is not None and abs(now_ms - entry[0]) <= _COUNT_MS:
+        return entry[1]
+    return list_open_problems(rights, broker_id, vhost, now_ms, live=True).count
+
+
+def clear_problem_count_cache() -> None:
+    """Clear this process's cache of problem counts. Call this after a user changes a problem."""
+    _counts.evict()
+
+
+def list_problems_for_object(
+    rights: Rights, broker_id: int, kind: str, vhost: str, name: str, now_ms: int
+) -> OpenProblems:
+    """Return the problems of one object."""
+    selection = ProblemSelection(vhost, kind, name)
+    if kind != "queue" or not can_share_results_with_many_pages():
+        return _load_open_problems(rights, broker_id, selection, now_ms)
+    whole, by_queue = run_query_once_per_batch(
+        ("problems", broker_id, now_ms), lambda: _load_problems_grouped_by_queue(rights, broker_id, now_ms)
+    )
+    own = by_queue.get((selection.vhost, selection.name), ())
+    active, inactive = (tuple(problem for problem in own if bool(problem.active) is state) for state in (True, False))
+    return replace(whole, active=active, inactive=inactive)
+
+
+def _load_problems_grouped_by_queue(
+    rights: Rights, broker_id: int, now_ms: int
+) -> tuple[OpenProblems, dict[tuple[str, str], list[Problem]]]:
+    whole = _load_open_problems(rights, broker_id, ProblemSelection(), now_ms)
+    by_queue: dict[tuple[str, str], list[Problem]] = {}
+    for problem in whole.all:
+        if problem.fault.kind == "queue":
+            by_queue.setdefault((problem.fault.vhost, problem.fault.name), []).append(problem)
+    return whole, by_queue
+
+
+def find_problem(rights: Rights, broker_id: int, key: str, now_ms: int) -> Problem | None:
+    """Return the problem with this key, or None if it doesn't exist or the user can't see it.
+
+    If the problem has been resolved, return its most recent occurrence.
+    """
+    if len(key) != KEY_LENGTH or not key.isalnum():
+        return None
+    occurrences = Occurrence.objects.filter(key=key).order_by(F("ended_ms").desc(nulls_first=True))
+    known = occurrences.filter(broker_id=broker_id).first()
+    if known and known.kind != "broker":
+        problems = list_problems_for_object(rights, broker_id, known.kind, known.vhost, known.name, now_ms)
+    else:
+        # Whether a broker is a duplicate depends on the other brokers.
+        problems = _load_open_problems(rights, broker_id, ProblemSelection(), now_ms, among_all=True)
+    if problem := next((problem for problem in problems.all if problem.fault.key == key), None):
+        return problem
+    for facts in problems.facts:
+        for fault, stored in iter_stored_problems(rights, broker_id, ProblemSelection(), occurrences):
+            problem = _build_resolved_problem(problems.brokers[facts.id], fault, stored)
+            if stored.ended_ms is None and not facts.has_fresh_data:
+                problem.status = ProblemStatus.SUPPRESSED
+            return _assign_owners([problem])[0]
+    return None
+
+
+def list_resolved_problems(rights: Rights, brokers: Iterable[Broker], vhost: str) -> list[Problem]:
+    """Return the most recently resolved problems."""
+    # The alarm that blocked the publishers has its own occurrence.
+    ended = Occurrence.objects.exclude(ended_ms=None).exclude(code=Code.PUBLISHERS_BLOCKED).order_by("-ended_ms")
+    problems = [
+        _build_resolved_problem(broker, fault, stored)
+        for broker in brokers
+        for fault, stored in islice(
+            iter_stored_problems(rights, broker.pk, ProblemSelection(vhost), ended), MOST_RESOLVED
+        )
+    ]
+    problems.sort(key=lambda problem: -((problem.stored and problem.stored.ended_ms) or 0))
+    return _assign_owners(problems[:MOST_RESOLVED])
+
+
+def _get_last_audit_entry_id() -> int | None:
+    return AuditEntry.objects.exclude(outcome="").order_by("-id").values_list("id", flat=True).first()
+
+
+def _build_resolved_problem(broker: Broker, fault: ProblemIdentity, stored: StoredProblem) -> Problem:
+    return Problem(
+        fault,
+        broker,
+        stored=stored,
+        severity=SEVERITIES[stored.severity],
+        title=stored.title,
+        source=stored.source,
+        status=ProblemStatus.RESOLVED,
+        since_ms=stored.started_ms,
+        since_before=stored.started_before,
+    )
+
+
+def _load_open_problems(
+    rights: Rights, broker_id: int | None, selection: ProblemSelection, now_ms: int, *, among_all: bool = False
+) -> OpenProblems:
+    compared = list_broker_states(rights, now_ms, None if broker_id is None or among_all else [broker_id])
+    in_scope = [
+        facts
+        for facts in compared
+        if facts.id == broker_id or (broker_id is None and _might_contain_vhost(facts, selection.vhost))
+    ]
+    found = Broker.objects.in_bulk([facts.id for facts in in_scope])
+    in_scope = [facts for facts in in_scope if facts.id in found]
+    duplicates = {
+        notice.fault.broker_id: notice for notice in build_duplicate_broker_notices(compared if among_all else in_scope)
+    }
+    in_force, problems = list(silences.get_active_silences(now_ms)), []
+    for facts in in_scope:
+        health = iter_failed_health_checks(facts, selection)
+        if duplicate := duplicates.get(facts.id):
+            health = chain([convert_notice_to_health_report(duplicate)], health if among_all else ())
+        own = merge_problems_from_all_sources(rights, found[facts.id], health, selection, in_force)
+        assign_incidents(facts.snapshot, own, now_ms)
+        # The other broker of this cluster already lists the same advice and findings.
+        problems += [one for one in own if one.health or one.alerts] if duplicate and not among_all else own
+    _assign_owners(problems).sort(key=_problem_sort_key)
+    return OpenProblems(
+        facts=tuple(in_scope),
+        brokers={facts.id: found[facts.id] for facts in in_scope},
+        duplicates=frozenset(duplicates),
+        active=tuple(problem for problem in problems if problem.active),
+        inactive=tuple(problem for problem in problems if not problem.active),
+    )
+
+
+def _assign_owners(problems: list[Problem]) -> list[Problem]:
+    if not problems or not (owners := load_owners()).teams:
+        return problems
+    for problem in problems:
+        fault = problem.fault
+        if fault.is_failure_group:
+            problem.team = problem.get_ownership(owners).team
+        elif fault.kind == "queue":
+            problem.team = owners.get_team(problem.broker, fault.vhost, fault.name)
+        elif fault.vhost:
+            # A user who sees this vhost may not see the teams of other vhosts.
+            teams = (owners.get_team(problem.broker, *queue) for queue in problem.queues if queue[0] == fault.vhost)
+            problem.team = (
+                next(filter(None, teams), None) or owners.get_vhost_ownership(problem.broker, fault.vhost).team
+            )
+    return problems
+
+
+def _problem_sort_key(problem: Problem) -> tuple[int, float, ProblemIdentity]:
+    """Return a key that sorts the most severe and most important problems first.
+
+    The key ignores the status, so that a problem doesn't move in the list when it is acknowledged.
+    """
+    weight = problem.health.weight if problem.health else 1 if problem.alerts else 0
+    return RANKS[problem.severity], -weight, problem.fault
+
+
+def _might_contain_vhost(facts: VisibleBrokerState, vhost: str) -> bool:
+    return not vhost or facts.snapshot is None or any(entry.name == vhost for entry in facts.vhosts)
+
+
+def _cache_problem_count(
+    rights: Rights, broker_id: int | None, vhost: str | None, now_ms: int, count: ProblemCount
+) -> None:
+    entries = _counts[broker_id or 0]
+    for expired in [key for key, (at_ms, _) in list(entries.items()) if abs(now_ms - at_ms) > _COUNT_MS]:
+        entries.pop(expired, None)
+    entries[rights.scopes, vhost or ""] = now_ms, count

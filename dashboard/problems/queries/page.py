@@ -1,0 +1,170 @@
+"""Builds the problem list page and the problem detail page."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from django.core.paginator import Page, Paginator
+
+from brokers.teams.ownership import get_user_team_ids
+from dashboard.accounts.rights import Rights
+from dashboard.common.metrics.facts import list_broker_states
+from dashboard.problems.queries.filters import (
+    MY_TEAMS,
+    NO_OWNER,
+    Filters,
+    collapse_incidents,
+    filter_by_owner,
+    group_similar_problems,
+)
+from dashboard.problems.queries.open_problems import OpenProblems, list_open_problems, list_resolved_problems
+from dashboard.problems.queries.problem import Problem, ProblemStatus
+from dashboard.problems.queries.rows import ProblemRow, build_live_problem_values, build_problem_rows
+from dashboard.problems.queries.summary import (
+    describe_empty_problem_list,
+    format_acknowledged_count,
+    format_problem_headline,
+    format_recommendation_headline,
+)
+from dashboard.web import formats
+from dashboard.web.cells import Cell, Cells, View, hash_static_content
+
+PER_PAGE = 25
+# An expanded group shows this many problems, and links to the rest.
+EXPANDED_MEMBERS = 10
+
+
+@dataclass(frozen=True, slots=True)
+class ProblemsPage:
+    """One page of the problem list.
+
+    `owners` holds the choices for the owner filter. `hidden` counts the problems that the status filter hides.
+    `members` holds the first problems of the expanded row, if that row is a group.
+    """
+
+    problems: OpenProblems
+    filters: Filters
+    page: Page[Sequence[Problem]]
+    rows: tuple[ProblemRow, ...]
+    owners: tuple[tuple[str, str, int], ...]
+    hidden: tuple[tuple[ProblemStatus, int], ...]
+    cells: Cells
+    by_team: Counter[int | None]
+    members: tuple[ProblemRow, ...]
+    # The number of problems on the other tab that match the filters.
+    on_other_tab: int
+
+    def build_live_view(self, minute: int = 0) -> View:
+        """Return the data for live updates of the page.
+
+        The browser reloads the list whenever `minute` changes, so passing the current minute causes one reload per
+        minute.
+        """
+        # Not `owners`: its "My teams" option differs between users who share this view.
+        teams = sorted((team_id or 0, count) for team_id, count in self.by_team.items())
+        counts = teams, self.hidden, self.on_other_tab, self.problems.count, self.page.paginator.count, minute
+        at_ms = max((facts.at_ms or 0 for facts in self.problems.facts), default=0)
+        return View(
+            cells=self.cells,
+            at_ms=at_ms,
+            shape=hash_static_content([row.static_content_key for row in self.rows + self.members], counts),
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class ProblemPage:
+    """The data for a problem's page. The page reloads every minute to refresh its chart and list of changes."""
+
+    row: ProblemRow
+    cells: Cells
+    minute: int
+
+    def build_live_view(self) -> View:
+        return View(cells=self.cells, shape=hash_static_content(self.row.static_content_key, self.minute))
+
+
+def build_problem_page(rights: Rights, problem: Problem, now_ms: int) -> ProblemPage:
+    """Return a problem's page. The caller must check that the user can see the problem."""
+    [row] = build_problem_rows(rights, list_broker_states(rights, now_ms, [problem.broker.pk]), [(problem,)], now_ms)
+    return ProblemPage(row, build_live_problem_values([row]), 0 if row.ended_ms else now_ms // 60_000)
+
+
+def filter_problems(rights: Rights, problems: OpenProblems, vhost: str, filters: Filters) -> Sequence[Problem]:
+    """Return the problems that match all filters except `owner`."""
+    if filters.status == ProblemStatus.RESOLVED:
+        return filters.filter_problems(list_resolved_problems(rights, problems.brokers.values(), vhost))
+    return filters.filter_problems(problems.all if filters.status else problems.active)
+
+
+def build_problem_list_page(
+    rights: Rights,
+    broker_id: int | None,
+    vhost: str,
+    filters: Filters,
+    number: str,
+    now_ms: int,
+    *,
+    recommendations: bool | None = False,
+    expanded: str = "",
+) -> ProblemsPage | None:
+    """Return a page of the list, or None if the broker does not exist or is hidden from the user.
+
+    If `recommendations` is None, the list has the problems of both tabs.
+    """
+    problems = list_open_problems(rights, broker_id, vhost, now_ms, live=True)
+    if broker_id is not None and not problems.facts:
+        return None
+    my_teams, on_both_tabs = get_user_team_ids(rights.user_id), filter_problems(rights, problems, vhost, filters)
+    matching = [problem for problem in on_both_tabs if recommendations in {None, problem.is_recommendation}]
+    tab = problems if recommendations is None else problems.select(recommendations=recommendations)
+    listed = filter_by_owner(matching, filters.owner, my_teams)
+    is_unfolded = filters.group or filters.rule or filters.status == ProblemStatus.RESOLVED
+    page = Paginator([(one,) for one in listed] if is_unfolded else group_similar_problems(listed), PER_PAGE).get_page(
+        number
+    )
+    rows = build_problem_rows(rights, problems.facts, list(page), now_ms, {"vhost": vhost} | filters.params)
+    group = next((group for row, group in zip(rows, page, strict=True) if row.group and row.key == expanded), ())
+    members = build_problem_rows(rights, problems.facts, [(one,) for one in group[:EXPANDED_MEMBERS]], now_ms)
+    inactive = () if filters.status else filter_by_owner(filters.filter_problems(tab.inactive), filters.owner, my_teams)
+    owners = []
+    for owner, label in _list_owner_choices(filters.owner, listed, has_teams=bool(my_teams)):
+        owned = filter_by_owner(matching, owner, my_teams)
+        owners.append((owner, label, len(owned if is_unfolded else collapse_incidents(owned))))
+    headline = format_recommendation_headline(tab.active) if recommendations else format_problem_headline(tab)
+    cells = {
+        **build_live_problem_values(rows + members),
+        "page.headline": Cell(text=headline),
+        "page.open": Cell(text=formats.format_count(len(collapse_incidents(tab.active)))),
+        "page.acknowledged": Cell(text=format_acknowledged_count(tab.active)),
+        "page.quiet": Cell(text=describe_empty_problem_list(problems.facts)),
+    }
+    return ProblemsPage(
+        problems=problems,
+        filters=filters,
+        page=page,
+        rows=rows,
+        owners=tuple(owners),
+        hidden=tuple(sorted(Counter(problem.status for problem in inactive).items())),
+        cells=cells,
+        by_team=Counter(problem.team.id if problem.team else None for problem in matching),
+        members=members,
+        on_other_tab=len(filter_by_owner(on_both_tabs, filters.owner, my_teams)) - len(listed),
+    )
+
+
+def _list_owner_choices(selected: str, listed: Sequence[Problem], *, has_teams: bool) -> list[tuple[str, str]]:
+    choices = [("", "All teams")]
+    if has_teams or selected == MY_TEAMS:
+        choices.append((MY_TEAMS, "My teams"))
+    if selected not in {"", MY_TEAMS, NO_OWNER}:
+        choices.append((selected, listed[0].team.name if listed and listed[0].team else "Team"))
+    return [*choices, (NO_OWNER, "No owner")]
+
+
+def build_top_problem_rows(
+    rights: Rights, problems: OpenProblems, max_rows: int, now_ms: int
+) -> tuple[ProblemRow, ...]:
+    """Return table rows for the worst active problems. `max_rows` is the maximum number of rows."""
+    return build_problem_rows(rights, problems.facts, group_similar_problems(problems.active)[:max_rows], now_ms)

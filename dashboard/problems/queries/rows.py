@@ -1,0 +1,344 @@
+"""Formats problems as rows for display.
+
+Formatting is slow because it reads metrics and their history, so pass only the problems that will be shown.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from brokers.alerts.models import Alert, AlertPhase, Silence
+from brokers.alerts.recurring import WITHIN_MS, RecurringAlertDetector, can_mute_as_recurring
+from brokers.alerts.templates import GENERIC_NOTES
+from brokers.clock import DAY_MS
+from brokers.health.problem import Severity
+from brokers.problems.faults import BACKLOG
+from brokers.problems.models import Occurrence, Source
+from brokers.series.metrics import Kind
+from brokers.teams.models import Team
+from brokers.teams.ownership import Owners, load_owners
+from dashboard.accounts.rights import Power, Rights, Role
+from dashboard.alerts.queries.silence_list import can_view_silence
+from dashboard.common.links.problems import get_problem_url
+from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.problems.queries.filters import is_incident_cause
+from dashboard.problems.queries.groups import ProblemGroup, describe_incident, select_operable_problems, summarize_group
+from dashboard.problems.queries.health.state_start import find_when_queues_entered_states
+from dashboard.problems.queries.problem import Problem, ProblemStatus
+from dashboard.problems.queries.wording import describe_problem, get_problem_object_name, get_problem_object_url
+from dashboard.web import formats
+from dashboard.web.batch import run_query_once_per_batch
+from dashboard.web.cells import Cell, Cells
+
+
+@dataclass(frozen=True, slots=True)
+class Acknowledgment:
+    """When and by whom a problem was acknowledged."""
+
+    at_ms: int
+    by: str
+    comment: str
+
+
+@dataclass(frozen=True, slots=True)
+class ProblemRow:
+    """A row in the problem list, showing one problem, an incident or a group of similar problems.
+
+    For a group, `problem` is the cause or else the worst problem. `silence` is set only if the problem is silenced and
+    the user may view the silence.
+    """
+
+    problem: Problem
+    key: str
+    title: str
+    detail: str
+    object: str
+    url: str
+    object_url: str
+    group: ProblemGroup | None = None
+    command: str = ""
+    runbook: str = ""
+    note: str = ""
+    links: tuple[tuple[str, str], ...] = ()
+    since_ms: int | None = None
+    since_before: bool = False
+    ended_ms: int | None = None
+    acknowledgment: Acknowledgment | None = None
+    silence: Silence | None = None
+    # Why the problem's alert is muted as recurring.
+    muted: str = ""
+    may_operate: bool = False
+    may_end_silence: bool = False
+
+    @property
+    def severity(self) -> Severity:
+        return self.group.severity if self.group else self.problem.severity
+
+    @property
+    def status(self) -> ProblemStatus:
+        return self.group.status if self.group else self.problem.status
+
+    @property
+    def count(self) -> int:
+        return self.group.count if self.group else 1
+
+    @property
+    def is_incident(self) -> bool:
+        return bool(self.group and self.problem.incident)
+
+    @property
+    def is_recovering(self) -> bool:
+        """Whether only alerts report the problem, and all of them are about to resolve."""
+        states = {alert.state for alert in self.problem.alerts if not alert.is_pending}
+        return not self.group and states == {AlertPhase.RECOVERING} and self.problem.detection is None
+
+    @property
+    def vhost(self) -> str:
+        """The vhost that all the row's problems are in, or an empty string."""
+        return self.group.vhost if self.group else self.problem.fault.vhost
+
+    @property
+    def teams(self) -> tuple[Team, ...]:
+        """The owners of the row's problems."""
+        return self.group.teams if self.group else (self.problem.team,) if self.problem.team else ()
+
+    @property
+    def action_base_url(self) -> str:
+        """The base URL of the row's acknowledge and silence actions."""
+        return self.group.action_base_url if self.group else self.url
+
+    @property
+    def action_query_string(self) -> str:
+        """The query string to add to `action_base_url` if this row shows a group of problems, otherwise ""."""
+        return self.group.action_query_string if self.group else ""
+
+    @property
+    def tone(self) -> str:
+        """The color of the severity icon."""
+        return self.severity.value if self.problem.active else "idle"
+
+    @property
+    def start_time_text(self) -> str:
+        """The start time as text, such as `since 08:27`. Empty if the start is unknown."""
+        before = "before " if self.since_before else ""
+        return f"since {before}{formats.format_time_of_day(self.since_ms)}" if self.since_ms else ""
+
+    @property
+    def duration(self) -> str:
+        """How long a resolved problem lasted."""
+        return formats.format_duration(((self.ended_ms or 0) - (self.since_ms or 0)) / 1000)
+
+    @property
+    def fix_link(self) -> tuple[str, str] | None:
+        """The label and URL of the action that fixes the problem, or None if there is no such action."""
+        return self.links[0] if self.links and self.links[0][0].endswith("…") else None
+
+    @property
+    def fix_label(self) -> str:
+        """A one-word label for `fix_link`. An action that may change nothing isn't called a fix."""
+        labels = {"Undo…": "Undo…", "Edit…": "Edit…", "Suggest permissions…": "Review…", "Accept risk…": "Accept…"}
+        return labels.get(self.links[0][0], "Fix…")
+
+    @property
+    def detail_live_update_key(self) -> str:
+        """The key that identifies the row's detail text in live updates."""
+        return f"page.need.{self.key}.why"
+
+    @property
+    def duration_live_update_key(self) -> str:
+        """The key that identifies the problem's duration in live updates."""
+        return f"page.need.{self.key}.since"
+
+    @property
+    def static_content_key(self) -> Hashable:
+        """The parts of the row that aren't updated live. If they change, the page is rendered again."""
+        problem = self.problem
+        state = self.severity, self.status, problem.sources, self.acknowledgment, problem.silence, self.muted
+        place = self.object, problem.broker.name, problem.broker.production, [team.name for team in self.teams]
+        start = self.since_ms, self.since_before
+        return self.key, self.title, state, place, self.command, self.runbook, start, self.is_recovering
+
+
+def build_problem_rows(
+    rights: Rights,
+    all_facts: Iterable[VisibleBrokerState],
+    groups: Sequence[Sequence[Problem]],
+    now_ms: int,
+    filters: Mapping[str, str] | None = None,
+) -> tuple[ProblemRow, ...]:
+    """Return one row for each group. A group's links and actions keep the list's `filters`."""
+    if not groups:
+        return ()
+    by_id, worst = {facts.id: facts for facts in all_facts}, [group[0] for group in groups]
+    owners = run_query_once_per_batch("owners", load_owners)
+    occurrences = Occurrence.objects.in_bulk([problem.stored.id for problem in worst if problem.stored])
+    starts, mutes = _find_backlog_start_times(worst, now_ms), _describe_muted_alerts(worst, now_ms)
+    rows = []
+    for group in groups:
+        problem = group[0]
+        occurrence = occurrences.get(problem.stored.id) if problem.stored else None
+        row = _build_row(rights, by_id[problem.broker.pk], problem, occurrence, owners, now_ms)
+        if start := starts.get(id(problem)):
+            row = replace(row, since_ms=start[0], since_before=start[1])
+        if muted := next((mutes[alert.id] for alert in problem.notifying if alert.id in mutes), ""):
+            row = replace(row, muted=muted)
+        rows.append(row if len(group) == 1 else _build_group_row(rights, row, group, filters or {}))
+    return tuple(rows)
+
+
+def build_live_problem_values(rows: Iterable[ProblemRow]) -> Cells:
+    cells: Cells = {}
+    for row in rows:
+        cells[row.detail_live_update_key] = Cell(text=row.detail)
+        if row.since_ms and row.problem.status is not ProblemStatus.RESOLVED:
+            cells[row.duration_live_update_key] = Cell(since_ms=row.since_ms)
+    return cells
+
+
+def _build_row(
+    rights: Rights,
+    facts: VisibleBrokerState,
+    problem: Problem,
+    occurrence: Occurrence | None,
+    owners: Owners,
+    now_ms: int,
+) -> ProblemRow:
+    fault, notice = problem.fault, problem.health.notice if problem.health else None
+    title, detail = describe_problem(facts, problem, occurrence)
+    notes = [alert.rule.note.strip() for alert in filter(None, (problem.alert, *problem.alerts))]
+    if problem.detection:  # it has more specific advice
+        notes = [note for note in notes if note not in GENERIC_NOTES]
+    runbook = next(filter(_is_url, notes), "")
+    if not runbook and fault.vhost:
+        is_queue = fault.kind == Kind.QUEUE
+        owner = problem.get_ownership(owners) if is_queue else owners.get_vhost_ownership(problem.broker, fault.vhost)
+        runbook = owner.runbook
+    # Comments on a problem of the whole broker may name other vhosts.
+    sees_comments = bool(fault.vhost) or rights.can_see_whole_broker(fault.broker_id)
+    acknowledgment = _find_latest_acknowledgment(problem, occurrence)
+    is_resolved = problem.status is ProblemStatus.RESOLVED
+    may_operate = not is_resolved and problem.can_acknowledge_and_silence(rights)
+    # Changing permissions requires an administrator.
+    may_fix = (
+        rights.has_role(Role.ADMINISTRATOR, fault.broker_id) if problem.source == Source.PERMISSIONS else may_operate
+    )
+    links = occurrence.links if occurrence and may_fix and not is_resolved else ()
+    if occurrence and fault.is_failure_group:
+        links = occurrence.links if rights.has_permission(Power.LOOK, fault.broker_id, fault.vhost) else ()
+    return ProblemRow(
+        problem=problem,
+        key=f"{fault.key}-{occurrence.pk}" if occurrence and occurrence.ended_ms else fault.key,
+        title=title,
+        detail=detail,
+        object=get_problem_object_name(facts, problem),
+        url=get_problem_url(fault),
+        object_url=notice.url if notice else get_problem_object_url(problem),
+        command=notice.command if notice else "",
+        runbook=runbook,
+        note=next((note for note in notes if note and not _is_url(note)), ""),
+        links=tuple((label, url) for label, url in links),
+        since_ms=problem.since_ms,
+        since_before=problem.since_before,
+        ended_ms=(occurrence.ended_ms or occurrence.missing_ms or now_ms) if occurrence and is_resolved else None,
+        acknowledgment=replace(acknowledgment, comment="") if acknowledgment and not sees_comments else acknowledgment,
+        silence=problem.silence if problem.silence and can_view_silence(rights, problem.silence) else None,
+        may_operate=may_operate,
+        # A wider silence is ended on the Silences tab, where its extent is visible.
+        may_end_silence=may_operate and _is_silence_for_single_problem(problem.silence),
+    )
+
+
+def _build_group_row(
+    rights: Rights, row: ProblemRow, group: Sequence[Problem], filters: Mapping[str, str]
+) -> ProblemRow:
+    operable = select_operable_problems(rights, group)
+    problem, summary = row.problem, summarize_group(group, operable, filters)
+    title = problem.incident.title if problem.incident else problem.title
+    names_cause = is_incident_cause(problem) and problem.fault.kind != Kind.BROKER
+    example = f"{formats.isolate_bidi_text(row.object)}: {row.detail}" if row.detail else ""
+    members: list[ProblemRow | Problem] = [row, *group[1:]]
+    starts = [(one.since_ms, not one.since_before) for one in members if one.since_ms]
+    since_ms, is_exact = min(starts, default=(None, True))
+    return replace(
+        row,
+        key=summary.key,
+        title=title,
+        detail=describe_incident(group) if problem.incident else example,
+        object=f"{row.object} · {summary.label}" if names_cause else summary.label,
+        url=summary.url,
+        object_url=summary.url,
+        group=summary,
+        acknowledgment=None if summary.status is ProblemStatus.OPEN else row.acknowledgment,
+        may_operate=bool(operable),
+        command="",
+        links=(),
+        may_end_silence=False,
+        since_ms=since_ms,
+        since_before=not is_exact or len(starts) < len(group),
+    )
+
+
+def _find_latest_acknowledgment(problem: Problem, occurrence: Occurrence | None) -> Acknowledgment | None:
+    if problem.status not in {ProblemStatus.ACKNOWLEDGED, ProblemStatus.RESOLVED, ProblemStatus.SILENCED}:
+        return None
+    found = []
+    if occurrence and occurrence.acknowledged_ms:
+        found.append(Acknowledgment(occurrence.acknowledged_ms, occurrence.acknowledged_by, occurrence.comment))
+    newest_ms = found[0].at_ms if found else 0
+    if ids := [alert.id for alert in problem.alerts if (alert.acknowledged_ms or 0) > newest_ms]:
+        rows = Alert.objects.filter(pk__in=ids).values_list("acknowledged_ms", "acknowledged_by", "comment")
+        found += [Acknowledgment(at_ms, by, comment) for at_ms, by, comment in rows if at_ms]
+    return max(found, key=lambda one: one.at_ms, default=None)
+
+
+def _describe_muted_alerts(problems: Iterable[Problem], now_ms: int) -> dict[int, str]:
+    """Return an explanation for each muted alert, keyed by alert ID.
+
+    Warren mutes an alert that has repeatedly fired and then resolved by itself.
+    """
+    alerts = (alert for problem in problems if problem.status is ProblemStatus.OPEN for alert in problem.notifying)
+    ids = [alert.id for alert in alerts if can_mute_as_recurring(alert.rule.kind, alert.rule.measure)]
+    if not ids:
+        return {}
+    recurrences = RecurringAlertDetector(now_ms)
+    return {
+        alert.pk: (
+            f"This alert resolved by itself {mute.times} times in {WITHIN_MS // DAY_MS} days, so it is muted. "
+            f"Warren will notify if the alert is still firing at {formats.format_time_of_day(mute.until_ms)}."
+        )
+        for alert in Alert.objects.filter(pk__in=ids).exclude(recipients__sent_ms__gt=0).select_related("rule")
+        if (mute := recurrences.find_mute_for_alert(alert))
+    }
+
+
+def _find_backlog_start_times(problems: Iterable[Problem], now_ms: int) -> dict[int, tuple[int, bool]]:
+    """Find when each queue backlog problem began, by searching the queue's metric history.
+
+    The result maps `id(problem)` to a start time in Unix milliseconds, and a flag that is true if the problem may have
+    begun even earlier.
+    """
+    wanted: dict[int, dict[int, tuple[Problem, float]]] = {}
+    for problem in problems:
+        health = problem.health
+        untracked = problem.stored is None or problem.since_before
+        if untracked and health and health.group and health.group.state is not None and problem.fault.code == BACKLOG:
+            wanted.setdefault(problem.broker.pk, {})[health.slot] = problem, float(health.group.state)
+    found = {}
+    for broker_id, by_slot in wanted.items():
+        starts = find_when_queues_entered_states(
+            broker_id, {slot: state for slot, (_, state) in by_slot.items()}, now_ms
+        )
+        for slot, start in starts.items():
+            problem = by_slot[slot][0]
+            if problem.since_ms is None or start.at_ms <= problem.since_ms:
+                found[id(problem)] = start.at_ms, start.before
+    return found
+
+
+def _is_silence_for_single_problem(silence: Silence | None) -> bool:
+    return silence is not None and bool(silence.fault) and len(silence.names or ()) <= 1
+
+
+def _is_url(note: str) -> bool:
+    return note.startswith(("https://", "http://")) and len(note.split()) == 1

@@ -1,0 +1,116 @@
+"""Builds the summary sentences at the top of the Overview and Problems pages."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+
+from brokers.collect.state import Condition
+from brokers.health.problem import Severity
+from brokers.units.plurals import pluralize
+from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.problems.queries.filters import collapse_incidents
+from dashboard.problems.queries.open_problems import OpenProblems
+from dashboard.problems.queries.problem import Problem, ProblemStatus
+from dashboard.web import formats
+from dashboard.web.wording import format_quantity
+
+# Singular and plural, worst first.
+_SEVERITIES = {
+    Severity.CRITICAL: ("critical", "critical"),
+    Severity.WARNING: ("warning", "warnings"),
+    Severity.UNKNOWN: ("unknown", "unknown"),
+    Severity.NOTICE: ("notice", "notices"),
+}
+
+
+def format_severity_counts(problems: Iterable[Problem]) -> str:
+    """Return text such as `2 critical, 1 warning`."""
+    counts = Counter(problem.severity for problem in problems)
+    return ", ".join(
+        f"{formats.format_count(counts[severity])} {words[counts[severity] > 1]}"
+        for severity, words in _SEVERITIES.items()
+        if counts[severity]
+    )
+
+
+def format_silenced_count(problems: Iterable[Problem]) -> str:
+    """Return text such as `2 silenced problems`, or an empty string if there are none."""
+    count = sum(problem.status is ProblemStatus.SILENCED for problem in problems)
+    return f"{formats.format_count(count)} silenced {pluralize('problem', count)}" if count else ""
+
+
+def format_problem_headline(problems: OpenProblems) -> str:
+    """Return a headline that summarizes the active problems. An incident counts once.
+
+    If no problems are known but data is missing, the headline says so instead of "No problems.".
+    """
+    if counts := format_severity_counts(collapse_incidents(problems.active)) or format_silenced_count(
+        problems.inactive
+    ):
+        return f"{counts}."
+    if not problems.facts:
+        return "No brokers."
+    if problems.brokers_awaiting_first_poll:
+        return "Waiting for data."
+    return "No problems." if any(facts.has_fresh_data for facts in problems.facts) else "No current data."
+
+
+def format_acknowledged_count(active: Sequence[Problem]) -> str:
+    """Return text such as `2 of 5 acknowledged.`, or an empty string if none are acknowledged."""
+    total = len(collapse_incidents(active))
+    count = total - len(collapse_incidents(one for one in active if one.status is not ProblemStatus.ACKNOWLEDGED))
+    return f"{formats.format_count(count)} of {formats.format_count(total)} acknowledged." if count else ""
+
+
+def format_recommendation_headline(active: Sequence[Problem]) -> str:
+    return f"{format_quantity(len(active), 'recommendation')}." if active else "No recommendations."
+
+
+def summarize_in_few_words(problems: Sequence[Problem]) -> str:
+    """Return the title of the only problem or incident, or else the counts by severity."""
+    counted = collapse_incidents(problems)
+    if len(counted) != 1:
+        return format_severity_counts(counted)
+    return counted[0].incident.title if counted[0].incident and problems[1:] else counted[0].title
+
+
+def describe_broker_reachability(all_facts: Sequence[VisibleBrokerState]) -> str:
+    """Describe which brokers are reporting data."""
+    by_state: dict[str, list[str]] = {}
+    for facts in all_facts:
+        by_state.setdefault(_describe_polling_state(facts), []).append(facts.name)
+    live = by_state.pop("", [])
+    if live and not by_state:
+        several = "Both brokers" if len(live) == 2 else f"All {formats.format_count(len(live))} brokers"
+        return f"{live[0]} is reporting data." if len(live) == 1 else f"{several} are reporting data."
+    return " ".join(
+        f"{names[0]} is {state}." if len(names) == 1 else f"{formats.format_count(len(names))} brokers are {state}."
+        for state, names in by_state.items()
+    )
+
+
+def _describe_polling_state(facts: VisibleBrokerState) -> str:
+    if facts.condition is Condition.PAUSED:
+        return "paused"
+    if facts.condition is Condition.NEW and not facts.failures:
+        return "being polled for the first time"
+    if facts.condition in {Condition.NEW, Condition.UNREACHABLE}:
+        return "unreachable"
+    return "overdue for a poll" if facts.condition is Condition.LATE else ""
+
+
+def describe_empty_problem_list(all_facts: Sequence[VisibleBrokerState]) -> str:
+    """Return the message for an empty problem list, noting any missing data or hidden vhosts."""
+    if not all(facts.has_fresh_data for facts in all_facts) or not all_facts:
+        return describe_broker_reachability(all_facts)
+    if closed := sum(vhost.readable is False for facts in all_facts for vhost in facts.vhosts):
+        return f"Warren can’t read {format_quantity(closed, 'vhost')}. See Problems › Recommendations."
+    if not all(facts.sees_all_vhosts for facts in all_facts):
+        return "This covers the vhosts that you can see."
+    if all(
+        facts.nodes and all(node.running == 1 and node.memory_alarm == node.disk_alarm == 0 for node in facts.nodes)
+        for facts in all_facts
+    ):
+        return "All nodes are running, with no alarms."
+    return "Some nodes are not reporting their state or alarms."

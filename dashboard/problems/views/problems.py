@@ -1,0 +1,116 @@
+"""The lists of problems and recommendations, and the page of one problem."""
+
+from __future__ import annotations
+
+from django.http import Http404, HttpRequest, HttpResponse
+from django.shortcuts import redirect, render
+from django.urls import path
+from django.urls.resolvers import URLPattern
+from django.views.decorators.http import require_safe
+
+from brokers import clock
+from brokers.alerts.models import Channel
+from brokers.health.problem import Severity
+from brokers.problems.models import Source
+from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404
+from dashboard.accounts.rights import Rights, get_request_rights
+from dashboard.common.links.menu_pages import OPEN_PROBLEMS, RECOMMENDATIONS
+from dashboard.common.scope import Scope
+from dashboard.problems.queries.coverage import explain_why_list_may_be_incomplete
+from dashboard.problems.queries.details import build_problem_details
+from dashboard.problems.queries.filters import Filters
+from dashboard.problems.queries.open_problems import find_problem
+from dashboard.problems.queries.page import build_problem_list_page, build_problem_page
+from dashboard.problems.queries.problem import Problem, ProblemStatus
+
+_SEVERITIES = [(severity.value, severity.value.capitalize()) for severity in Severity]
+
+
+@require_safe
+def problem_list_page(
+    request: HttpRequest, broker_id: int | None = None, *, recommendations: bool = False
+) -> HttpResponse:
+    """List the problems of one broker or all brokers. The `open` query parameter names a problem to show expanded."""
+    rights, now_ms = get_request_rights(request), clock.now_ms()
+    vhost, filters = request.GET.get("vhost", ""), Filters.from_query_params(request.GET)
+    other_tab_url = (OPEN_PROBLEMS if recommendations else RECOMMENDATIONS).build_url(Scope(broker_id))
+    other_tab_source = Source.ALERT if recommendations else Source.ADVICE
+    number, expanded = request.GET.get("page", ""), request.GET.get("open", "")
+    page = build_problem_list_page(
+        rights, broker_id, vhost, filters, number, now_ms, recommendations=recommendations, expanded=expanded
+    )
+    if page is None:
+        raise build_broker_not_found_error()
+    if filters.source == other_tab_source and not page.rows:
+        return redirect(f"{other_tab_url}?{request.GET.urlencode()}")
+    opened = next((row for row in page.rows if row.key == expanded), None)
+    selects = (
+        ("severity", "All severities", _SEVERITIES),
+        (
+            "source",
+            "All sources",
+            [choice for choice in Source.choices if choice[0] != other_tab_source or choice[0] == filters.source],
+        ),
+        ("status", "Open", ProblemStatus.choices),
+    )
+    context = {
+        "page": page,
+        "live": page.cells,
+        "params": {"broker": broker_id, "vhost": vhost, "page": str(page.page.number), "open": bool(opened)}
+        | {"recommendations": recommendations, "expanded": expanded if page.members else ""}
+        | filters.params,
+        "shape": page.build_live_view(now_ms // 60_000 if opened else 0).shape,
+        "selects": [(name, blank, choices, filters.params.get(name)) for name, blank, choices in selects],
+        "opened": opened,
+        "details": build_problem_details(rights, opened, now_ms) if opened and not opened.group else None,
+        "gaps": list(explain_why_list_may_be_incomplete(rights, page.problems)),
+        "broker_id": broker_id,
+        "vhost": vhost,
+        "now_ms": now_ms,
+        "recommendations": recommendations,
+        "title": "Recommendations" if recommendations else "Problems",
+        "other_tab_url": other_tab_url,
+        "needs_channel": rights.is_global_admin and not Channel.objects.filter(enabled=True).exists(),
+    }
+    return render(request, "problems/page.html", context)
+
+
+@require_safe
+def problem_detail_page(request: HttpRequest, broker_id: int, key: str) -> HttpResponse:
+    """Show one problem, even after it is resolved. Notifications link to this page."""
+    rights, now_ms = get_request_rights(request), clock.now_ms()
+    page = build_problem_page(rights, get_problem_or_404(rights, broker_id, key), now_ms)
+    context = {
+        "page": page,
+        "row": page.row,
+        "live": page.cells,
+        "params": {"broker": broker_id, "key": key},
+        "details": build_problem_details(rights, page.row, now_ms),
+        "now_ms": now_ms,
+    }
+    return render(request, "problems/problem.html", context)
+
+
+def get_problem_or_404(rights: Rights, broker_id: int, key: str) -> Problem:
+    """Return a problem, or raise Http404 if it doesn't exist or the user can't see it."""
+    get_broker_or_404(rights, broker_id)
+    problem = find_problem(rights, broker_id, key, clock.now_ms())
+    if problem is None:
+        raise Http404(
+            "This problem doesn’t exist, or you don’t have access to it. Resolved problems are kept for 30 days."
+        )
+    return problem
+
+
+urlpatterns: list[URLPattern] = [
+    path("problems", problem_list_page, name="problems"),
+    path("brokers/<id:broker_id>/problems", problem_list_page, name="broker_problems"),
+    path("recommendations", problem_list_page, {"recommendations": True}, name="recommendations"),
+    path(
+        "brokers/<id:broker_id>/recommendations",
+        problem_list_page,
+        {"recommendations": True},
+        name="broker_recommendations",
+    ),
+    path("brokers/<id:broker_id>/problems/<slug:key>", problem_detail_page, name="problem"),
+]
