@@ -27,7 +27,7 @@ from dashboard.actions.connection import StepReport
 from dashboard.common.api.metric_names import list_default_metrics
 from dashboard.common.metrics.cell_builders import explain_missing_data
 from dashboard.common.metrics.facts import VisibleBrokerState
-from dashboard.queries.overview.totals import compute_backlog_growth
+from dashboard.overview.queries.totals import compute_backlog_growth
 from dashboard.web.api.quantities import accept_text
 from dashboard.web.api.schemas import (
     Figures,

@@ -36,15 +36,15 @@ from dashboard.live.snapshot_watcher import JOBS
 from dashboard.messages.queries.replays.page import build_replay_page
 from dashboard.messages.queries.replays.params import parse_page_number, parse_replay_filter
 from dashboard.messages.queries.replays.replay_list import build_replay_list
+from dashboard.overview.queries.charts import read_live_overview_points
+from dashboard.overview.queries.page import Overview, build_overview
+from dashboard.overview.queries.totals import build_live_overview_values
 from dashboard.problems.queries.filters import MY_TEAMS, Filters
 from dashboard.problems.queries.open_problems import find_problem
 from dashboard.problems.queries.page import build_problem_list_page, build_problem_page
 from dashboard.queries.broker.charts import read_live_broker_chart_points
 from dashboard.queries.broker.page import build_broker_page
 from dashboard.queries.collector.page import build_collector_page
-from dashboard.queries.overview.charts import read_live_overview_points
-from dashboard.queries.overview.page import Overview, build_overview
-from dashboard.queries.overview.totals import build_live_overview_values
 from dashboard.queries.queue_page.charts import read_live_queue_chart_points
 from dashboard.queries.queue_page.page import build_queue_page
 from dashboard.timeline.queries import TimelineTarget, list_chart_markers

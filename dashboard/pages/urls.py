@@ -44,6 +44,7 @@ from dashboard.messages.views import (
 )
 from dashboard.operations.views import jobs as operation_jobs
 from dashboard.operations.views import operations, policies
+from dashboard.overview import views as overview
 from dashboard.pages import (
     broker_settings,
     cluster,
@@ -57,7 +58,6 @@ from dashboard.pages import (
     load_tests,
     manual,
     new_queue,
-    overview,
     pins,
     queue,
     queue_access,

@@ -6,8 +6,8 @@ import datetime as dt
 from dataclasses import replace
 
 from dashboard.accounts.rights import Rights
-from dashboard.queries.overview.page import Overview, build_overview
-from dashboard.queries.overview.totals import build_live_overview_values
+from dashboard.overview.queries.page import Overview, build_overview
+from dashboard.overview.queries.totals import build_live_overview_values
 
 
 def fleet(rights: Rights, zone: dt.tzinfo, now_ms: int) -> Overview:

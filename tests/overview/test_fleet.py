@@ -27,14 +27,14 @@ from dashboard.common.lists.page import build_list_page
 from dashboard.common.metrics.facts import list_broker_states
 from dashboard.common.queues.visible_queue import find_queue
 from dashboard.lists.queues.listing import QUEUES
-from dashboard.queries.broker.page import build_broker_page
-from dashboard.queries.overview.totals import (
+from dashboard.overview.queries.totals import (
     compute_backlog_growth,
     describe_backlog_trend,
     describe_connection_churn,
     describe_peak_in_last_hour,
     sum_sparklines,
 )
+from dashboard.queries.broker.page import build_broker_page
 from dashboard.queries.queue_page.metric_tiles import describe_inflow_versus_outflow
 from tests.overview.support import fleet
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue

@@ -4,8 +4,8 @@ import pytest
 
 from brokers.clock import now_ms
 from dashboard.accounts.models import Role
+from dashboard.overview.queries.page import build_overview
 from dashboard.problems.detection.tracking import EVERYTHING
-from dashboard.queries.overview.page import build_overview
 from tests.problems.support import store_poll
 from tests.support.builders import make_user, snapshot_queue
 from tests.support.pages import signed_in

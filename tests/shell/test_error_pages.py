@@ -104,7 +104,7 @@ def test_500_page_hides_the_exception(client: Client, monkeypatch: pytest.Monkey
 
     client.force_login(make_user("mara", Role.VIEWER))
     client.raise_request_exception = False
-    monkeypatch.setattr("dashboard.pages.overview.build_overview", fail)
+    monkeypatch.setattr("dashboard.overview.views.build_overview", fail)
     answer = client.get("/")
     assert answer.status_code == 500
     assert "Something went wrong. Try again in a moment." in extract_main_text(answer.content)

@@ -18,6 +18,8 @@ from dashboard.common.metrics.cell_keys import build_vhost_key
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.metrics.metric_cells import explain_why_metric_is_unknown
 from dashboard.common.metrics.read_time import add_read_time_to_tooltip, get_metric_last_read_time_ms
+from dashboard.overview.queries.broker_rows import build_broker_state_cell
+from dashboard.overview.queries.totals import compute_backlog_growth, describe_connection_churn
 from dashboard.problems.queries.open_problems import OpenProblems, list_open_problems
 from dashboard.problems.queries.page import build_top_problem_rows
 from dashboard.problems.queries.problem import Problem
@@ -28,8 +30,6 @@ from dashboard.queries.broker.nodes import HealthCheckRow, build_health_check_ro
 from dashboard.queries.broker.own_unacked import count_messages_held_by_warren
 from dashboard.queries.broker.publishing import PublishingCards, build_publishing_stats_cards
 from dashboard.queries.collector.broker_polling import PollingSummary, build_polling_summary, load_poll_state
-from dashboard.queries.overview.broker_rows import build_broker_state_cell
-from dashboard.queries.overview.totals import compute_backlog_growth, describe_connection_churn
 from dashboard.timeline.queries import Category, Event, TimelineTarget, list_chart_markers, read_timeline
 from dashboard.web import formats
 from dashboard.web.cells import Cell, Cells, View, hash_static_content

@@ -26,14 +26,14 @@ from dashboard.charts.queries.latest_values import add_latest_line_values, sum_o
 from dashboard.charts.queries.series import ChartTarget, read_many_series
 from dashboard.charts.queries.window_start import get_earliest_chart_time_ms
 from dashboard.common.metrics.facts import VisibleBrokerState
-from dashboard.queries.overview.confirms import (
+from dashboard.overview.queries.confirms import (
     build_confirm_chart_url,
     define_confirm_chart,
     list_confirm_metrics,
     list_confirm_targets,
 )
-from dashboard.queries.overview.page import Overview
-from dashboard.queries.overview.top_queues import CHARTED, DEPTH, LAG, TopQueues
+from dashboard.overview.queries.page import Overview
+from dashboard.overview.queries.top_queues import CHARTED, DEPTH, LAG, TopQueues
 from dashboard.web.cells import ChartPoints
 from dashboard.web.time_range.window import Window, parse_window
 

@@ -16,7 +16,7 @@ from dashboard.common.links.queues import build_queue_url
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.metrics.metric_cells import build_lag_cell
-from dashboard.queries.overview.top_queues import DEPTH, LAG, RankingCandidates, TopQueue, TopQueues
+from dashboard.overview.queries.top_queues import DEPTH, LAG, RankingCandidates, TopQueue, TopQueues
 from dashboard.web import formats
 from dashboard.web.cells import Cell, Cells
 

@@ -12,6 +12,9 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
 from dashboard.charts.queries.deferred_markers import build_marker_version_cells
 from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.overview.queries.broker_rows import BrokerRow, build_broker_row, build_broker_row_cells
+from dashboard.overview.queries.headline_values import build_headline_metric_cells
+from dashboard.overview.queries.top_queues import TopQueues, rank_top_queues
 from dashboard.problems.queries.open_problems import OpenProblems, list_open_problems
 from dashboard.problems.queries.page import build_top_problem_rows
 from dashboard.problems.queries.rows import ProblemRow, build_live_problem_values
@@ -20,9 +23,6 @@ from dashboard.problems.queries.summary import (
     describe_empty_problem_list,
     format_problem_headline,
 )
-from dashboard.queries.overview.broker_rows import BrokerRow, build_broker_row, build_broker_row_cells
-from dashboard.queries.overview.headline_values import build_headline_metric_cells
-from dashboard.queries.overview.top_queues import TopQueues, rank_top_queues
 from dashboard.timeline.queries import Event, TimelineTarget, list_chart_markers, read_timeline
 from dashboard.web.batch import run_query_or_reuse_stale_result
 from dashboard.web.cells import Cell, Cells, ChartPoints, View, hash_static_content
