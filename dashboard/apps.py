@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 _JOB_MODULES = {
     "operations.many": "dashboard.operations.actions.batch_operations",
     "operations.undo": "dashboard.operations.actions.undo",
-    "definitions.import": "dashboard.actions.definitions_import",
+    "definitions.import": "dashboard.cluster.actions.definitions_import",
     "operations.check": "dashboard.operations.actions.outcome_checks",
 }
 _FAILURE_SIGNALS = {

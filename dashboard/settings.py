@@ -211,7 +211,7 @@ TEMPLATES = [
                 "message_pane": "dashboard.messages.tags.message_pane",
                 "names": "dashboard.web.tags.names",
                 "notifications": "dashboard.alerts.tags",
-                "permission_levels": "dashboard.templatetags.permission_levels",
+                "permission_levels": "dashboard.cluster.tags",
                 "problems": "dashboard.problems.tags",
                 "rows": "dashboard.common.lists.tags",
                 "sso": "dashboard.accounts.sso.tags",

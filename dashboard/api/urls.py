@@ -22,10 +22,11 @@ from dashboard.accounts.audit_log import api as audit
 from dashboard.alerts.api import alerts, rule_files
 from dashboard.alerts.api import channels as alert_channels
 from dashboard.alerts.api import rules as alert_rules
-from dashboard.api import brokers, definitions, load_tests, openapi, probe, queues, readiness, retention
+from dashboard.api import openapi, queues
 from dashboard.api.error_handlers import install_error_handlers
 from dashboard.charts.api import series, series_metrics
 from dashboard.charts.dashboards.api import router as dashboards_router
+from dashboard.cluster.api import brokers, definitions, load_tests, probe, readiness, retention
 from dashboard.common.api import lists
 from dashboard.config.base_path import API_ROOT
 from dashboard.lists.registry import LISTS

@@ -6,8 +6,8 @@ from brokers import clock
 from brokers.collect.disk import REMEDY, get_disk_space
 from brokers.collect.state import get_broker_state
 from brokers.registry.models import Broker
+from dashboard.cluster.queries.collector.page import describe_collector_status
 from dashboard.common.process_checks.finding import Finding
-from dashboard.queries.collector.page import describe_collector_status
 
 
 def check_storage() -> Finding:

@@ -27,6 +27,9 @@ from dashboard.alerts.queries.live import build_live_update_for_alerts
 from dashboard.charts.dashboards.page import build_live_dashboard_view
 from dashboard.charts.plots.chart_url import ChartUrl, parse_chart_url
 from dashboard.charts.queries.page import build_chart_page, build_live_update_for_chart
+from dashboard.cluster.queries.collector.page import build_collector_page
+from dashboard.cluster.queries.nodes.charts import read_live_broker_chart_points
+from dashboard.cluster.queries.nodes.page import build_broker_page
 from dashboard.common.lists.page import build_list_page
 from dashboard.common.metrics.data_age import build_stale_data_warning, load_brokers_with_status_fields
 from dashboard.common.queues.visible_queue import find_queue
@@ -42,9 +45,6 @@ from dashboard.overview.queries.totals import build_live_overview_values
 from dashboard.problems.queries.filters import MY_TEAMS, Filters
 from dashboard.problems.queries.open_problems import find_problem
 from dashboard.problems.queries.page import build_problem_list_page, build_problem_page
-from dashboard.queries.broker.charts import read_live_broker_chart_points
-from dashboard.queries.broker.page import build_broker_page
-from dashboard.queries.collector.page import build_collector_page
 from dashboard.queries.queue_page.charts import read_live_queue_chart_points
 from dashboard.queries.queue_page.page import build_queue_page
 from dashboard.timeline.queries import TimelineTarget, list_chart_markers

@@ -23,6 +23,16 @@ from dashboard.alerts.views import rule_list as alert_rule_list
 from dashboard.alerts.views import rules as alert_rules
 from dashboard.charts import views as charts
 from dashboard.charts.dashboards import urls as dashboards
+from dashboard.cluster.views import (
+    broker_settings,
+    collector,
+    definitions,
+    flow_probe,
+    load_tests,
+    readiness,
+    retention,
+)
+from dashboard.cluster.views import nodes as cluster
 from dashboard.connections.views import connection, publishers
 from dashboard.messages.views import (
     archive,
@@ -46,24 +56,16 @@ from dashboard.operations.views import jobs as operation_jobs
 from dashboard.operations.views import operations, policies
 from dashboard.overview import views as overview
 from dashboard.pages import (
-    broker_settings,
-    cluster,
-    collector,
     components,
-    definitions,
-    flow_probe,
     health_checks,
     legacy_redirects,
     lists,
-    load_tests,
     manual,
     new_queue,
     pins,
     queue,
     queue_access,
     queue_messages,
-    readiness,
-    retention,
     scope,
     search,
 )

@@ -21,6 +21,7 @@ from dashboard.accounts.models import User
 from dashboard.accounts.rights import Rights, get_request_rights
 from dashboard.alerts.queries.silence_list import count_silences
 from dashboard.charts.queries.scope import parse_page_scope
+from dashboard.cluster.queries.collector.page import STATES
 from dashboard.common.links.menu_pages import Page
 from dashboard.common.metrics.data_age import (
     StaleDataWarning,
@@ -37,7 +38,6 @@ from dashboard.common.scope import (
 from dashboard.messages.lists.message_count import get_cached_dead_letter_count
 from dashboard.messages.queries.replays.visible_replays import describe_active_replays
 from dashboard.problems.queries.open_problems import ProblemCount, get_problem_count
-from dashboard.queries.collector.page import STATES
 from dashboard.shell import menu
 from dashboard.shell.menu import Section
 from dashboard.web import formats

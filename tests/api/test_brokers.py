@@ -10,8 +10,8 @@ import pytest
 from brokers.registry.credentials import decrypt_secrets
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
-from dashboard.actions import connection
-from dashboard.actions.connection import StepReport
+from dashboard.cluster.actions import connection_test as connection
+from dashboard.cluster.actions.connection_test import StepReport
 from tests.api.conftest import Api, check_problem, make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases

@@ -12,7 +12,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from brokers.registry.models import Broker
-from dashboard.api import brokers as api_brokers
+from dashboard.cluster.api import brokers as api_brokers
 from tests.api.conftest import Api, check_problem
 from tests.support.cases import all_cases
 from tests.support.examples import scale_examples

@@ -8,7 +8,7 @@ from brokers.registry.models import Broker
 from brokers.series.retention import Retention, get_broker_retention
 from dashboard.accounts.models import AuditEntry, Role
 from tests.api.conftest import Api, check_problem, make_api_client
-from tests.broker_pages.test_retention import shop
+from tests.cluster.pages.test_retention import shop
 from tests.support.builders import make_user
 from tests.support.cases import all_cases
 

@@ -13,8 +13,8 @@ from brokers.clock import DAY_MS, HOUR_MS, now_ms
 from brokers.probe.models import ProbeRound
 from dashboard.accounts.models import Role
 from dashboard.charts.plots.standalone import StandaloneChart
+from dashboard.cluster.queries.probe.page import _build_duration_chart
 from dashboard.messages.queries.replays.rate_chart import build_rate_chart
-from dashboard.queries.probe.page import _build_duration_chart
 from tests.support.builders import make_broker, make_user
 from tests.support.pages import signed_in
 

@@ -15,7 +15,7 @@ from brokers.rabbitmq.connect_check import CheckStatus, run_connection_test
 from brokers.registry import services
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
-from dashboard.actions.connection import run_connection_test_with_deadline
+from dashboard.cluster.actions.connection_test import run_connection_test_with_deadline
 from tests.collect.conftest import Poll, load_latest_snapshot
 from tests.support.before_prometheus import PrometheusProxy, run_prometheus_proxy
 from tests.support.brokers import TestBroker

@@ -22,7 +22,7 @@ from brokers.collect.state import Condition, PollStatusInputs, determine_broker_
 from brokers.disk_full import is_disk_full
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
-from dashboard.queries.collector.page import describe_collector_status
+from dashboard.cluster.queries.collector.page import describe_collector_status
 from tests.support.builders import make_broker, make_user
 from tests.support.pages import read_html
 

@@ -23,7 +23,7 @@ from brokers.rabbitmq.oauth import OAuthClient, TokenError, request_token
 from brokers.rabbitmq.token_cache import Token, TokenCache
 from brokers.registry import services
 from brokers.registry.settings import BrokerInput, build_endpoint, load_broker_settings
-from dashboard.actions import broker_form as form
+from dashboard.cluster.actions import broker_form as form
 from tests.hosted.secured_broker import create_private_ca
 from tests.support import misbehaving as server
 from tests.support.cases import all_cases

@@ -13,7 +13,7 @@ from brokers.series import store
 from brokers.series.codec import Snapshot
 from brokers.series.models import Snapshot as StoredSnapshot
 from dashboard.accounts.models import AuditEntry
-from dashboard.queries.collector.page import describe_collector_status
+from dashboard.cluster.queries.collector.page import describe_collector_status
 from tests.support.builders import make_broker
 
 

@@ -16,7 +16,7 @@ from brokers.clock import now_ms
 from brokers.probe.services import ProbeSettings, probe_broker
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_command_line_actor
-from dashboard.queries.probe.page import ProbeRunDiagram, build_latest_probe_diagrams
+from dashboard.cluster.queries.probe.page import ProbeRunDiagram, build_latest_probe_diagrams
 from tests.soak.size import SOAK_MARKS
 from tests.support.downloads import UNAVAILABLE
 from tests.support.letters import register_test_broker

@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 from brokers.series.metrics import Kind
 from brokers.teams.document import NO_TEAM
 from dashboard.accounts.rights import Rights
+from dashboard.cluster.queries.collector.broker_polling import build_polling_summary, load_poll_state
 from dashboard.common.links.queues import build_queue_url
 from dashboard.common.lists.columns import Floats, Indices, Tag
 from dashboard.common.lists.listing import Listing, Row
@@ -25,7 +26,6 @@ from dashboard.lists.queues import summary
 from dashboard.lists.queues.columns import COLUMNS
 from dashboard.lists.queues.query import QueuesQuery
 from dashboard.lists.queues.select import filter_and_sort_queues
-from dashboard.queries.collector.broker_polling import build_polling_summary, load_poll_state
 from dashboard.web.batch import run_query_once_per_batch
 from dashboard.web.cells import Cell, Cells
 from dashboard.web.wording import format_truncated_list

@@ -18,8 +18,8 @@ from dashboard.accounts.audit import get_startup_actor
 from dashboard.accounts.first_admin import USERNAME
 from dashboard.accounts.models import User
 from dashboard.accounts.passwords import generate_password
-from dashboard.actions import brokers as acting
-from dashboard.actions.broker_form import merge_settings
+from dashboard.cluster.actions import brokers as acting
+from dashboard.cluster.actions.broker_form import merge_settings
 from dashboard.config import environment as env
 from dashboard.config.data_folder import DATABASE, INSTALLED, get_data_dir
 from dashboard.demo import captures

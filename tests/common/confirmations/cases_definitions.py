@@ -8,9 +8,9 @@ import tempfile
 from functools import partial
 
 from dashboard.common.confirmations.preview import DestructiveAction
+from tests.cluster.definitions.conftest import post, submit, upload, with_queues
+from tests.cluster.definitions.test_api_and_command import command
 from tests.common.confirmations.race import QUEUE, Case, Scene
-from tests.definitions.conftest import post, submit, upload, with_queues
-from tests.definitions.test_api_and_command import command
 
 _CAP = {"pattern": ".*", "apply-to": "queues", "definition": {"max-length": 2}}
 _WITHOUT_QUEUE = {"queues": []}

@@ -1,0 +1,232 @@
+"""Previews and runs imports of definitions files. Large imports run in a background job."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import replace
+from typing import Final
+
+from django.db import transaction
+from django.http import Http404
+
+from brokers.clock import HOUR_MS
+from brokers.jobs import services as jobs
+from brokers.jobs.models import Job
+from brokers.jobs.running_job import JobFailedError, Reason, RunningJob, StopJob
+from brokers.rabbitmq.definitions.comparison import Comparison, Difference, Status
+from brokers.rabbitmq.definitions.import_plan import describe_what_undo_restores, plan_import
+from brokers.rabbitmq.definitions.sections import PARAMETERS, SECTIONS
+from brokers.registry.models import Broker
+from brokers.topology import definition_uploads
+from brokers.units.plurals import format_count_with_noun
+from dashboard.accounts.audit import ActionRefusedError, ActionSource, Actor, AuditedAction, act, get_startup_actor
+from dashboard.accounts.guards import PermissionTarget, require_role
+from dashboard.accounts.rights import Role
+from dashboard.cluster.actions.definitions_run import (
+    DefinitionsImporter,
+    ImportResult,
+    format_change_count,
+    format_object_name,
+)
+from dashboard.common import failures
+from dashboard.common.confirmations.allowance import Allowance
+from dashboard.common.confirmations.contract import Consent, require_confirmation
+from dashboard.common.confirmations.preview import DestructiveAction, Preview
+from dashboard.operations.actions.steps import StepRunner
+from dashboard.operations.queries.losses import count_messages_lost_by_steps
+from dashboard.operations.queries.queue_counter import QueueCounter
+from dashboard.operations.queries.side_effects import find_side_effects
+
+KIND: Final = "definitions.import"
+# An import of more objects runs as a job.
+MAX_INLINE: Final = 50
+_NAMES_LOGGED: Final = 500
+_JOB_LIFETIME_MS: Final = 24 * HOUR_MS
+
+
+def select_changes_to_import_by_default(comparison: Comparison, *, delete_extra: bool) -> list[Difference]:
+    """Return the differences to import by default, which are the ones that RabbitMQ's own import would apply.
+
+    With `delete_extra`, the result also includes deleting the objects that aren't in the file. In that case,
+    ActionRefusedError is raised if the file has errors, because a typo could otherwise delete an object.
+    """
+    if delete_extra and comparison.unimportable_entries:
+        first = comparison.unimportable_entries[0]
+        raise ActionRefusedError(
+            f"Extra objects are deleted only if the whole file can be imported. Fix {first.what} first: {first.reason}"
+        )
+    return [
+        difference
+        for difference in comparison.differences
+        if difference.can_apply and (delete_extra or difference.status is not Status.EXTRA)
+    ]
+
+
+def preview_import(actor: Actor, broker: Broker, vhost: str, differences: Sequence[Difference]) -> Preview:
+    """Count the messages that an import would destroy. Raises RefusedError (403) and ActionRefusedError."""
+    require_role(actor.rights, Role.ADMINISTRATOR, broker, vhost)
+    with failures.convert_broker_errors(actor.rights, broker), QueueCounter(broker, patient=True) as counter:
+        return _build_preview(counter, vhost, differences)
+
+
+def _build_preview(counter: QueueCounter, vhost: str, differences: Sequence[Difference]) -> Preview:
+    broker = counter.broker
+    steps = [batch.step for batch in plan_import(differences) if batch.step is not None]
+    losses, effects = count_messages_lost_by_steps(counter, steps), find_side_effects(counter.calls, steps)
+    deletions = sum(difference.status is Status.EXTRA for difference in differences)
+    preview = Preview(
+        DestructiveAction.IMPORT,
+        (broker,),
+        request=[vhost, hashlib.sha256("".join(difference.key for difference in differences).encode()).hexdigest()],
+        title=f"Import {format_change_count(len(differences))}",
+        losses=losses,
+        notes=(f"{format_count_with_noun(deletions, 'object')} will be deleted.", *effects.describe_deletions())
+        if deletions
+        else (),
+        undo=describe_what_undo_restores(differences) + effects.describe_unrestorable_objects(),
+        always=bool(deletions),
+    )
+    return preview if preview.lost_message_count == 0 else replace(preview, typed=vhost or broker.name)
+
+
+def start_import(
+    actor: Actor,
+    broker: Broker,
+    vhost: str,
+    differences: Sequence[Difference],
+    consent: Consent,
+    *,
+    on_progress: Callable[[int, int], None] | None = None,
+) -> ImportResult | Job:
+    """Import the selected definition changes as one audited action that can be undone.
+
+    For a large import, this starts a background job and returns it. If you pass an `on_progress(sent, total)` callback,
+    the import always runs synchronously.
+
+    Raises RefusedError (403), ConfirmationRequiredError and ActionRefusedError.
+    """
+    require_role(actor.rights, Role.ADMINISTRATOR, broker, vhost)
+    if not differences:
+        return ImportResult(None, total=0, applied=0, message="Nothing to import.")
+    with failures.convert_broker_errors(actor.rights, broker), QueueCounter(broker, patient=True) as counter:
+        allowance = require_confirmation(actor, _build_preview(counter, vhost, differences), consent)
+        with _audit_import(actor, broker, vhost, differences, allowance) as entry:
+            if len(differences) > MAX_INLINE and on_progress is None:
+                with transaction.atomic():
+                    job = _enqueue_import_job(actor, broker, vhost, differences, allowance, entry.entry_id)
+                    entry.hand_over_to_background_job(job)
+                return job
+            runner = StepRunner(broker, entry.entry_id, allowance, counter)
+            importer = DefinitionsImporter(
+                runner, vhost, differences, sees_whole=actor.rights.can_see_whole_broker(broker.pk)
+            )
+            while importer.send_next_batch():
+                if on_progress is not None:
+                    on_progress(importer.sent_object_count, len(differences))
+            result = importer.verify_import_and_build_result(actor)
+            entry.sentence = result.message
+    return result
+
+
+def _audit_import(
+    actor: Actor, broker: Broker, vhost: str, differences: Sequence[Difference], allowance: Allowance
+) -> AbstractContextManager[AuditedAction]:
+    beyond_vhost = any(
+        difference.vhost != vhost or not difference.section.in_vhost or difference.section is PARAMETERS
+        for difference in differences
+    )
+    names = [
+        f"{difference.status} {format_object_name(difference, vhost)}" for difference in differences[:_NAMES_LOGGED]
+    ]
+    return act(
+        actor,
+        KIND,
+        needs=Role.ADMINISTRATOR,
+        broker=broker,
+        vhost=vhost,
+        also=PermissionTarget(broker) if beyond_vhost else None,
+        subject=format_change_count(len(differences)),
+        intent={"steps": names, **allowance.to_audit_log_details()},
+    )
+
+
+def get_import_job_or_404(actor: Actor, broker: Broker, job_id: int) -> Job:
+    """Return a definitions import job.
+
+    Raises Http404 unless the user is an administrator of the job's broker or vhost.
+    """
+    job = Job.objects.filter(pk=job_id, kind=KIND, broker=broker).first()
+    if job is None or not actor.rights.has_role(Role.ADMINISTRATOR, broker.pk, job.params["vhost"] or None):
+        raise Http404("There is no such import.")
+    return job
+
+
+def run(running: RunningJob) -> None:
+    """Run a definitions import as a background job. An interrupted job resumes where it stopped."""
+    job, params = running.job, running.params
+    if job.broker is None or job.audit_id is None:
+        raise JobFailedError("The broker was removed.")
+    try:
+        rows = definition_uploads.load_upload(job.broker, _format_upload_owner(job.audit_id), params["upload"])
+    except definition_uploads.UploadExpiredError as error:
+        raise JobFailedError(str(error)) from error
+    differences = [Difference(Status(status), SECTIONS[name], new, old) for status, name, new, old in rows]
+    allowance = Allowance.from_json(running.progress.get("allowance", params["allowance"]))
+    with StepRunner(job.broker, job.audit_id, allowance) as runner:
+        importer = DefinitionsImporter(runner, params["vhost"], differences, sees_whole=params["sees_whole"])
+        importer.position = running.progress.get("position", 0)
+        importer.errors = dict(running.progress.get("errors", {}))
+        importer.stopped = running.progress.get("stopped", "")
+        try:
+            running.raise_if_stop_requested()
+            while importer.send_next_batch():
+                progress = {"position": importer.position, "errors": dict(importer.errors), "stopped": importer.stopped}
+                running.save_progress(
+                    counts={"sent": importer.sent_object_count}, progress={**progress, "allowance": allowance.as_json()}
+                )
+                running.raise_if_stop_requested()
+        except StopJob as stop:
+            if stop.reason is Reason.CANCELLED:
+                importer.stopped = "The import was canceled."
+                _finish_job(running, importer)
+            raise
+        _finish_job(running, importer)
+    if importer.stopped:
+        raise JobFailedError(running.sentence)
+
+
+def _finish_job(running: RunningJob, importer: DefinitionsImporter) -> None:
+    # The user's permission was checked when the job was queued.
+    result = importer.verify_import_and_build_result(
+        replace(get_startup_actor(), who=running.job.by_whom, via=ActionSource(running.params["via"]))
+    )
+    running.save_progress(counts={"applied": result.applied}, progress={"failures": result.failures})
+    running.sentence = result.message
+    definition_uploads.delete_upload(running.params["upload"])
+
+
+def _enqueue_import_job(
+    actor: Actor, broker: Broker, vhost: str, differences: Sequence[Difference], allowance: Allowance, entry_id: int
+) -> Job:
+    rows = [[row.status, row.section.name, row.record, row.current] for row in differences]
+    params = {
+        "vhost": vhost,
+        "total": len(differences),
+        "upload": definition_uploads.store_upload(broker, _format_upload_owner(entry_id), rows, _JOB_LIFETIME_MS),
+        "allowance": allowance.as_json(),
+        "sees_whole": actor.rights.can_see_whole_broker(broker.pk),
+        "via": actor.via.value,
+    }
+    title, source = f"Import {format_change_count(len(differences))}", f"definitions:{broker.pk}:{vhost}"
+    try:
+        return jobs.create_job(KIND, title=title, source=source, broker=broker, params=params, by_whom=actor.who)
+    except jobs.BusyError as error:
+        raise ActionRefusedError(
+            f"Another import is still running (job {error.job.pk}). Wait for it to finish."
+        ) from error
+
+
+def _format_upload_owner(entry_id: int) -> str:
+    return f"entry:{entry_id}"

@@ -1,0 +1,34 @@
+"""The form for setting how long a broker's metric history is kept."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+
+from django.http import QueryDict
+
+from brokers.series.retention import Retention
+from dashboard.cluster.queries.retention import FIELDS, parse_retention_form
+from dashboard.web.forms import fields
+from dashboard.web.forms.base import Form
+
+
+class RetentionForm(Form):
+    """The form for setting how long metric history is kept at each resolution.
+
+    After validation, the `retention` attribute holds the new settings.
+    """
+
+    def __init__(self, stored: Retention, data: QueryDict | None = None) -> None:
+        super().__init__(None if data is None else asdict(stored) | data.dict(), initial=asdict(stored))
+        self.retention = stored
+        for one in FIELDS:
+            self.fields[one.name] = fields.WholeNumber(
+                one.label, unit=one.unit, attrs={"maxlength": 20}, error_messages={"invalid": one.problem}
+            )
+
+    def clean(self) -> None:
+        """Validate the retention periods, using the same rules as the API."""
+        self.retention, problems = parse_retention_form(
+            {name: self.cleaned_data.get(name) for name in self.fields}, self.retention
+        )
+        self.add_errors(problems)

@@ -1,0 +1,376 @@
+"""Builds the data for the Cluster › Nodes page and its live updates: nodes, vhosts, traffic and polling."""
+
+from __future__ import annotations
+
+import datetime as dt
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from brokers.health.analysis import VhostHealth
+from brokers.health.checks import get_severity_rank
+from brokers.health.problem import Severity
+from brokers.series.metrics import Kind
+from dashboard.accounts.rights import Rights
+from dashboard.cluster.queries.collector.broker_polling import PollingSummary, build_polling_summary, load_poll_state
+from dashboard.cluster.queries.nodes.exchanges import ExchangeTable, build_exchange_table
+from dashboard.cluster.queries.nodes.nodes import HealthCheckRow, build_health_check_rows, build_node_table_cells
+from dashboard.cluster.queries.nodes.own_unacked import count_messages_held_by_warren
+from dashboard.cluster.queries.nodes.publishing import PublishingCards, build_publishing_stats_cards
+from dashboard.common.links.queues import build_queue_list_url
+from dashboard.common.metrics import cell_builders
+from dashboard.common.metrics.cell_keys import build_vhost_key
+from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.common.metrics.metric_cells import explain_why_metric_is_unknown
+from dashboard.common.metrics.read_time import add_read_time_to_tooltip, get_metric_last_read_time_ms
+from dashboard.overview.queries.broker_rows import build_broker_state_cell
+from dashboard.overview.queries.totals import compute_backlog_growth, describe_connection_churn
+from dashboard.problems.queries.open_problems import OpenProblems, list_open_problems
+from dashboard.problems.queries.page import build_top_problem_rows
+from dashboard.problems.queries.problem import Problem
+from dashboard.problems.queries.rows import build_live_problem_values
+from dashboard.problems.queries.summary import format_silenced_count, summarize_in_few_words
+from dashboard.timeline.queries import Category, Event, TimelineTarget, list_chart_markers, read_timeline
+from dashboard.web import formats
+from dashboard.web.cells import Cell, Cells, View, hash_static_content
+from dashboard.web.wording import describe_redelivery_percentage, format_quantity
+
+# Limits on the number of events, problems and vhosts shown.
+_EVENTS = 12
+_PROBLEMS = 12
+VHOSTS_SHOWN = 60
+
+
+@dataclass(frozen=True, slots=True)
+class VhostRow:
+    key: str
+    name: str
+    severity: str
+    url: str
+
+
+@dataclass(frozen=True, slots=True)
+class NodeRow:
+    key: str
+    name: str
+    version: str
+
+
+@dataclass(frozen=True, slots=True)
+class BrokerPage:
+    """The data for the broker page. Times are in the user's time zone."""
+
+    facts: VisibleBrokerState
+    stale: bool
+    nodes: tuple[NodeRow, ...]
+    vhosts: tuple[VhostRow, ...]
+    more_vhosts: int
+    health: tuple[HealthCheckRow, ...]
+    events: tuple[Event, ...]
+    polled: PollingSummary | None
+    publishing: PublishingCards
+    exchanges: ExchangeTable
+    cells: Cells
+    # The timeline markers on the charts.
+    marks: tuple[Event, ...] = ()
+
+    @property
+    def key(self) -> str:
+        """The prefix of the keys that identify the broker's values in live updates."""
+        return f"b.{self.facts.id}"
+
+    @property
+    def subscription_params(self) -> dict[str, int]:
+        """The parameters of the page's live subscription."""
+        return {"broker": self.facts.id}
+
+    @property
+    def poll_key(self) -> str:
+        """The prefix of the keys that identify the broker's polling statistics in live updates."""
+        return f"b.{self.facts.id}.poll"
+
+    def build_live_view(self) -> View:
+        how = self.polled
+        shape = hash_static_content(
+            self.facts.name,
+            self.facts.sees_all_vhosts,
+            self.facts.condition,
+            bool(self.facts.at_ms),
+            self.stale,
+            self.nodes,
+            # The row order is sent separately, so it must not affect the shape.
+            sorted(self.vhosts, key=lambda row: row.key),
+            self.more_vhosts,
+            self.health,
+            self.events,
+            self.publishing,
+            sorted(self.exchanges.rows, key=lambda row: row.key),
+            (self.exchanges.more, self.exchanges.why),
+            (how.plan, how.missing, how.definitions_error) if how else None,
+            self.marks,
+        )
+        order = [*(row.key for row in self.vhosts), *(row.key for row in self.exchanges.rows)]
+        return View(cells=self.cells, order=order, at_ms=self.facts.at_ms or 0, shape=shape)
+
+
+def build_broker_page(
+    rights: Rights, broker_id: int, zone: dt.tzinfo, now_ms: int, exchanges_by: str = ""
+) -> BrokerPage | None:
+    """Return the broker page, or None if the broker doesn't exist or the user can't see it.
+
+    `exchanges_by` is the sort key for the exchange table.
+    """
+    problems = list_open_problems(rights, broker_id, None, now_ms, live=True).select(recommendations=False)
+    if not problems.facts:
+        return None
+    [facts] = problems.facts
+    poll = load_poll_state(facts)
+    how = build_polling_summary(poll, now_ms, facts.snapshot) if poll is not None else None
+    by_vhost: dict[str, list[Problem]] = {}
+    for problem in problems.active:
+        by_vhost.setdefault(problem.fault.vhost, []).append(problem)
+    vhosts = sort_vhosts_by_severity(facts.vhosts, by_vhost)
+    shown = vhosts[:VHOSTS_SHOWN]
+    published, publishing_cells = build_publishing_stats_cards(facts, poll, zone)
+    routed, exchange_cells = build_exchange_table(facts, exchanges_by)
+    cells = (
+        _build_header_cells(facts, problems)
+        | _build_metric_cells(facts)
+        | build_node_table_cells(facts)
+        | publishing_cells
+        | exchange_cells
+    )
+    cells |= build_live_problem_values(build_top_problem_rows(rights, problems, _PROBLEMS, now_ms)) | (
+        how.cells if how else {}
+    )
+    own = count_messages_held_by_warren(facts, now_ms)
+    for vhost in shown:
+        held = f"{formats.format_count(own[vhost.name])} held by Warren" if own[vhost.name] else ""
+        cells[f"{build_vhost_key(facts.id, vhost.slot)}.unacked.own"] = Cell(text=held)
+        cells |= _build_vhost_cells(
+            facts,
+            vhost,
+            by_vhost.get(vhost.name, []),
+            format_silenced_count(one for one in problems.inactive if one.fault.vhost == vhost.name),
+        )
+    target = TimelineTarget(broker_id, kind=Kind.BROKER)
+    return BrokerPage(
+        facts=facts,
+        stale=facts.is_polling_behind,
+        nodes=tuple(NodeRow(f"n.{facts.id}.{node.slot}", node.name, node.rabbitmq_version) for node in facts.nodes),
+        vhosts=tuple(_build_vhost_row(facts, vhost, by_vhost.get(vhost.name, [])) for vhost in shown),
+        more_vhosts=len(vhosts) - len(shown),
+        health=tuple(build_health_check_rows(facts)) if facts.has_fresh_data else (),
+        events=read_timeline(rights, target, limit=_EVENTS, categories=[Category.NODES]).events,
+        polled=how,
+        publishing=published,
+        exchanges=routed,
+        cells=cells,
+        marks=list_chart_markers(rights, [target]),
+    )
+
+
+def _build_vhost_row(facts: VisibleBrokerState, vhost: VhostHealth, problems: Sequence[Problem]) -> VhostRow:
+    worst = problems[0].severity if problems else ""
+    severity = worst if worst in {Severity.CRITICAL, Severity.WARNING} else ""
+    return VhostRow(
+        build_vhost_key(facts.id, vhost.slot), vhost.name, severity, build_queue_list_url(facts.id, vhost=vhost.name)
+    )
+
+
+def sort_vhosts_by_severity(
+    vhosts: Sequence[VhostHealth], problems: Mapping[str, Sequence[Problem]]
+) -> list[VhostHealth]:
+    """Order vhosts by their worst problem, then by backlog, then by name."""
+    return sorted(
+        vhosts,
+        key=lambda vhost: (
+            get_severity_rank(problems[vhost.name][0].severity) if vhost.name in problems else len(Severity),
+            vhost.readable is not False,
+            -(0.0 if math.isnan(vhost.ready) else vhost.ready),
+            vhost.name.casefold(),
+        ),
+    )
+
+
+def _build_header_cells(facts: VisibleBrokerState, problems: OpenProblems) -> Cells:
+    return {
+        f"b.{facts.id}.state": build_broker_state_cell(facts, problems),
+        f"b.{facts.id}.age": cell_builders.build_data_age_cell(facts),
+        "page.summary": Cell(text=describe_broker(facts)),
+        "page.balance": Cell(text=_describe_rates_and_backlog_trend(facts)),
+        "page.checked": Cell(text=formats.format_time_with_seconds(facts.at_ms)),
+    }
+
+
+def describe_broker(facts: VisibleBrokerState) -> str:
+    """Return a summary of the broker's versions, node count and uptime.
+
+    For a user who can see only some vhosts, the node count and uptime are replaced by the number of those vhosts.
+    """
+    parts = [f"RabbitMQ {facts.version}" if facts.version else "Version unknown"]
+    if facts.erlang:
+        parts[0] += f" on Erlang {facts.erlang}"
+    if not facts.sees_all_vhosts:
+        vhosts = format_quantity(len(facts.vhosts), "vhost")
+        return f"{parts[0]}. Totals cover the {vhosts} that you can see."
+    if facts.nodes:
+        parts.append(format_quantity(len(facts.nodes), "node"))
+        uptimes = [node.uptime for node in facts.nodes if not math.isnan(node.uptime)]
+        if uptimes and facts.has_fresh_data:
+            parts.append(f"up {formats.format_duration(min(uptimes))}")
+    return f"{', '.join(parts)}."
+
+
+def _describe_rates_and_backlog_trend(facts: VisibleBrokerState) -> str:
+    """Describe the publish and ack rates, and whether the backlog is growing.
+
+    The growth is measured directly, because it can differ from the publish rate minus the ack rate.
+    """
+    entered, left, grown = (
+        facts.get_metric_total("publish_rate"),
+        facts.get_metric_total("ack_rate"),
+        compute_backlog_growth(facts),
+    )
+    if not facts.has_fresh_data or math.isnan(entered) or math.isnan(left) or max(entered, left) < 0.05:
+        return ""
+    moves = f"{formats.format_rate(entered)}/s published, {formats.format_rate(left)}/s acknowledged"
+    if math.isnan(grown):
+        return f"{moves}."
+    if abs(grown) < 0.5:
+        return f"{moves}; the backlog is steady."
+    change = f"{'is growing' if grown > 0 else 'is shrinking'} by {formats.format_count(abs(round(grown)))} per minute"
+    return f"{moves}; the backlog {change}."
+
+
+def _build_metric_cells(facts: VisibleBrokerState) -> Cells:
+    key = f"b.{facts.id}"
+    why = cell_builders.explain_missing_data(facts)
+    at = f"at {formats.format_time_with_seconds(facts.at_ms)}" if facts.at_ms and not facts.has_fresh_data else ""
+
+    def build_sparkline_cell(name: str, **more: object) -> Cell:
+        times, values = facts.get_sparkline(name)
+        return cell_builders.build_sparkline_cell(values, times, **more)  # type: ignore[arg-type]
+
+    unacked = facts.get_metric_total("unacked")
+    again = describe_redelivery_percentage(
+        facts.get_metric_total("deliver_rate"), facts.get_metric_total("redeliver_rate")
+    )
+    cells: Cells = {
+        # Without fresh data, a gauge shows its last value in gray with a timestamp, and a rate is unknown.
+        f"{key}.ready": cell_builders.build_count_cell(
+            facts.get_metric_total("ready"), cell_builders.explain_why_total_is_unknown(facts, "ready")
+        ),
+        f"{key}.ready.spark": build_sparkline_cell("ready", floor=50),
+        f"{key}.ready.detail": Cell(
+            text=at or ("" if math.isnan(unacked) else f"{formats.format_count(unacked)} unacked")
+        ),
+        f"{key}.publish": cell_builders.build_total_rate_cell(facts, "publish_rate"),
+        f"{key}.publish.spark": build_sparkline_cell("publish_rate", area=False),
+        f"{key}.publish.detail": Cell(text=_describe_unroutable_rate(facts)),
+        f"{key}.ack": cell_builders.build_total_rate_cell(facts, "ack_rate"),
+        f"{key}.ack.spark": build_sparkline_cell("ack_rate", area=False),
+        f"{key}.redeliver": cell_builders.build_total_rate_cell(facts, "redeliver_rate"),
+        f"{key}.redeliver.detail": Cell(text=again if facts.has_fresh_data else ""),
+    }
+    messages = sum(group.letters for group in facts.dead_letters)
+    queues = sum(group.queues for group in facts.dead_letters)
+    cells[f"{key}.dead"] = cell_builders.build_count_cell(messages if facts.at_ms else math.nan, why)
+    where = f"in {formats.format_queue_count(queues)}" if queues else "" if math.isnan(messages) else "none"
+    cells[f"{key}.dead.detail"] = Cell(text=at or where)
+    if not facts.sees_all_vhosts:
+        return cells
+    cells[f"{key}.gap"] = add_read_time_to_tooltip(
+        cell_builders.build_rate_cell(
+            compute_unconfirmed_publish_rate(facts) if facts.has_fresh_data else math.nan,
+            cell_builders.explain_why_total_is_unknown(facts, "confirm_gap"),
+        ),
+        get_metric_last_read_time_ms(facts.snapshot, facts.kind, "confirm_gap"),
+    )
+    cells[f"{key}.gap.detail"] = Cell(text=_describe_publisher_confirm_rate(facts))
+    connections, channels = facts.get_metric_total("connections"), facts.get_metric_total("channels")
+    cells[f"{key}.connections"] = cell_builders.build_count_cell(
+        connections, cell_builders.explain_why_total_is_unknown(facts, "connections")
+    )
+    cells[f"{key}.connections.spark"] = build_sparkline_cell("connections", area=False)
+    cells[f"{key}.connections.detail"] = Cell(
+        text=at or ("" if math.isnan(channels) else f"{formats.format_count(channels)} channels")
+    )
+    open_rate = facts.get_metric_total("connection_open_rate")
+    cells[f"{key}.churn"] = cell_builders.build_rate_cell(open_rate if facts.has_fresh_data else math.nan, why)
+    cells[f"{key}.churn.detail"] = Cell(
+        text=describe_connection_churn(open_rate, facts.get_metric_total("connection_close_rate")) if not at else ""
+    )
+    return cells
+
+
+def compute_unconfirmed_publish_rate(facts: VisibleBrokerState) -> float:
+    """Return the publish rate minus the confirm rate, or 0 if the difference is negative."""
+    gap = facts.get_metric_total("received_confirm_rate") - facts.get_metric_total("confirm_rate")
+    return gap if math.isnan(gap) else max(0.0, gap)
+
+
+def _describe_publisher_confirm_rate(facts: VisibleBrokerState) -> str:
+    expected, confirmed = facts.get_metric_total("received_confirm_rate"), facts.get_metric_total("confirm_rate")
+    if not facts.has_fresh_data or math.isnan(expected) or math.isnan(confirmed):
+        return ""
+    if expected < 0.05:
+        return "no publisher uses confirms"
+    return f"{formats.format_rate(confirmed)} of {formats.format_rate(expected)}/s confirmed"
+
+
+def _describe_unroutable_rate(facts: VisibleBrokerState) -> str:
+    returned, dropped = facts.get_metric_total("return_rate"), facts.get_metric_total("drop_rate")
+    if not facts.has_fresh_data or math.isnan(returned) or math.isnan(dropped):
+        return ""
+    return f"unroutable {formats.format_rate(returned + dropped)}/s"
+
+
+def _build_vhost_state_cell(
+    facts: VisibleBrokerState, vhost: VhostHealth, problems: Sequence[Problem], muted: str
+) -> Cell:
+    if not facts.has_fresh_data:
+        return Cell(text="Unknown", state="stale")
+    if vhost.readable is False:
+        return Cell(text="No access", state="unknown")
+    if problems:
+        return Cell(text=summarize_in_few_words(problems), state=problems[0].severity.value)
+    if math.isnan(vhost.ready):
+        return Cell(text="Unknown", state="unknown")
+    return Cell(text=muted, state="silenced") if muted else Cell(text="No problems", state="ok")
+
+
+def _build_vhost_cells(facts: VisibleBrokerState, vhost: VhostHealth, problems: Sequence[Problem], muted: str) -> Cells:
+    key = build_vhost_key(facts.id, vhost.slot)
+    why = (
+        "Warren has no access to this vhost." if vhost.readable is False else cell_builders.explain_missing_data(facts)
+    )
+
+    def explain_missing_value(name: str) -> str:
+        return why if vhost.readable is False else cell_builders.explain_why_total_is_unknown(facts, name)
+
+    def build_rate_cell(name: str, value: float, *, lost: bool = False) -> Cell:
+        value = value if facts.has_fresh_data else math.nan
+        reason = explain_why_metric_is_unknown(Kind.VHOST, name, facts.unknown) or why
+        cell = (
+            cell_builders.build_unroutable_rate_cell(value, reason)
+            if lost
+            else cell_builders.build_rate_cell(value, reason, unit=False)
+        )
+        return add_read_time_to_tooltip(cell, get_metric_last_read_time_ms(facts.snapshot, Kind.VHOST, name))
+
+    times, ready = facts.get_vhost_sparkline(vhost.slot, "ready")
+    return {
+        f"{key}.queues": cell_builders.build_count_cell(vhost.queues, why),
+        f"{key}.ready": cell_builders.build_count_cell(vhost.ready, explain_missing_value("ready")),
+        f"{key}.unacked": cell_builders.build_count_cell(vhost.unacked, explain_missing_value("unacked")),
+        f"{key}.ready.spark": cell_builders.build_sparkline_cell(ready, times, floor=50),
+        f"{key}.in": build_rate_cell("publish_rate", vhost.publish_rate),
+        f"{key}.confirm": build_rate_cell("confirm_rate", vhost.confirm_rate),
+        # The two rates are read a moment apart, so their difference can be slightly negative.
+        f"{key}.gap": build_rate_cell("confirm_gap", max(vhost.confirm_gap, 0.0)),
+        f"{key}.returned": build_rate_cell("return_rate", vhost.return_rate, lost=True),
+        f"{key}.dropped": build_rate_cell("drop_rate", vhost.drop_rate, lost=True),
+        f"{key}.out": build_rate_cell("ack_rate", vhost.ack_rate),
+        f"{key}.state": _build_vhost_state_cell(facts, vhost, problems, muted),
+    }

@@ -1,1 +1,0 @@
-"""Queries for the history retention page."""
