@@ -20,7 +20,7 @@ COMPILE := $(UV) pip compile --quiet --universal --generate-hashes --no-emit-ind
 RUNTIME := --extra machines --extra layout pyproject.toml
 # Installs system packages that only some targets need. Requires root or passwordless sudo.
 INSTALL := bash .ci/install-packages
-# Extra arguments for pytest: make test PYTEST_ARGS="tests/queues"
+# Extra arguments for pytest: make test PYTEST_ARGS="tests/queues/lists"
 PYTEST_ARGS ?=
 # More workers than a small machine has cores, because tests spend much of their time waiting.
 WORKERS ?= 3

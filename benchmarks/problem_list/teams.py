@@ -23,8 +23,8 @@ def measure_teams(queues: int, teams: int, rules: int) -> list[Result]:
     from brokers.teams.models import Team
     from dashboard.accounts.audit import get_command_line_actor
     from dashboard.common.metrics.facts import list_broker_states
-    from dashboard.lists.queues.listing import QUEUES
     from dashboard.problems.notifications.compose import create_due_notifications
+    from dashboard.queues.lists.listing import QUEUES
 
     broker = Broker.objects.create(name="bench")
     names = [slots.ObjectName(f"vhost-{number % 20}", f"team{number % teams}.q{number}") for number in range(queues)]

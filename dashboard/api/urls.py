@@ -22,7 +22,7 @@ from dashboard.accounts.audit_log import api as audit
 from dashboard.alerts.api import alerts, rule_files
 from dashboard.alerts.api import channels as alert_channels
 from dashboard.alerts.api import rules as alert_rules
-from dashboard.api import openapi, queues
+from dashboard.api import openapi
 from dashboard.api.error_handlers import install_error_handlers
 from dashboard.charts.api import series, series_metrics
 from dashboard.charts.dashboards.api import router as dashboards_router
@@ -34,6 +34,7 @@ from dashboard.messages.api import auto_scans, content, failure_groups, message_
 from dashboard.operations.api import operations, policies
 from dashboard.problems.api import group_resolution
 from dashboard.problems.api import problems as problem_list
+from dashboard.queues.api import queues
 from dashboard.teams.api import team_files, teams
 from dashboard.timeline.api import timeline
 from dashboard.timeline.api.annotations import router as annotations_router

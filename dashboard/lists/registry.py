@@ -8,8 +8,8 @@ from typing import Any
 from dashboard.common.lists.listing import Listing
 from dashboard.connections.lists.channels import CHANNELS
 from dashboard.connections.lists.listing import CONNECTIONS
-from dashboard.lists.queues.listing import QUEUES
 from dashboard.messages.lists.listing import DEAD_LETTERS
+from dashboard.queues.lists.listing import QUEUES
 from dashboard.topology.lists.exchanges import EXCHANGES
 from dashboard.topology.lists.shovels import SHOVELS
 

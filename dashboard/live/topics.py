@@ -45,8 +45,8 @@ from dashboard.overview.queries.totals import build_live_overview_values
 from dashboard.problems.queries.filters import MY_TEAMS, Filters
 from dashboard.problems.queries.open_problems import find_problem
 from dashboard.problems.queries.page import build_problem_list_page, build_problem_page
-from dashboard.queries.queue_page.charts import read_live_queue_chart_points
-from dashboard.queries.queue_page.page import build_queue_page
+from dashboard.queues.queries.charts import read_live_queue_chart_points
+from dashboard.queues.queries.page import build_queue_page
 from dashboard.timeline.queries import TimelineTarget, list_chart_markers
 from dashboard.timeline.queries.version import hash_latest_timeline_events
 from dashboard.web.batch import run_query_or_reuse_stale_result

@@ -22,12 +22,10 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.audit import ActionSource, Actor
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
-from dashboard.actions.newest_only import set_message_drops_expected
 from dashboard.cluster.queries.nodes.page import build_broker_page
 from dashboard.common.lists.page import build_list_page
 from dashboard.common.metrics.facts import list_broker_states
 from dashboard.common.queues.visible_queue import find_queue
-from dashboard.lists.queues.listing import QUEUES
 from dashboard.overview.queries.totals import (
     compute_backlog_growth,
     describe_backlog_trend,
@@ -35,7 +33,9 @@ from dashboard.overview.queries.totals import (
     describe_peak_in_last_hour,
     sum_sparklines,
 )
-from dashboard.queries.queue_page.metric_tiles import describe_inflow_versus_outflow
+from dashboard.queues.actions import set_message_drops_expected
+from dashboard.queues.lists.listing import QUEUES
+from dashboard.queues.queries.metric_tiles import describe_inflow_versus_outflow
 from tests.overview.support import fleet
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 

@@ -1,0 +1,182 @@
+"""API endpoints that return a queue's details and set whether it counts as a dead-letter queue."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from django.http import Http404, HttpRequest, HttpResponse
+from ninja import Router, Schema
+from pydantic import Field, create_model
+
+from brokers import clock
+from brokers.health.outcomes import get_queue_outcomes
+from brokers.metrics.registry import list_metrics
+from brokers.registry.slots import KnownObject
+from brokers.series.metrics import Kind
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
+from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404
+from dashboard.common.api.lists import (
+    build_item_schema,
+    get_exported_metric_names,
+    serialize_list_item,
+    serialize_row_metrics,
+)
+from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
+from dashboard.common.queues.visible_queue import find_queue
+from dashboard.messages.actions.dead_letter_override import override_dead_letter_queue_detection
+from dashboard.queues.api.outcomes import MessageOutcomes, serialize_outcomes
+from dashboard.queues.api.work import QueueWorkItem, serialize_queue_work
+from dashboard.queues.lists.listing import QUEUES
+from dashboard.queues.queries.stream_readers import load_stream_readers, redact_client_address
+from dashboard.web.api.raw_path import decode_path_segment
+from dashboard.web.api.schemas import Moment, StrictSchema, build_json_response, format_timestamp
+
+router = Router(tags=["queues"])
+_FIGURES = tuple(
+    dict.fromkeys((*get_exported_metric_names(QUEUES), *(measure.name for measure in list_metrics(Kind.QUEUE))))
+)
+
+
+class StreamReader(Schema):
+    """A consumer that uses the stream protocol. Unknown values are null."""
+
+    group: str = Field(description="The consumer group's name. Empty if there is no group.")
+    connection: str
+    subscription: int | None
+    active: bool | None = Field(description="False if the consumer is on standby in its group.")
+    offset: int | None = Field(description="The offset of the last message sent to the consumer.")
+    behind: int | None = Field(description="The number of messages between `offset` and the end of the stream.")
+    behind_s: float | None = Field(description="The age in seconds of the consumer's next message.")
+    at_least: bool = Field(
+        description=(
+            "True if `behind_s` is a lower bound, because the message is older than the stream's known history."
+        )
+    )
+
+
+class StreamReaders(Schema):
+    """A stream's consumers by group, with the largest lag first."""
+
+    at: Moment | None = Field(description="When the broker reported the consumers. Null if it has not.")
+    readers: list[StreamReader]
+    why: str = Field(description="Why the consumers are unknown, if they are.")
+
+
+class _Definition(Schema):
+    operator_policy: str | None
+    arguments: dict[str, Any]
+    work: QueueWorkItem
+    effective_policy: dict[str, Any] = Field(description="The combined definition of the policies that apply.")
+    dead_letters_of: list[str] = Field(description="The first few queues, by name, that dead-letter to this queue.")
+    dead_letter_sources: int = Field(description="The total number of queues that dead-letter to this queue.")
+    dead_letter_override: bool | None = Field(
+        description="Whether a member marked the queue as a dead-letter queue or as an ordinary one. Null if neither."
+    )
+    waits: bool = Field(
+        description="True for a delay queue, such as a retry queue, which is not meant to have consumers."
+    )
+    node: str | None = Field(description="The leader node. Null if unknown or if you can't see the whole broker.")
+    members: list[str] | None = Field(
+        description="The nodes that host a replica. Null unless you can see the whole broker."
+    )
+    online: list[str] | None
+    first_seen: Moment | None
+    broker_state: str | None = Field(description="The queue state as reported by RabbitMQ.")
+    outcomes: MessageOutcomes = Field(description="How messages recently left the queue.")
+    stream_readers: StreamReaders | None = Field(
+        description="Stream protocol consumers. Null if the queue is not a stream."
+    )
+
+
+QueueFull = create_model(
+    "QueueFull",
+    __base__=(_Definition, build_item_schema(QUEUES)),
+    __doc__="A queue with its definition, metrics and counters.",
+)
+
+
+@router.get(
+    "/brokers/{id:broker_id}/queues/{vhost}/{name}", operation_id="get_queue", response=QueueFull, summary="Get a queue"
+)
+def get_queue(request: HttpRequest, broker_id: int, vhost: str, name: str) -> HttpResponse:
+    """Return a queue. Percent-encode the vhost and name: queue `a/b` in vhost `/` is `%2F/a%2Fb`."""
+    person = get_api_rights(request)
+    brokers = list_broker_states(person, clock.now_ms(), [broker_id])
+    if not brokers:
+        raise build_broker_not_found_error()
+    [facts] = brokers
+    rows = QUEUES.load_rows(person, brokers)
+    matching = rows.get_text_column("name").build_mask_of_matching_rows(
+        decode_path_segment(name).__eq__
+    ) & rows.get_text_column("vhost").build_mask_of_matching_rows(decode_path_segment(vhost).__eq__)
+    lines = QUEUES.get_row_data(rows, matching.nonzero()[0])
+    if not lines:
+        raise Http404(f"Queue not found on {facts.name}, or you don't have access to it.")
+    [line] = lines
+    queue, detail = line.queue, line.detail
+    definition = _Definition(
+        operator_policy=detail.operator_policy,
+        arguments=detail.arguments,
+        work=serialize_queue_work(facts.snapshot, queue.slot),
+        effective_policy=detail.effective_policy,
+        dead_letters_of=list(detail.dead_letters_of),
+        dead_letter_sources=detail.dead_letter_sources,
+        dead_letter_override=detail.dead_letter_override,
+        waits=detail.waits,
+        node=detail.node if facts.sees_all_vhosts else None,
+        members=list(detail.members) if facts.sees_all_vhosts else None,
+        online=list(detail.online) if facts.sees_all_vhosts else None,
+        first_seen=format_timestamp(queue.first_seen_ms or None),
+        broker_state=detail.state,
+        outcomes=serialize_outcomes(get_queue_outcomes(facts.snapshot if facts.has_fresh_data else None, queue.slot)),
+        stream_readers=_serialize_stream_readers(facts, queue) if detail.type == "stream" else None,
+    )
+    return build_json_response(
+        {
+            **serialize_list_item(QUEUES, line),
+            **serialize_row_metrics(line, _FIGURES),
+            **definition.model_dump(mode="json"),
+        }
+    )
+
+
+class DeadLetterDetection(StrictSchema):
+    """Whether to treat a queue as a dead-letter queue."""
+
+    dead_letter_override: bool | None = Field(
+        strict=True, description="True for a dead-letter queue, false for an ordinary queue, or null to detect it."
+    )
+
+
+@router.put(
+    "/brokers/{id:broker_id}/queues/{vhost}/{name}/dead-letter-override",
+    operation_id="override_dead_letter_detection",
+    response=DeadLetterDetection,
+    summary="Override dead-letter detection",
+)
+def override_dead_letter_detection(
+    request: HttpRequest, broker_id: int, vhost: str, name: str, body: DeadLetterDetection
+) -> DeadLetterDetection:
+    """Mark a queue as a dead-letter queue or as an ordinary queue. Requires the operator role on the vhost."""
+    broker = get_broker_or_404(get_api_rights(request), broker_id)
+    queue = find_queue(
+        get_api_rights(request), broker_id, decode_path_segment(vhost), decode_path_segment(name), clock.now_ms()
+    )
+    if queue is None:
+        raise Http404(f"Queue not found on {broker.name}, or you don't have access to it.")
+    override_dead_letter_queue_detection(
+        get_api_actor(request), broker, queue.vhost, queue.name, body.dead_letter_override
+    )
+    return body
+
+
+def _serialize_stream_readers(facts: VisibleBrokerState, queue: KnownObject) -> StreamReaders:
+    reading, readers = load_stream_readers(facts.id, queue.vhost, queue.name)
+    if not facts.sees_all_vhosts:
+        readers = tuple(redact_client_address(reader) for reader in readers)
+    fields = StreamReader.model_fields
+    return StreamReaders(
+        at=format_timestamp(reading.at_ms),
+        readers=[StreamReader(**{name: getattr(reader, name) for name in fields}) for reader in readers],
+        why=reading.why,
+    )

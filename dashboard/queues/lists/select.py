@@ -1,0 +1,142 @@
+"""Filters and sorts the queue list with vectorized operations."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import numpy as np
+import re2
+from numpy.typing import NDArray
+
+from brokers import clock
+from brokers.teams.document import NO_TEAM
+from dashboard.common.lists.selection import Selection, compute_sort_order
+from dashboard.common.queues.arrays import Flags, Indices, QueueRows, TextColumn
+from dashboard.common.queues.owners import get_owner_column
+from dashboard.common.queues.states import flag_queues_in_state
+from dashboard.queues.lists.columns import COLUMNS
+from dashboard.queues.lists.query import QueuesQuery
+
+# RE2's run time is proportional to name length times pattern size, which can still be large.
+_EXPRESSION_LONGEST = 250
+_EXPRESSION_MEMORY = 1 << 20
+_EXPRESSION_SECONDS = 0.25
+
+
+class ExpressionError(Exception):
+    """A regular expression is invalid or too slow. The message is shown to the user."""
+
+
+def filter_and_sort_queues(rows: QueueRows, query: QueuesQuery) -> Selection:
+    """Filter and sort the queues."""
+    kept = np.ones(len(rows), dtype=np.bool_)
+    error = ""
+    if query.name:
+        try:
+            kept &= build_name_search_mask(rows.get_text_column("name"), query.name, expression=query.regex)
+        except ExpressionError as refusal:
+            error = str(refusal)
+    for name in ("vhost", "type"):
+        value = getattr(query, name)
+        if value:
+            kept &= rows.get_text_column(name).build_mask_of_matching_rows(value.__eq__)
+    if query.owner:
+        owners = get_owner_column(rows)
+        kept &= owners.codes < 0 if query.owner == NO_TEAM else owners.build_mask_of_matching_rows(query.owner.__eq__)
+    if query.state:
+        kept &= flag_queues_in_state(rows, query.state)
+    quick = build_quick_filter_masks(rows)
+    counts = {"all": int(kept.sum()), **{name: int((kept & flags).sum()) for name, flags in quick.items()}}
+    counts["named"] = int((kept & rows.get_boolean_column("named")).sum())
+    for name, flags in quick.items():
+        if getattr(query, name):
+            kept &= flags
+    return Selection(sort_queues(rows, np.flatnonzero(kept), query), counts, error)
+
+
+def build_quick_filter_masks(rows: QueueRows) -> dict[str, Flags]:
+    """Return a boolean mask of the matching queues for each quick filter.
+
+    A queue doesn't match if the metric that the filter tests is unknown.
+    """
+    messages = rows.get_boolean_column("dead") | rows.get_boolean_column("named")
+    backlog = (rows.get_metric("ready") > 0) & ~rows.get_text_column("type").build_mask_of_matching_rows(
+        "stream".__eq__
+    )
+    alone = rows.get_metric("consumers") == 0
+    return {
+        "backlog": backlog,
+        "no_consumers": alone,
+        "lacks_consumer": backlog & alone & ~messages & ~rows.get_boolean_column("waits"),
+        "dlq": messages,
+    }
+
+
+def build_name_search_mask(names: TextColumn, search: str, *, expression: bool) -> Flags:
+    """Return a mask of the names that contain a text or match a regex, ignoring case.
+
+    Raises ExpressionError if the regex is invalid or too slow.
+    """
+    if not expression:
+        folded = search.casefold()
+        return names.build_mask_of_matching_rows(lambda name: folded in name.casefold())
+    pattern = compile_regex(search)
+    ends = clock.monotonic() + _EXPRESSION_SECONDS
+    tested = 0
+
+    def matches_regex(name: str) -> bool:
+        nonlocal tested
+        tested += 1
+        if tested % 32 == 0 and clock.monotonic() > ends:
+            raise ExpressionError(f"This regular expression is too slow for {len(names.values):,} queue names.")
+        return pattern.search(name) is not None
+
+    return names.build_mask_of_matching_rows(matches_regex)
+
+
+def compile_regex(text: str) -> re2._Regexp:
+    """Compile a case-insensitive RE2 regular expression. Raises ExpressionError if it is invalid."""
+    if len(text) > _EXPRESSION_LONGEST:
+        raise ExpressionError(f"A regular expression can have at most {_EXPRESSION_LONGEST} characters.")
+    options = re2.Options()
+    options.case_sensitive = False
+    options.log_errors = False
+    options.max_mem = _EXPRESSION_MEMORY
+    try:
+        return re2.compile(text, options)
+    except re2.error as error:
+        what = error.args[0] if error.args else ""
+        what = what.decode("utf-8", "replace") if isinstance(what, bytes) else str(what)
+        raise ExpressionError(f"Invalid regular expression: {_explain_re2_error(what)}.") from error
+
+
+def _explain_re2_error(what: str) -> str:
+    kind, _, where = what.partition(": ")
+    explanations = {
+        "missing )": "missing closing parenthesis",
+        "unexpected )": "unmatched closing parenthesis",
+        "missing ]": f"missing closing bracket in {where}",
+        "no argument for repetition operator": f"nothing to repeat before {where}",
+        "bad repetition operator": f"invalid repetition {where}",
+        "invalid perl operator": f"{where} is not supported (no lookahead or lookbehind)",
+        "invalid escape sequence": f"{where} is not supported"
+        + (" (no backreferences)" if where[1:].isdigit() else ""),
+        "invalid repetition size": f"the repeat count {where} is too large",
+        "trailing \\": "trailing backslash",
+    }
+    return explanations.get(kind, what)
+
+
+def sort_queues(rows: QueueRows, kept: Indices, query: QueuesQuery) -> Indices:
+    """Return the row indices in the requested order. Ties are sorted by name, vhost and broker."""
+    order = COLUMNS[query.sort_key].order
+    primary = np.zeros(len(kept)) if order is None else order(rows)[kept]
+    ties: list[NDArray[Any]] = [
+        rows.part[kept],
+        rows.get_text_column("vhost").codes[kept],
+        rows.get_text_column("name").codes[kept],
+    ]
+    if query.sort_key == "state":
+        ready = rows.get_metric("ready")[kept]
+        ties.append(np.where(np.isnan(ready), np.inf, -ready))
+    return kept[compute_sort_order(primary, ties, descending=query.is_descending)]

@@ -1,0 +1,70 @@
+"""The summary text above the queue list."""
+
+from __future__ import annotations
+
+import numpy as np
+
+from dashboard.common.lists.selection import Selection
+from dashboard.common.queues.arrays import QueueRows
+from dashboard.queues.lists.query import QueuesQuery
+from dashboard.web import formats
+from dashboard.web.wording import format_quantity
+
+
+def summarize_matching_queues(rows: QueueRows, selection: Selection, query: QueuesQuery, where: str) -> str:
+    """Return a summary such as `1,204 of 10,000 queues on shop, 32,949 ready.`
+
+    The count of ready messages leaves out queues whose metrics are out of date, unless that is true of all matching
+    queues.
+    """
+    matches = selection.ordered
+    number = formats.format_queue_count(
+        int(rows.get_text_column("vhost").build_mask_of_matching_rows(query.vhost.__eq__).sum())
+        if query.vhost
+        else len(rows)
+    )
+    sentence = f"{formats.format_count(len(matches))} of {number}" if query.has_filters else number
+    sentence += f" on {where}" if where else ""
+    fresh = rows.get_boolean_column("fresh")[matches]
+    counted = matches[fresh] if fresh.any() else matches
+    left_out = len(matches) - len(counted)
+    # Messages in streams are not a backlog.
+    counted = counted[~rows.get_text_column("type").build_mask_of_matching_rows("stream".__eq__)[counted]]
+    ready = rows.get_metric("ready")[counted]
+    unknown = int(np.isnan(ready).sum())
+    if len(counted) == unknown:
+        return f"{sentence}."
+    sentence += f", {formats.format_count(float(np.nansum(ready)))} ready"
+    notes = [f"{formats.format_queue_count(unknown)} not reporting"] if unknown else []
+    if left_out:
+        notes.append(f"excluding {format_quantity(left_out, 'stale queue')}")
+    return f"{sentence} ({'; '.join(notes)})." if notes else f"{sentence}."
+
+
+def describe_backlogs(rows: QueueRows, selection: Selection) -> str:
+    """Describe how many queues have a backlog, and how many of those have no consumers.
+
+    Streams, dead-letter queues and delay queues are not counted. Queues whose metrics are out of date are not counted
+    either, unless that is true of all matching queues.
+    """
+    fresh = rows.get_boolean_column("fresh")[selection.ordered]
+    counted = selection.ordered[fresh] if fresh.any() else selection.ordered
+    no_work = (
+        rows.get_text_column("type").build_mask_of_matching_rows("stream".__eq__)
+        | rows.get_boolean_column("dead")
+        | rows.get_boolean_column("named")
+        | rows.get_boolean_column("waits")
+    )
+    counted = counted[~no_work[counted]]
+    waits = rows.get_metric("ready")[counted] > 0
+    lonely = int((waits & (rows.get_metric("consumers")[counted] == 0)).sum())
+    backlog = int(waits.sum())
+    if not backlog:
+        return ""
+    has = "queue has" if backlog == 1 else "queues have"
+    sentence = f"{formats.format_count(backlog)} {has} a backlog"
+    if lonely == backlog:
+        return f"{sentence} and no consumers."
+    if not lonely:
+        return f"{sentence}."
+    return f"{sentence}, including {formats.format_count(lonely)} with no consumers."

@@ -1,0 +1,59 @@
+"""The Message outcomes card of a queue's page."""
+
+from __future__ import annotations
+
+import math
+
+from brokers.health.outcomes import Outcomes, get_queue_outcomes
+from brokers.health.queue_capacity import get_length_limit
+from dashboard.common.metrics.cell_builders import build_count_cell
+from dashboard.common.queues.failures import describe_dead_letter_destination, format_names, format_period
+from dashboard.common.queues.visible_queue import VisibleQueue
+from dashboard.queues.queries.current_metrics import CurrentMetrics
+from dashboard.web.cells import Cell, Cells
+
+# The label of each field of `Outcomes`.
+OUTCOME_LABELS = {
+    "acked": "Acked",
+    "requeued": "Requeued",
+    "retried": "Retried",
+    "rejected": "Rejected",
+    "moved": "Error queue",
+    "expired": "Expired",
+    "over_delivery_limit": "Delivery limit",
+    "over_length_limit": "Length limit",
+    "other": "Other",
+}
+_SHARED = "Several queues share an error queue, and RabbitMQ doesn’t report whose messages it receives."
+_AMBIGUOUS = "RabbitMQ doesn’t report why the messages under Other left the queue."
+_NO_INFLOW = "RabbitMQ doesn’t count all messages that enter this queue, such as dead-lettered ones."
+
+
+def build_outcome_cells(queue: VisibleQueue, metrics: CurrentMetrics) -> Cells:
+    """Return each outcome's count and destination."""
+    why_unknown = metrics.why["ack_rate"] if math.isnan(metrics.now["ack_rate"]) else "Waiting for more polls."
+    seen = get_queue_outcomes(queue.facts.snapshot, queue.slot)
+    is_known = not math.isnan(seen.span_s)
+    period = f"{'last known' if queue.stale else 'last'} {format_period(seen.span_s)}, estimated" if is_known else ""
+    cells = {"page.outcomes": Cell(text=period)}
+    for name in OUTCOME_LABELS:
+        count = getattr(seen, name)
+        why = _SHARED if name == "moved" else _AMBIGUOUS if seen.other > 0 else _NO_INFLOW
+        cells[f"page.outcomes.{name}"] = build_count_cell(count, why if is_known else why_unknown)
+        cells[f"page.outcomes.{name}.detail"] = Cell(text=_describe_destination(queue, seen, name) if count > 0 else "")
+    return cells
+
+
+def _describe_destination(queue: VisibleQueue, seen: Outcomes, name: str) -> str:
+    match name:
+        case "acked" | "requeued":
+            return ""
+        case "retried":
+            return f"through {format_names(seen.retry_queues)}"
+        case "moved":
+            return f"moved to {format_names(seen.error_queues)}"
+        case "other":
+            return "purged, or expired or dropped at once"
+        case "over_length_limit" if (limit := get_length_limit(queue.detail)) and not limit.dead_letters:
+            return "refused" if limit.refuses else "dropped"
+    return describe_dead_letter_destination(seen)

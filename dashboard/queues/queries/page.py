@@ -1,0 +1,238 @@
+"""The Overview tab of a queue: its status, metrics and definition."""
+
+from __future__ import annotations
+
+import datetime as dt
+import math
+from dataclasses import dataclass
+
+import numpy as np
+
+from brokers.health.queue_capacity import find_reached_length_limit
+from brokers.lag.consumer_evidence import ConsumerStateMetrics
+from brokers.metrics.current_values import get_metric_value
+from brokers.rabbitmq.errors import build_grant_command
+from brokers.series.metrics import Kind
+from dashboard.accounts.rights import Rights
+from dashboard.charts.queries.deferred_markers import build_marker_version_cells
+from dashboard.charts.queries.series import ChartTarget, read_chart_series
+from dashboard.charts.queries.usual import build_usual_range_captions
+from dashboard.common.metrics import cell_builders
+from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.common.queues.definition import DefinitionRow, SettingRow, build_definition_rows, build_setting_rows
+from dashboard.common.queues.failures import describe_queue_failure
+from dashboard.common.queues.overflow import describe_full_queue
+from dashboard.common.queues.states import determine_queue_state
+from dashboard.common.queues.visible_queue import VisibleQueue
+from dashboard.problems.queries.health.state_start import find_when_queues_entered_states
+from dashboard.queues.queries import metric_tiles
+from dashboard.queues.queries import state as queue_state
+from dashboard.queues.queries.alert_rules import QueueThreshold, list_queue_thresholds
+from dashboard.queues.queries.current_metrics import CLOSED, CurrentMetrics, read_current_metrics
+from dashboard.queues.queries.dead_letter_queues import DeadLetterQueue, find_dead_letter_queues
+from dashboard.queues.queries.outcomes import OUTCOME_LABELS, build_outcome_cells
+from dashboard.queues.queries.state import QueueContext, QueueStateSummary, StateWithMetrics
+from dashboard.queues.queries.status import QueueStatus, build_queue_status
+from dashboard.timeline.queries import Event
+from dashboard.web import formats
+from dashboard.web.cells import Cell, Cells, ChartPoints, View, hash_static_content
+from dashboard.web.time_range.window import Window
+
+
+@dataclass(frozen=True, slots=True)
+class QueuePage:
+    """The data for the queue page. Times are in the user's time zone."""
+
+    queue: VisibleQueue
+    standing: QueueStateSummary
+    status: QueueStatus
+    dead_letter_queues: tuple[DeadLetterQueue, ...]
+    command: str
+    cells: Cells
+    thresholds: tuple[QueueThreshold, ...]
+
+    @property
+    def facts(self) -> VisibleBrokerState:
+        """The current state of the queue's broker."""
+        return self.queue.facts
+
+    @property
+    def key(self) -> str:
+        """The prefix that identifies this queue's values in live updates."""
+        return self.queue.key
+
+    @property
+    def definition_rows(self) -> tuple[DefinitionRow, ...]:
+        """The rows of the Definition card."""
+        why = CLOSED if self.queue.closed else "Waiting for data from the broker."
+        nodes = [node.name for node in self.facts.nodes]
+        return build_definition_rows(
+            self.queue.detail, sees_all_vhosts=self.facts.sees_all_vhosts, why=why, nodes=nodes
+        )
+
+    @property
+    def non_default_settings(self) -> list[SettingRow]:
+        """The settings that come from arguments and policies."""
+        every = build_setting_rows(self.queue.detail, self.facts.version.split(" ")[0])
+        return [setting for setting in every if not setting.is_default]
+
+    @property
+    def outcome_labels(self) -> dict[str, str]:
+        """The rows of the Message outcomes card. Messages don't leave a stream, so it has none."""
+        return {} if self.queue.gone_ms or self.queue.detail.type == "stream" else OUTCOME_LABELS
+
+    @property
+    def stale(self) -> bool:
+        """Whether the queue's metrics are out of date."""
+        return self.queue.stale
+
+    def build_live_view(self, points: dict[str, ChartPoints]) -> View:
+        return View(cells=self.cells, charts=points, at_ms=self.facts.at_ms or 0, shape=self.static_content_hash)
+
+    @property
+    def static_content_hash(self) -> str:
+        """A hash of the content that isn't updated live. If the hash changes, the page is rendered again."""
+        queue = self.queue
+        own = queue.slot, queue.stale, queue.gone_ms, queue.closed, queue.detail, self.dead_letter_queues
+        return hash_static_content(
+            own,
+            [(badge.icon, badge.word) for badge in self.status.badges],
+            self.status.lines,
+            self.thresholds,
+        )
+
+
+def build_queue_page(
+    rights: Rights, queue: VisibleQueue, zone: dt.tzinfo, now_ms: int, marked: tuple[Event, ...] | None = None
+) -> QueuePage:
+    """Build the data for a queue's page. A live update passes the charts' markers as `marked`."""
+    facts = queue.facts
+    gone = queue.gone_ms is not None
+    anchor = facts.at_ms if facts.at_ms and not facts.has_fresh_data else now_ms
+    hour = read_chart_series(
+        ChartTarget(facts.id, Kind.QUEUE, (queue.slot,), metric_tiles.STRIP_METRICS),
+        _build_recent_time_window(anchor, metric_tiles.STRIP_MS, metric_tiles.STRIP_STEP_MS),
+    )
+    lately = read_chart_series(
+        ChartTarget(facts.id, Kind.QUEUE, (queue.slot,), queue_state.EVIDENCE_METRICS),
+        _build_recent_time_window(anchor, queue_state.EVIDENCE_MS, 1_000),
+    )
+    figures = read_current_metrics(queue, metric_tiles.METRICS)
+    around = QueueContext(
+        broker=facts.name,
+        stale=queue.stale,
+        stale_since=formats.format_time_with_seconds(facts.failing_since_ms, zone) if facts.failing_since_ms else "",
+        figures_of=formats.format_time_with_seconds(facts.at_ms, zone) if facts.at_ms else "",
+        gone_at=formats.format_time_with_seconds(queue.gone_ms, zone) if queue.gone_ms else "",
+        closed=queue.closed,
+        full=_describe_overflow(queue, figures),
+        failure=describe_queue_failure(facts.snapshot, queue.slot),
+        no_figures=figures.no_figures,
+        lasts=_format_state_start_time(queue, figures, zone, now_ms),
+        is_new=queue.is_new,
+        is_purged=queue.is_purged,
+    )
+    times = lately.times_ms[~np.isnan(lately.values["ready"])]
+    begun = formats.format_time_with_seconds(int(times[0]), zone) if len(times) else ""
+    standing = queue_state.summarize_queue_state(
+        queue.detail,
+        around,
+        _determine_state_and_its_metrics(queue, figures),
+        queue_state.count_recent_polls(lately, begun),
+    )
+    at = f"As of {formats.format_time_with_seconds(facts.at_ms, zone)}" if queue.stale and facts.at_ms else ""
+    status = build_queue_status(rights, queue, standing, now_ms)
+    targets = find_dead_letter_queues(queue)
+    cells: Cells = {
+        **status.cells,
+        **build_outcome_cells(queue, figures),
+        **_build_dead_letter_count_tile(queue, targets, anchor),
+        **metric_tiles.build_metric_tile_values(
+            queue.key,
+            figures,
+            hour,
+            at="" if gone else at,
+            past=queue.stale or gone,
+            stream=queue.detail.type == "stream",
+            zone=zone,
+        ),
+        f"{queue.key}.state": Cell(text=status.badges[0].word, state=status.badges[0].icon),
+        "page.says": Cell(text=standing.sentence),
+        "page.evidence": Cell(text=standing.evidence, hidden=not standing.evidence),
+        "page.age": cell_builders.build_data_age_cell(facts),
+    }
+    if not queue.stale and not gone:
+        cells |= _build_usual_range_captions(queue, now_ms)
+    if queue.detail.dead_letters_of:
+        # RabbitMQ doesn't count dead letters as published, so a growing dead-letter queue shows 0/s.
+        cells[f"{queue.key}.publish.detail"] = Cell(text="Excludes dead letters")
+    if marked is not None:
+        cells |= build_marker_version_cells(marked)
+    return QueuePage(
+        queue=queue,
+        standing=standing,
+        status=status,
+        dead_letter_queues=targets,
+        command=build_grant_command(queue.vhost, facts.username) if queue.closed and facts.sees_all_vhosts else "",
+        cells=cells,
+        thresholds=list_queue_thresholds(rights, queue, now_ms),
+    )
+
+
+def _build_usual_range_captions(queue: VisibleQueue, now_ms: int) -> Cells:
+    """Return a caption with the usual range of each metric that has enough history."""
+    tiles = {"ready": "ready", "time_lag": "lag", "publish_rate": "publish"}
+    captions = build_usual_range_captions(ChartTarget(queue.facts.id, Kind.QUEUE, (queue.slot,), tuple(tiles)), now_ms)
+    return {f"{queue.key}.{tiles[metric]}.detail": Cell(text=text) for metric, text in captions.items()}
+
+
+def _build_dead_letter_count_tile(queue: VisibleQueue, targets: tuple[DeadLetterQueue, ...], end_ms: int) -> Cells:
+    facts = queue.facts
+    if not targets or facts.snapshot is None:
+        return {}
+    slots = tuple(target.slot for target in targets)
+    hour = read_chart_series(
+        ChartTarget(facts.id, Kind.QUEUE, slots, ("ready",)),
+        _build_recent_time_window(end_ms, metric_tiles.STRIP_MS, metric_tiles.STRIP_STEP_MS),
+    )
+    ready = sum(get_metric_value(facts.snapshot, Kind.QUEUE, slot, "ready") for slot in slots)
+    where = (
+        formats.isolate_bidi_text(targets[0].name) if len(targets) == 1 else formats.format_queue_count(len(targets))
+    )
+    return {
+        f"{queue.key}.dead": cell_builders.build_count_cell(ready, cell_builders.explain_missing_data(facts)),
+        f"{queue.key}.dead.spark": cell_builders.build_sparkline_cell(hour.values["ready"], hour.times_ms, floor=50),
+        f"{queue.key}.dead.detail": Cell(text=f"In {where}"),
+    }
+
+
+def _build_recent_time_window(end_ms: int, span_ms: int, step_ms: int) -> Window:
+    # Give the window a range name, so that its series is cached and extended.
+    return Window((end_ms - span_ms) // step_ms * step_ms, end_ms, step_ms, "strip")
+
+
+def _describe_overflow(queue: VisibleQueue, figures: CurrentMetrics) -> str:
+    lost = queue.facts.lost.get(queue.slot, 0.0)
+    now = figures.now
+    return describe_full_queue(
+        find_reached_length_limit(queue.detail, now["ready"], now["message_bytes"], loses=lost > 0), lost
+    )
+
+
+def _format_state_start_time(queue: VisibleQueue, figures: CurrentMetrics, zone: dt.tzinfo, now_ms: int) -> str:
+    if queue.stale or queue.is_stalled_by_warren:
+        return ""
+    start = find_when_queues_entered_states(queue.facts.id, {queue.slot: figures.now["consumer_state"]}, now_ms).get(
+        queue.slot
+    )
+    if start is None:
+        return ""
+    return f"since {'before ' if start.before else ''}{formats.format_time_of_day(start.at_ms, zone)}"
+
+
+def _determine_state_and_its_metrics(queue: VisibleQueue, figures: CurrentMetrics) -> StateWithMetrics:
+    now = {**figures.now, "consumer_state": math.nan} if queue.is_stalled_by_warren else figures.now
+    signs = ConsumerStateMetrics(**{name: now[name] for name in ConsumerStateMetrics.__dataclass_fields__})
+    failure = {"failure_state": float(queue.failure.state)} if queue.failure else {}
+    state = determine_queue_state(queue.detail, {**now, **failure}, losing=queue.slot in queue.facts.lost)
+    return StateWithMetrics(state, now["consumer_state"], signs)

@@ -1,0 +1,268 @@
+"""Views for a queue's Messages tab, where users peek at messages.
+
+The queue is read only when a user asks for it, and peeked messages are not stored.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from http import HTTPStatus
+from urllib.parse import urlencode
+
+from django.contrib import messages
+from django.http import HttpRequest, HttpResponse
+from django.shortcuts import redirect, render
+from django.urls import path, reverse
+from django.urls.resolvers import URLPattern
+from django.utils import timezone
+from django.views.decorators.http import require_http_methods, require_POST, require_safe
+
+from brokers import clock
+from brokers.jobs.services import JobError
+from brokers.messages import archiving
+from brokers.messages.content import load_content_reader
+from brokers.messages.queue_lock import find_leftover_temporary_policy, get_read_progress
+from brokers.messages.scan import PeekFilter, Scan, group_peeked_messages
+from brokers.messages.scans.segments import find_message
+from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
+from brokers.messages.streams import parse_stream_offset
+from brokers.nul_characters import remove_nul_characters
+from brokers.rabbitmq.amqp.raw_message import RawMessage
+from brokers.registry.models import Broker
+from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
+from dashboard.accounts.guards import describe_missing_permission, require_permission
+from dashboard.accounts.rights import Power, Rights, get_request_rights
+from dashboard.common.confirmations.preview import format_message_count
+from dashboard.common.queues.visible_queue import VisibleQueue
+from dashboard.messages.actions import messages as acting
+from dashboard.messages.actions.replay_request import ReplayRequest
+from dashboard.messages.actions.replays import start_audited_replay
+from dashboard.messages.actions.scans import record_scan_view_in_audit_log
+from dashboard.messages.queries.archive import get_archive_url
+from dashboard.messages.queries.message_view import encode_message_as_json
+from dashboard.messages.queries.messages_page import SHOWN, MessagesPage, build_peek_page
+from dashboard.messages.queries.peek_callout import (
+    MOST,
+    USUAL,
+    PeekNotice,
+    fetch_peek_notice,
+    parse_message_count,
+    parse_peek_count,
+)
+from dashboard.messages.views.scans import get_queue_or_404, render_dead_letter_queue_page
+from dashboard.queues.views.header import build_header_context
+from dashboard.web.responses import build_download_response, redirect_with_full_page_load
+
+# The longest that a request spends archiving. Any remaining messages stay in the queue.
+_TAKE_AT_MOST_S = 45.0
+# Archiving more messages than this runs as a job.
+_TAKE_AT_ONCE = 2_000
+
+
+@require_http_methods(["GET", "POST"])
+def queue_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
+    """Show a queue's Messages tab.
+
+    A POST either peeks at messages without storing them, or moves them to the archive, depending on its `do` field.
+    """
+    rights = get_request_rights(request)
+    queue, broker = get_queue_or_404(request, broker_id)
+    if request.method == "GET" and not _should_show_messages_tab(request, queue):
+        return render_dead_letter_queue_page(request, broker, queue)
+    params = request.POST if request.method == "POST" else request.GET
+    do = request.POST.get("do")
+    count = parse_peek_count(params.get("count", ""), _get_default_peek_count(queue, one_click=do == "peek_if_safe"))
+    text = remove_nul_characters(params.get("text", ""))
+    missing = _get_permission_error(rights, Power.LOOK, broker, queue.vhost)
+    callout = partial(
+        fetch_peek_notice, broker, queue.vhost, queue.name, count, missing, sees_all_vhosts=queue.facts.sees_all_vhosts
+    )
+    messages, problem = None, ""
+    try:
+        if do == "look" or (do == "peek_if_safe" and callout().is_safe):
+            which = PeekFilter(text, skip=parse_message_count(params.get("skip", "")), keep=SHOWN)
+            read = _peek_messages(get_request_actor(request), broker, queue, count, params.get("from", ""), which)
+            messages = build_peek_page(read, clock.now(), which, queue.name)
+        elif do == "take":
+            return _archive_messages(request, broker, queue, count, text)
+    except (ActionRefusedError, JobError) as error:
+        problem = str(error)
+    return _render_messages_tab(request, broker, queue, callout(), messages, problem)
+
+
+@require_safe
+def peek_progress_view(request: HttpRequest, broker_id: int) -> HttpResponse:
+    """Report how many messages have been read so far. Respond with 204 if the queue isn't being read."""
+    rights = get_request_rights(request)
+    queue, broker = get_queue_or_404(request, broker_id)
+    require_permission(rights, Power.LOOK, broker, queue.vhost)
+    count, total = get_read_progress(broker, queue.vhost, queue.name), parse_message_count(request.GET.get("of", ""))
+    if count is None:
+        return HttpResponse(status=HTTPStatus.NO_CONTENT)
+    if count < total:
+        progress = f"{count:,} of {total:,} read"
+    else:
+        progress = f"{count:,} read. Requeuing…" if total else f"{count:,} read"
+    return HttpResponse(progress, content_type="text/plain; charset=utf-8")
+
+
+@require_POST
+def download_message(request: HttpRequest, broker_id: int) -> HttpResponse:
+    """Download one message as JSON. The request identifies it by its hash and its position in the queue.
+
+    To avoid reading the queue again, the copy stored by the latest scan is used if there is one.
+    """
+    queue, broker = get_queue_or_404(request, broker_id)
+    require_permission(get_request_rights(request), Power.LOOK, broker, queue.vhost)
+    number, _, digest = request.POST.get("letter", "").partition("-")
+    count = parse_peek_count(number)
+    try:
+        message = _find_untruncated_message(request, broker, queue, count, digest)
+    except (ActionRefusedError, ScanUnavailableError) as error:
+        messages.warning(request, str(error))
+        return redirect(_build_current_page_url(request, broker, queue))
+    exported = load_content_reader(queue.name).read(message).export()
+    return build_download_response(encode_message_as_json(exported), "application/json", f"message-{count}.json")
+
+
+def _find_untruncated_message(
+    request: HttpRequest, broker: Broker, queue: VisibleQueue, count: int, digest: str
+) -> RawMessage:
+    """Find a message in the queue's stored scan, or by peeking at the first `count` messages.
+
+    Raises ActionRefusedError if the message is gone.
+    """
+    scan = find_latest_scan(broker.pk, queue.vhost, queue.name)
+    if scan and (stored := find_message(scan, digest)) and not stored.is_body_truncated:
+        record_scan_view_in_audit_log(get_request_actor(request), scan)
+        return stored.letter
+    which = PeekFilter(digest=digest, keep=1)
+    read = _peek_messages(get_request_actor(request), broker, queue, count, request.POST.get("from", ""), which)
+    if not read.letters:
+        raise ActionRefusedError(read.looked.fewer or "This message is no longer in the queue.")
+    return read.letters[0].letter
+
+
+def _get_default_peek_count(queue: VisibleQueue, *, one_click: bool) -> int:
+    if one_click:
+        # The user chose no count, so withhold at most one page of messages from the queue's consumers.
+        return SHOWN
+    # Peeking at a classic queue uses no redeliveries, and the memory budget limits its depth.
+    return MOST if queue.detail.type == "classic" else USUAL
+
+
+def _archive_messages(request: HttpRequest, broker: Broker, queue: VisibleQueue, count: int, text: str) -> HttpResponse:
+    """Archive the first `count` messages of a queue. A large number is archived in a background job.
+
+    Raises ActionRefusedError or JobError.
+    """
+    if text:
+        raise ActionRefusedError(
+            "Archiving takes the first messages, whatever they contain. Clear the text filter first."
+        )
+    actor = get_request_actor(request)
+    if count > _TAKE_AT_ONCE and actor.rights.has_permission(Power.REPLAY, broker.pk, queue.vhost):
+        acting.check_no_active_replay(broker, queue.vhost, queue.name)
+        archive = ReplayRequest(queue.vhost, queue.name, away="inbox", first=count)
+        return redirect_with_full_page_load(
+            request, reverse("pages:replay", args=[start_audited_replay(actor, broker, archive).pk])
+        )
+    taken = acting.archive_messages(actor, broker, queue.vhost, queue.name, count, at_most_s=_TAKE_AT_MOST_S)
+    messages.success(request, f"Archived {format_message_count(len(taken.ids))}. {taken.fewer}".strip())
+    return redirect_with_full_page_load(request, get_archive_url(broker.pk, queue.vhost, queue.name))
+
+
+def _peek_messages(
+    actor: Actor, broker: Broker, queue: VisibleQueue, count: int, begin: str, which: PeekFilter
+) -> Scan:
+    """Peek at a queue's messages. For a stream, `begin` is the starting offset or time.
+
+    Raises RefusedError or ActionRefusedError.
+    """
+    if queue.detail.type != "stream":
+        return acting.scan_messages(actor, broker, queue.vhost, queue.name, count, which)
+    try:
+        offset = parse_stream_offset(begin, timezone.get_current_timezone())
+    except ValueError as error:
+        sentence = "Enter an offset (1200), a time (2026-11-23 03:04), first or last."
+        raise ActionRefusedError(sentence) from error
+    return group_peeked_messages(
+        acting.peek_at_messages(actor, broker, queue.vhost, queue.name, count, offset), which, queue.name
+    )
+
+
+def _render_messages_tab(
+    request: HttpRequest,
+    broker: Broker,
+    queue: VisibleQueue,
+    plan: PeekNotice,
+    letters: MessagesPage | None,
+    problem: str,
+) -> HttpResponse:
+    replay_off = _get_permission_error(get_request_rights(request), Power.REPLAY, broker, queue.vhost)
+    new_replay = reverse("pages:new_replay", args=[broker.pk])
+    chosen = {"vhost": queue.vhost, "queue": queue.name}
+    if not queue.detail.is_dead_letter_queue:
+        # A message that wasn't dead-lettered has no source queue to return to.
+        chosen["to"] = "queue"
+    if letters is not None and letters.text:
+        chosen["text"] = letters.text
+    read = get_read_progress(broker, queue.vhost, queue.name)
+    context = {
+        "broker": broker,
+        "queue": queue,
+        "plan": plan,
+        "read": read,
+        "found": letters,
+        "archived": archiving.get_archived_messages(broker, queue.vhost, queue.name).count(),
+        "begin": (request.POST or request.GET).get("from", ""),
+        "text": (request.POST or request.GET).get("text", ""),
+        # If the broker is unreachable, the callout already shows that error.
+        "problem": "" if plan.unasked and plan.title in problem else problem,
+        "left": find_leftover_temporary_policy(broker, queue.vhost, queue.name),
+        "dead": queue.detail.is_dead_letter_queue,
+        "page_url": _build_queue_page_url("pages:messages", broker, queue),
+        "letters_url": _build_queue_page_url("pages:letters", broker, queue),
+        "reading_url": _build_queue_page_url("pages:reading", broker, queue),
+        "whole_url": _build_queue_page_url("pages:whole_letter", broker, queue),
+        "new_replay_url": new_replay,
+        "replay_url": f"{new_replay}?{urlencode(chosen)}",
+        "may_purge": get_request_rights(request).has_permission(Power.PURGE, broker.pk, queue.vhost),
+        "may_replay": not replay_off and queue.detail.type != "stream" and not queue.detail.exclusive,
+        "replay_off": replay_off,
+    }
+    context.update(build_header_context(request, queue, "messages"))
+    status = HTTPStatus.UNPROCESSABLE_ENTITY if problem else HTTPStatus.OK
+    return render(request, "messages/queue.html", context, status=status)
+
+
+def _get_permission_error(rights: Rights, power: Power, broker: Broker, vhost: str) -> str:
+    """Return the error message for a missing permission, or "" if the user has it."""
+    return (
+        ""
+        if rights.has_permission(power, broker.pk, vhost)
+        else describe_missing_permission(rights, power, broker, vhost)
+    )
+
+
+def _should_show_messages_tab(request: HttpRequest, queue: VisibleQueue) -> bool:
+    """Return whether to show the queue's normal Messages tab rather than the page for dead-letter queues."""
+    return not queue.detail.is_dead_letter_queue or request.path == reverse("pages:messages", args=[queue.facts.id])
+
+
+def _build_current_page_url(request: HttpRequest, broker: Broker, queue: VisibleQueue) -> str:
+    return _build_queue_page_url(
+        "pages:messages" if _should_show_messages_tab(request, queue) else "pages:letters", broker, queue
+    )
+
+
+def _build_queue_page_url(name: str, broker: Broker, queue: VisibleQueue) -> str:
+    return f"{reverse(name, args=[broker.pk])}?{urlencode({'vhost': queue.vhost, 'name': queue.name})}"
+
+
+urlpatterns: list[URLPattern] = [
+    path("brokers/<id:broker_id>/dead-letters/queue", queue_messages_page, name="letters"),
+    path("brokers/<id:broker_id>/queue/messages", queue_messages_page, name="messages"),
+    path("brokers/<id:broker_id>/queue/reading", peek_progress_view, name="reading"),
+    path("brokers/<id:broker_id>/dead-letters/letter", download_message, name="whole_letter"),
+]
