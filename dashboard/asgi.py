@@ -24,7 +24,7 @@ from dashboard.config.base_path import BASE_PATH, add_missing_base_path  # noqa:
 from dashboard.config.heap import release_unused_memory  # noqa: E402
 from dashboard.config.keys.processes import KeyReporter  # noqa: E402
 from dashboard.config.open_files import raise_open_file_limit  # noqa: E402
-from dashboard.live.socket import serve_websocket  # noqa: E402
+from dashboard.shell.live.socket import serve_websocket  # noqa: E402
 from dashboard.web.request_handler import RequestHandler  # noqa: E402
 
 _pages = RequestHandler()

@@ -111,7 +111,7 @@ CSRF_TRUSTED_ORIGINS = [
     re.sub(r"^(https://.*):443$|^(http://.*):80$", r"\1\2", origin)
     for origin in env.get_text("WARREN_TRUSTED_ORIGINS").replace(",", " ").split()
 ]
-CSRF_FAILURE_VIEW = "dashboard.pages.errors.csrf_failure"
+CSRF_FAILURE_VIEW = "dashboard.shell.views.errors.csrf_failure"
 # The origin for absolute links, or empty if it is unknown. reverse() adds the base path.
 PUBLIC_URL = next((origin for origin in CSRF_TRUSTED_ORIGINS if "*" not in origin), "").rstrip("/")
 
@@ -199,7 +199,7 @@ TEMPLATES = [
             "builtins": [
                 "dashboard.web.tags.urls",
                 "dashboard.web.tags.components",
-                "dashboard.templatetags.shortcuts",
+                "dashboard.shell.tags",
                 "dashboard.charts.tags.time_picker",
             ],
             "libraries": {

@@ -14,11 +14,11 @@ _routes: list[URLPattern | URLResolver] = [
     path("account/sign-in", sign_in, name="account_login"),
     path("account/second-factor/", include("dashboard.accounts.second_factor.urls")),
     path("account/sso/", include("dashboard.accounts.sso.views")),
-    path("api/v1/", include("dashboard.api.urls")),
+    path("api/v1/", include("dashboard.shell.api.urls")),
     path("", include("dashboard.gateway.views")),
 ]
 urlpatterns = [path(f"{BASE_PATH[1:]}/", include(_routes))] if BASE_PATH else _routes
 
-handler403 = "dashboard.pages.errors.permission_denied"
-handler404 = "dashboard.pages.errors.not_found"
+handler403 = "dashboard.shell.views.errors.permission_denied"
+handler404 = "dashboard.shell.views.errors.not_found"
 handler500 = "dashboard.web.server_errors.respond_to_server_error"

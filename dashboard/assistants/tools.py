@@ -48,10 +48,10 @@ from dashboard.problems.queries.summary import (
     format_recommendation_headline,
     format_severity_counts,
 )
-from dashboard.queries.find.objects import search_objects
 from dashboard.queues.queries import read_consumers_and_bindings as queue_asked
 from dashboard.queues.queries.consumer_rows import list_stuck_consumers
 from dashboard.queues.queries.page import build_queue_page
+from dashboard.shell.queries.objects import search_objects
 from dashboard.web.api.quantities import Count, Hours
 
 _MOST: Final = 30

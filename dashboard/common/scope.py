@@ -1,6 +1,6 @@
 """Tracks the scope, which is the broker and vhost selected in the top bar.
 
-Pages in the menu take the scope from their URL. Other pages read it from a cookie set by `static/js/scope.js`.
+Pages in the menu take the scope from their URL. Other pages read it from a cookie set by `static/js/shell/scope.js`.
 """
 
 from __future__ import annotations

@@ -55,13 +55,14 @@ from dashboard.messages.views import (
 from dashboard.operations.views import jobs as operation_jobs
 from dashboard.operations.views import operations, policies
 from dashboard.overview import views as overview
-from dashboard.pages import components, health_checks, legacy_redirects, lists, manual, pins, scope, search
+from dashboard.pages import health_checks
 from dashboard.problems.views import actions as problem_actions
 from dashboard.problems.views import group_resolution, problems
 from dashboard.problems.views import silences_and_history as alerts
 from dashboard.queues.views import access as queue_access
 from dashboard.queues.views import messages as queue_messages
 from dashboard.queues.views import new_queue, queue
+from dashboard.shell.views import components, legacy_redirects, lists, manual, pins, scope, search
 from dashboard.teams.views import queue_owners, teams
 from dashboard.timeline.views import notes as chart_notes
 from dashboard.timeline.views import timeline

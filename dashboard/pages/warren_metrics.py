@@ -17,9 +17,9 @@ from brokers.registry.models import Broker
 from brokers.series.levels import Level
 from brokers.series.metrics import Kind
 from brokers.series.models import Snapshot, Span
-from dashboard.live.snapshot_watcher import count_open_sockets
 from dashboard.pages.broker_metrics import BrokerMetricsCollector, SeriesLimits
 from dashboard.pages.queue_selection import QueueSelection
+from dashboard.shell.live.snapshot_watcher import count_open_sockets
 
 
 def build_prometheus_registry(now_ms: int, selection: QueueSelection) -> CollectorRegistry:

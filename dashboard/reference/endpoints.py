@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import Any
 
-from dashboard.api.urls import api
 from dashboard.reference.markdown import render_page, render_table
+from dashboard.shell.api.urls import api
 
 _INTRODUCTION = (
     "Paths are relative to `/api/v1`. Required parameters are **bold**. `/api/v1/openapi.json` describes every "

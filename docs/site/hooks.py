@@ -20,7 +20,7 @@ OUTSIDE_DOCS = (
     "docker/README.md",
     "static/css/tokens.css",
     "static/img/mark.svg",
-    "static/js/before_paint.js",
+    "static/js/shell/before_paint.js",
 )
 # Pages of earlier releases that were moved or merged. Their URLs may be in bookmarks and notifications.
 REDIRECTS = {

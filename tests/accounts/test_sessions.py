@@ -11,7 +11,7 @@ from dashboard.accounts.models import AuditEntry, Role
 from dashboard.accounts.rights import get_rights_epoch
 from dashboard.accounts.sessions import DETAILS_KEY, get_session_user, list_active_sessions
 from tests.accounts.second_factor.helpers import enter_password, is_signed_in
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 
 pytestmark = pytest.mark.django_db

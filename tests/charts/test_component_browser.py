@@ -21,7 +21,7 @@ from dashboard.charts.plots.standalone import StandaloneChart
 from dashboard.charts.queries.cards import ChartCard
 from dashboard.web.cells import ChartPoints
 from dashboard.web.time_range.window import Window
-from tests.live.conftest import bare_page
+from tests.shell.live.conftest import bare_page
 
 __all__ = ["bare_page"]
 

@@ -19,9 +19,9 @@ from dashboard.accounts.models import AuditEntry, Role
 from dashboard.cli import client
 from dashboard.cli.main import run_command_if_remote
 from dashboard.config.data_folder import BASE_DIR
-from tests.api.conftest import make_api_client
 from tests.messages.replays.conftest import shop, watched_broker, worker
 from tests.problems.support import queue_without_consumers, store_advice, store_poll
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 
 __all__ = ["shop", "watched_broker", "worker"]

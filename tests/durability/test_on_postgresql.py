@@ -27,7 +27,7 @@ _STORED = [
     "tests/charts/dashboards/test_dashboards.py",
     "tests/jobs/test_leases.py",
     "tests/jobs/test_lifecycle.py",
-    "tests/live/test_snapshot_watcher.py",
+    "tests/shell/live/test_snapshot_watcher.py",
 ]
 
 

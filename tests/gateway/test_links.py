@@ -6,8 +6,8 @@ from urllib.parse import quote, urlsplit
 import pytest
 
 from dashboard.accounts.models import AuditEntry, Role
-from tests.api.conftest import make_api_client
 from tests.gateway.test_permissions import GatewayClient
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.letters import register_test_broker
 from tests.support.pages import read_html

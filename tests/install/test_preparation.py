@@ -117,7 +117,7 @@ def test_collecting_static_files_keeps_unrelated_files(settings: Any, tmp_path: 
         **settings.STORAGES,
         "staticfiles": {"BACKEND": "django.contrib.staticfiles.storage.StaticFilesStorage"},
     }
-    ours, theirs = settings.STATIC_ROOT / "js" / "cells.js", settings.STATIC_ROOT / "site" / "index.html"
+    ours, theirs = settings.STATIC_ROOT / "js/shell/live/cells.js", settings.STATIC_ROOT / "site" / "index.html"
     for path in (ours, theirs):
         path.parent.mkdir(parents=True)
         path.write_text("of before")

@@ -6,8 +6,8 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.models import Role
 from dashboard.common.confirmations.api import CONFIRMATION_FIELDS
 from dashboard.operations.api.extra_fields import find_intended_field
-from tests.api.conftest import make_api_client
 from tests.messages.replays.conftest import shop, watched_broker
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 
 __all__ = ["shop", "watched_broker"]

@@ -27,7 +27,7 @@ from dashboard.common.confirmations.contract import (
 from dashboard.operations.actions import outcome_checks, step_report, steps
 from dashboard.operations.actions.batch_operations import Batch, Selection, run_bulk_operation
 from dashboard.operations.actions.undo import undo_audit_entry
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.letters import register_test_broker, run_job_inline
 from tests.support.pages import Page, signed_in

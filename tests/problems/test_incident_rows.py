@@ -12,8 +12,8 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Grant, Role
 from dashboard.problems.detection.tracking import EVERYTHING, record_new_and_resolved_problems
 from dashboard.problems.queries.open_problems import list_open_problems
-from tests.api.test_alerts import api_for
 from tests.problems.outage import store_node_outage
+from tests.shell.api.test_alerts import api_for
 from tests.support.builders import make_user
 from tests.support.pages import Page, signed_in
 

@@ -8,8 +8,8 @@ import pytest
 
 from brokers.clock import now_ms
 from dashboard.accounts.models import Role
-from dashboard.live.topics import TOPICS
 from dashboard.problems.detection.tracking import EVERYTHING
+from dashboard.shell.live.topics import TOPICS
 from tests.problems.support import queue_without_consumers, store_advice, store_poll
 from tests.support.builders import make_user
 from tests.support.pages import Page, signed_in

@@ -18,9 +18,9 @@ from brokers.teams.models import Team
 from dashboard.accounts import tokens
 from dashboard.accounts.models import Role, User
 from dashboard.accounts.rights import load_rights
-from dashboard.live.refused import SubscriptionRefused
-from dashboard.live.topics import TOPICS
 from dashboard.problems.detection.tracking import record_new_and_resolved_problems
+from dashboard.shell.live.refused import SubscriptionRefused
+from dashboard.shell.live.topics import TOPICS
 from dashboard.timeline.annotations.models import Annotation
 from tests.alerts.rows import make_rule
 from tests.problems.support import fire_alert, list_problem_rows, queue_without_consumers, store_poll

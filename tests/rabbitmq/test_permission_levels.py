@@ -36,7 +36,7 @@ from brokers.topology.retry import plan_retry
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.models import Role
 from dashboard.topology import actions as retries
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.letters import Shop, replay

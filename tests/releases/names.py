@@ -17,18 +17,18 @@ from brokers.alerts.message import AlertedObject, Message
 from brokers.series.metrics import Kind
 from brokers.teams.document import TeamDocument
 from dashboard.accounts.audit_log.records import CSV_COLUMNS, AuditRecord
-from dashboard.api.openapi import build_openapi_document
-from dashboard.api.urls import api
 from dashboard.assistants.server import get_mcp_server
 from dashboard.cli.arguments import PARSERS
 from dashboard.config.settings_catalog import VARIABLES
 from dashboard.gateway import routes
-from dashboard.lists.registry import LISTS
-from dashboard.live import frames, messages
-from dashboard.live.topics import TOPICS
 from dashboard.pages import broker_metrics
 from dashboard.pages.queue_selection import QueueSelection
 from dashboard.pages.warren_metrics import build_prometheus_registry
+from dashboard.shell.api.openapi import build_openapi_document
+from dashboard.shell.api.urls import api
+from dashboard.shell.list_registry import LISTS
+from dashboard.shell.live import frames, messages
+from dashboard.shell.live.topics import TOPICS
 from dashboard.web.cells import Cell, ChartPoints, View
 from tests.releases.catalog import ROOT
 from tests.releases.schemas import flatten_input, flatten_openapi, flatten_output

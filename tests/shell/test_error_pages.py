@@ -12,7 +12,7 @@ from django.test import Client, RequestFactory
 from django.urls import reverse
 
 from dashboard.accounts.models import Role
-from dashboard.pages import errors
+from dashboard.shell.views import errors
 from tests.support.builders import make_broker, make_user
 from tests.support.pages import read_html
 

@@ -12,9 +12,9 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import NOBODY, load_rights
 from dashboard.common.scope import COOKIE, LISTED_VHOSTS, Scope
-from dashboard.pages.legacy_redirects import MOVED
 from dashboard.shell import menu
 from dashboard.shell.navigation import Navigation, describe_roles, get_initials
+from dashboard.shell.views.legacy_redirects import MOVED
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.pages import read_html, signed_in
 

@@ -18,7 +18,7 @@ from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
-from dashboard.live.topics import TOPICS
+from dashboard.shell.live.topics import TOPICS
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.pages import read_html
 

@@ -15,7 +15,7 @@ from brokers.teams.models import QueueProfile, Team
 from dashboard.accounts.models import AuditEntry, Role
 from tests.alerts.pages.test_pages import make_client
 from tests.alerts.rows import make_webhook
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.pages import read_html
 

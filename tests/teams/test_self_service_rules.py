@@ -16,7 +16,7 @@ from brokers.teams.models import Team
 from dashboard.accounts.models import AuditEntry, Role, User
 from tests.alerts.pages.test_pages import make_client
 from tests.alerts.rows import make_rule, make_webhook
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.pages import read_html
 

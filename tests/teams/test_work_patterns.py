@@ -12,7 +12,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit_log.models import AuditChange
 from dashboard.accounts.models import Role
 from tests.alerts.pages.test_pages import make_client
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.pages import read_html
 

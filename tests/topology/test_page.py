@@ -14,7 +14,7 @@ from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from brokers.topology import graph
 from dashboard.accounts.models import Role
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.brokers import TestBroker
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.cases import all_cases

@@ -17,7 +17,7 @@ from dashboard.config import environment
 from dashboard.messages.forms.publish import PublishForm
 from dashboard.web.api.schemas import format_timestamp
 from dashboard.web.time_range.window import parse_window
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.pages import read_html
 

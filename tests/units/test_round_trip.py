@@ -27,7 +27,7 @@ from dashboard.alerts.queries.thresholds import format_metric_value_compactly, g
 from dashboard.alerts.queries.words import format_metric_value
 from dashboard.web import formats
 from dashboard.web.wording import format_quantity
-from tests.live.conftest import bare_page
+from tests.shell.live.conftest import bare_page
 from tests.support.cases import all_cases
 
 __all__ = ["bare_page"]

@@ -17,7 +17,7 @@ from brokers.alerts.templates import TEMPLATES
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role, User
 from dashboard.cli.reports import convert_rules_to_json
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.cases import all_cases
 from tests.support.pages import Page, signed_in

@@ -3,7 +3,7 @@
 // Most charts follow the time picker, and get their points from live frames and a URL. A standalone chart has its own
 // `period`, and all of its points are in its configuration.
 
-import { getServerTime } from "../cells.js";
+import { getServerTime } from "../shell/live/cells.js";
 import { showCursor, watchCursor } from "./cursor.js";
 import { drawChart } from "./draw.js";
 import { watchLegends } from "./legend.js";

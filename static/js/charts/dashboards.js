@@ -1,6 +1,6 @@
 // A dashboard's controls: reordering panels, full-screen mode, and following the time range.
 
-import { resubscribe } from "../live.js";
+import { resubscribe } from "../shell/live/live.js";
 import { getRangeParams } from "../web/time_range.js";
 import { showToast } from "../web/toasts.js";
 

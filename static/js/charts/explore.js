@@ -3,7 +3,7 @@
 import { renderChartImage } from "./image.js";
 import { chartsByKey } from "./charts.js";
 import { copyText } from "../web/copy.js";
-import { resubscribe } from "../live.js";
+import { resubscribe } from "../shell/live/live.js";
 import { buildRangeUrl, getRangeParams, getTimeRange } from "../web/time_range.js";
 import { showToast } from "../web/toasts.js";
 

@@ -4,7 +4,7 @@
 // Content is set with textContent, so names from a broker can't inject HTML. Esc closes the tooltip, and the pointer
 // can move onto it to read or copy the text. An open tooltip updates when a live frame changes its text.
 
-import { formatAge } from "../cells.js";
+import { formatAge } from "../shell/live/cells.js";
 
 const TIP_SELECTOR = "[data-tip], [data-read]";
 const GAP = 6;

@@ -15,7 +15,7 @@ from brokers.registry import services
 from brokers.registry.services import BrokerInput
 from dashboard.accounts.models import AuditEntry, Role, User
 from tests.access.edits.conftest import BrokerSandbox
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.pages import Page, read_html
 

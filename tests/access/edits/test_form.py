@@ -19,7 +19,7 @@ from dashboard.access.forms.edit import TITLES, AccessEditForm
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.accounts.models import Role
 from tests.access.edits.conftest import BrokerSandbox
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases
 from tests.support.pages import read_html

@@ -11,7 +11,7 @@ from brokers.registry.services import BrokerInput, add_broker
 from brokers.series.signals import definitions_read
 from dashboard.accounts.models import Role
 from tests.access.edits.conftest import BrokerSandbox
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.pages import read_html
 

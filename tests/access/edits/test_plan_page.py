@@ -8,7 +8,7 @@ from brokers.access.models import Plan, PlanState, PlanStep, StepOutcome
 from brokers.clock import now_ms
 from dashboard.access.queries.edits.plan import format_plan_title
 from dashboard.accounts.models import Role
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.pages import read_html
 

@@ -15,7 +15,7 @@ from django.test import Client
 
 from dashboard.accounts.models import Role
 from tests.access.edits.conftest import BrokerSandbox
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.pages import read_html
 

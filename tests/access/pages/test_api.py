@@ -9,7 +9,7 @@ import pytest
 
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Role
-from tests.api.conftest import Api, make_api_client
+from tests.shell.api.conftest import Api, make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.played_cluster import SimulatedCluster
 

@@ -16,7 +16,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import Role, User
 from dashboard.accounts.tokens import create_token
 from tests.access.edits.conftest import place
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.pages import signed_in
 

@@ -21,7 +21,7 @@ from dashboard.accounts.models import Role, User
 from dashboard.accounts.tokens import create_token
 from tests.access.reviews.conftest import EVERYTHING
 from tests.access.reviews.test_workflow import MINUTE_MS, Reviewer
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.pages import signed_in
 

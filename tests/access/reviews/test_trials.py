@@ -18,7 +18,7 @@ from tests.access.reviews.conftest import EVERYTHING
 from tests.access.reviews.test_workflow import Reviewer
 from tests.access.usage.conftest import connect_as
 from tests.alerts.rows import make_webhook
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.pages import Page, signed_in
 

@@ -22,7 +22,7 @@ from dashboard.problems.detection.checks import run_check
 from dashboard.problems.detection.narrowing import find_access_problems
 from tests.access.edits.conftest import apply
 from tests.access.reviews.conftest import EVERYTHING
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.pages import read_html, signed_in
 

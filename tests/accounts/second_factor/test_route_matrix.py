@@ -12,11 +12,11 @@ from django.test import Client
 
 from dashboard.accounts.models import Role
 from dashboard.asgi import application
-from dashboard.live.socket import NOT_SIGNED_IN
+from dashboard.shell.live.socket import NOT_SIGNED_IN
 from tests.accounts.second_factor.helpers import BASE, VERIFY, add_authenticator_app, enter_password, is_signed_in
 from tests.accounts.test_every_url import ADDRESSES, OPEN
-from tests.live.client import Socket
-from tests.live.conftest import live_db
+from tests.shell.live.client import Socket
+from tests.shell.live.conftest import live_db
 from tests.support.builders import PASSWORD, make_broker, make_user
 
 __all__ = ["live_db"]

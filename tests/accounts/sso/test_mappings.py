@@ -9,7 +9,7 @@ from dashboard.accounts.models import AuditEntry, Role
 from dashboard.accounts.sso.claims import Profile
 from dashboard.accounts.sso.identities import get_or_create_authorized_member
 from tests.accounts.sso.helpers import list_roles, map_role
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.pages import Page, signed_in
 

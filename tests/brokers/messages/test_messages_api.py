@@ -13,8 +13,8 @@ from brokers.messages.models import InboxLetter
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens
 from dashboard.accounts.models import AuditEntry, Grant, Power, Role
-from tests.api.conftest import assert_matches_openapi, check_problem
 from tests.brokers.messages.test_archive_interrupted import full_disk
+from tests.shell.api.conftest import assert_matches_openapi, check_problem
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.letters import Shop, register_test_broker

@@ -26,8 +26,8 @@ from dashboard.charts.dashboards.models import MAX_PANELS, Dashboard, Panel
 from dashboard.charts.dashboards.page import UNAVAILABLE_SHAPE
 from dashboard.charts.plots.chart_url import parse_chart_url
 from dashboard.common.links.queues import build_queue_url
-from dashboard.live.snapshot_watcher import DASHBOARDS, DatabaseState, find_changed_brokers, read_database_state
-from dashboard.live.topics import TOPICS
+from dashboard.shell.live.snapshot_watcher import DASHBOARDS, DatabaseState, find_changed_brokers, read_database_state
+from dashboard.shell.live.topics import TOPICS
 from tests.charts.test_explore_marks import build_alert
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.pages import Page, signed_in

@@ -19,7 +19,7 @@ from brokers.jobs.worker import Worker
 from brokers.rabbitmq.definitions.sections import to_canonical_json
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role, User
-from tests.api.conftest import Api, make_api_client
+from tests.shell.api.conftest import Api, make_api_client
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.letters import register_test_broker

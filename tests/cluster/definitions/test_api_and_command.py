@@ -17,8 +17,8 @@ from brokers.topology.models import DefinitionsUpload
 from dashboard.accounts.models import Role
 from dashboard.cluster.actions import definitions_import, definitions_run
 from tests.accounts.test_commands import manage
-from tests.api.conftest import make_api_client
 from tests.cluster.definitions.conftest import post, queue_names, run_jobs, with_queues
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 
 pytestmark = pytest.mark.django_db(transaction=True)

@@ -14,7 +14,7 @@ from brokers.rabbitmq.structs import Exchange
 from brokers.registry.details import ExchangeDetail
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user
 from tests.support.pages import Page, signed_in
 

@@ -14,7 +14,7 @@ from brokers.probe.load.settings import LoadTestSettings
 from brokers.probe.load.tally import ClientCounters
 from brokers.registry.connections import get_amqp_address, get_http_clients
 from dashboard.accounts.models import AuditEntry, Role
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import append_snapshot, make_user
 from tests.support.letters import register_test_broker
 from tests.support.waiting import wait_until

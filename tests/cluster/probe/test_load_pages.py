@@ -15,7 +15,7 @@ from brokers.probe.load.settings import LoadTestSettings
 from brokers.probe.load.tally import ClientCounters, compute_histogram_buckets
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 
 pytestmark = pytest.mark.django_db

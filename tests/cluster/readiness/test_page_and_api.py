@@ -12,7 +12,7 @@ from brokers.rabbitmq.structs import Exchange, FeatureFlag, Queue
 from brokers.readiness.inventory import Inventory, UncheckedItem
 from dashboard.accounts.models import Role
 from dashboard.cluster.queries.readiness import report
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.letters import register_test_broker
 from tests.support.pages import read_html, signed_in

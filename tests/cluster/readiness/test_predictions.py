@@ -13,8 +13,8 @@ import pytest
 import requests
 
 from dashboard.accounts.models import Role
-from tests.api.conftest import make_api_client
 from tests.cluster.readiness.legacy import CLIENTS, connect_client, declare_objects
+from tests.shell.api.conftest import make_api_client
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.letters import register_test_broker

@@ -10,7 +10,7 @@ from django.test import Client
 
 from brokers.registry.models import Broker
 from dashboard.common.confirmations.preview import DestructiveAction
-from tests.api.conftest import Api
+from tests.shell.api.conftest import Api
 from tests.support.brokers import TestBroker
 
 QUEUE = "orders"

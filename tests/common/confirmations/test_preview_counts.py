@@ -22,7 +22,7 @@ from dashboard.common.confirmations.models import Confirmation
 from dashboard.operations.actions import operations
 from dashboard.operations.queries.losses import count_messages_at_risk, count_messages_lost_by_deleting_vhost
 from dashboard.operations.queries.queue_counter import QueueCounter
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import append_snapshot, make_user, snapshot_queue
 from tests.support.dashboard_server import free_port
 from tests.support.letters import register_test_broker

@@ -10,8 +10,8 @@ import pytest
 from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.models import Role
 from dashboard.common.confirmations.preview import DestructiveAction
-from tests.api.conftest import make_api_client
 from tests.common.confirmations.race import QUEUE, Scene
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.letters import register_test_broker
 from tests.support.pages import signed_in

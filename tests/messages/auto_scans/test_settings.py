@@ -9,8 +9,8 @@ from brokers.auto_scans import safety
 from brokers.auto_scans.models import AutoScanRule
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
-from tests.api.conftest import make_api_client
 from tests.messages.pages.test_queue_page import client_of
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 
 PAGE, RULES = "/settings/automatic-scans", "/automatic-scans/rules"

@@ -11,8 +11,8 @@ from django.test import Client
 
 from dashboard.accounts import tokens
 from dashboard.accounts.models import Role, User
-from tests.api.conftest import assert_matches_openapi
 from tests.messages.pages.conftest import here
+from tests.shell.api.conftest import assert_matches_openapi
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.letters import Shop

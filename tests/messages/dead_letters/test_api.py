@@ -6,7 +6,7 @@ import pytest
 
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 
 pytestmark = pytest.mark.django_db

@@ -9,7 +9,7 @@ import pytest
 from brokers.jobs.models import Job
 from brokers.messages.models import LedgerPage
 from dashboard.accounts.models import AuditEntry, Grant, Role
-from tests.api.conftest import check_problem, make_api_client
+from tests.shell.api.conftest import check_problem, make_api_client
 from tests.support.builders import make_user
 from tests.support.pages import read_html
 from tests.support.waiting import wait_until

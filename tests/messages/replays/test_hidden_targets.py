@@ -15,7 +15,7 @@ from brokers.messages.replay.replay_job import build_queue_lock_key, start_repla
 from brokers.messages.replay.spec import REPLAY, Spec, Target, serialize_replay_spec
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Grant, Role, User
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.pages import read_html
 

@@ -7,7 +7,7 @@ from urllib.parse import quote
 from brokers.content.models import MaskingRule
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
-from tests.api.conftest import make_api_client
+from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.letters import Shop
 from tests.support.scans import fill_with_failures, run_scan_jobs, scan_queue

@@ -9,8 +9,8 @@ from django.test import Client
 
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
-from tests.api.conftest import make_api_client
 from tests.collect.conftest import Poll, register
+from tests.shell.api.conftest import make_api_client
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker, make_user
 from tests.support.misbehaving import misbehaving_server, respond_with

@@ -19,8 +19,8 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role, User
 from dashboard.accounts.rights import load_rights
 from dashboard.common.links.queues import build_queue_list_url
-from dashboard.live.refused import SubscriptionRefused
-from dashboard.live.topics import TOPICS
+from dashboard.shell.live.refused import SubscriptionRefused
+from dashboard.shell.live.topics import TOPICS
 from dashboard.web import formats
 from dashboard.web.time_zone import parse_time_zone
 from tests.problems.support import list_problem_rows

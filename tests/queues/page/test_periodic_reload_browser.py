@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 from playwright.sync_api import Page
 
-from tests.live.conftest import bare_page
+from tests.shell.live.conftest import bare_page
 
 __all__ = ["bare_page"]
 

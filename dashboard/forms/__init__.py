@@ -1,1 +1,0 @@
-"""The forms of the web pages. Shared code is in `base.py` and `fields.py`."""

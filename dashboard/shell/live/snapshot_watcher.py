@@ -1,0 +1,237 @@
+"""Polls the database for changes and notifies the open WebSockets, so no channel layer is needed.
+
+While any socket is open, one task per web process checks four times a second for new snapshots, events, poll results
+and permission changes. While a poll is running, the task also checks for its snapshot every 25 ms.
+
+Each check also recomputes the status of every broker, because a broker that is down produces no new snapshot that would
+trigger an update.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Hashable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Protocol
+from weakref import WeakKeyDictionary
+
+from django.db import Error as DatabaseError
+from django.db.models import Count, Max
+
+from brokers import by_broker, clock
+from brokers.alerts.models import Change
+from brokers.collect.models import BrokerEvent
+from brokers.collect.state import build_poll_status_inputs, determine_broker_state
+from brokers.jobs.models import LIVE, Job
+from brokers.registry.models import Broker, ObjectRevision
+from brokers.series.models import Snapshot
+from brokers.series.sql import fetch_highest_snapshot_id
+from dashboard.accounts.rights import get_rights_epoch
+from dashboard.charts.dashboards.models import Dashboard
+from dashboard.shell.live.threads import run_in_thread
+
+logger = logging.getLogger(__name__)
+
+INTERVAL_S = 0.25
+_POLLING_INTERVAL_S = 0.025
+# Check less often while the database is unavailable.
+_FAILED_INTERVAL_S = 2.0
+# Recheck IDs below the highest one seen, because transactions can commit out of ID order.
+_LOOK_BACK = 64
+# Job, alert and dashboard changes are reported under these pseudo broker IDs.
+JOBS, ALERTS, DASHBOARDS = 0, -1, -2
+# Potentially large columns that don't affect a broker's state.
+_LARGE = (
+    *("sealed", "ca_pem", "client_cert_pem"),
+    *("poll_state__capabilities", "poll_state__base_parts", "poll_state__facts", "poll_state__unknown"),
+    *("poll_state__measures", "poll_state__definitions_measures", "poll_state__definitions_error"),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class DatabaseState:
+    """The latest IDs and versions in the database at one point in time.
+
+    Comparing two instances shows which brokers changed in between.
+    """
+
+    snapshots: Mapping[int, int] = field(default_factory=dict)  # broker → highest snapshot id seen
+    highest: int = 0
+    brokers: Mapping[int, Hashable] = field(default_factory=dict)  # broker → state fingerprint
+    event: int = 0
+    epoch: int = 0
+    jobs: Hashable = ()  # unfinished jobs and their progress
+    alert_change: int = 0
+    dashboards: Hashable = ()
+    is_poll_running: bool = False
+
+
+def read_database_state(before: DatabaseState, now_ms: int) -> DatabaseState:
+    """Read the IDs and versions that reveal whether anything in the database has changed.
+
+    This takes eight cheap queries, regardless of the number of brokers.
+    """
+    since = before.highest or Snapshot.objects.aggregate(highest=Max("id"))["highest"] or 0
+    newer = Snapshot.objects.filter(id__gt=since - _LOOK_BACK).order_by().values_list("broker_id")
+    newest_by_broker = dict(newer.annotate(newest=Max("id")))
+    snapshots = dict(before.snapshots)
+    for broker_id, newest in newest_by_broker.items():
+        snapshots[broker_id] = max(newest, snapshots.get(broker_id, 0))
+    revisions = dict(ObjectRevision.objects.values_list("broker_id", "value"))
+    rows = list(Broker.objects.select_related("poll_state").defer(*_LARGE))
+    brokers = {broker.id: _compute_broker_fingerprint(broker, revisions.get(broker.id, 0), now_ms) for broker in rows}
+    return DatabaseState(
+        snapshots=snapshots,
+        highest=max(since, *newest_by_broker.values()) if newest_by_broker else since,
+        brokers=brokers,
+        event=BrokerEvent.objects.aggregate(newest=Max("id"))["newest"] or 0,
+        epoch=get_rights_epoch(),
+        # A running job renews its lease whenever it saves its progress.
+        jobs=tuple(
+            Job.objects.filter(state__in=LIVE).order_by("id").values_list("id", "state", "asked", "claimed_until_ms")
+        ),
+        alert_change=Change.objects.aggregate(newest=Max("id"))["newest"] or 0,
+        dashboards=tuple(Dashboard.objects.aggregate(Max("changed_at"), Count("id")).values()),
+        is_poll_running=any(_is_poll_running(broker, now_ms) for broker in rows),
+    )
+
+
+def _is_poll_running(broker: Broker, now_ms: int) -> bool:
+    poll = getattr(broker, "poll_state", None)
+    return poll is not None and not poll.failures and poll.claimed_until_ms > now_ms
+
+
+async def wait_for_snapshot(highest: int, seconds: float) -> None:
+    """Wait until a snapshot with an ID above `highest` is stored, at most for `seconds`."""
+    # The full check that follows reports database errors.
+    with suppress(DatabaseError, TimeoutError):
+        async with asyncio.timeout(seconds):
+            while True:
+                await asyncio.sleep(_POLLING_INTERVAL_S)
+                if await run_in_thread(fetch_highest_snapshot_id) > highest:
+                    return
+
+
+def _compute_broker_fingerprint(broker: Broker, revision: int, now_ms: int) -> Hashable:
+    """Return a value that changes whenever the broker's displayed status changes."""
+    poll = getattr(broker, "poll_state", None)
+    polled = (poll.last_tick_ms, poll.failures, poll.definitions_ms, poll.cadence_ms) if poll is not None else None
+    state = determine_broker_state(build_poll_status_inputs(broker), now_ms)
+    return broker.name, broker.revision, broker.paused, revision, polled, state
+
+
+def find_changed_brokers(before: DatabaseState, after: DatabaseState) -> frozenset[int] | None:
+    """Return the IDs of the brokers that changed, or None if all brokers may be affected.
+
+    The set also contains the sentinel values `JOBS`, `ALERTS` and `DASHBOARDS` if one of those changed.
+    """
+    if after.event != before.event or before.brokers.keys() != after.brokers.keys():
+        return None
+    changed = frozenset(
+        broker_id
+        for broker_id, standing in after.brokers.items()
+        if standing != before.brokers[broker_id] or after.snapshots.get(broker_id) != before.snapshots.get(broker_id)
+    )
+    if after.alert_change != before.alert_change:
+        changed |= {ALERTS}
+    if after.dashboards != before.dashboards:
+        changed |= {DASHBOARDS}
+    return changed if after.jobs == before.jobs else changed | {JOBS}
+
+
+class ChangeListener(Protocol):
+    """A socket that waits for database changes."""
+
+    def on_brokers_changed(self, brokers: frozenset[int] | None, epoch: int) -> None:
+        """Notify the socket that the given brokers changed, or that all did if `brokers` is None.
+
+        `epoch` is a counter that increases whenever user permissions change.
+        """
+
+    def on_database_unavailable(self) -> None:
+        """Report that the database is unavailable, so no updates will arrive."""
+
+
+class SnapshotWatcher:
+    """Watches the database for changes on behalf of one event loop's sockets."""
+
+    def __init__(self) -> None:
+        self._listeners: set[ChangeListener] = set()
+        self._task: asyncio.Task[None] | None = None
+        self._failed = False
+        # Incremented on every change, which invalidates the views computed earlier.
+        self.generation = 0
+
+    def add_listener(self, listener: ChangeListener) -> None:
+        """Register a listener, starting the polling task if necessary."""
+        self._listeners.add(listener)
+        if self._task is None or self._task.done():
+            self._task = asyncio.get_running_loop().create_task(self._watch_database(), name="snapshot watcher")
+
+    async def remove_listener(self, listener: ChangeListener) -> None:
+        """Unregister a listener, stopping the polling task if it was the last one."""
+        self._listeners.discard(listener)
+        if self._listeners or self._task is None:
+            return
+        task, self._task = self._task, None
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+
+    async def _watch_database(self) -> None:
+        last: DatabaseState | None = None
+        while True:
+            began = clock.monotonic()
+            before, last = last, await self._check_for_changes(last)
+            pause = _FAILED_INTERVAL_S if self._failed else max(0.05, INTERVAL_S - (clock.monotonic() - began))
+            # Right after a snapshot, wait the full interval, so that many brokers don't cause more updates.
+            if before and last and last.is_poll_running and last.highest == before.highest and not self._failed:
+                await wait_for_snapshot(last.highest, pause)
+            else:
+                await asyncio.sleep(pause)
+
+    async def _check_for_changes(self, last: DatabaseState | None) -> DatabaseState | None:
+        now_ms = clock.now_ms()
+        try:
+            current = await run_in_thread(lambda: read_database_state(last or DatabaseState(), now_ms))
+        except DatabaseError as error:
+            if not self._failed:
+                logger.warning("Live updates are paused: the database is not responding (%s).", error)
+            self._failed = True
+            for listener in list(self._listeners):
+                listener.on_database_unavailable()
+            return last
+        except Exception:
+            # If this task ended, every open page would silently stop updating.
+            if not self._failed:
+                logger.exception("Live updates are paused: checking for new data failed.")
+            self._failed = True
+            return last
+        if self._failed:
+            logger.warning("Live updates resumed.")
+        self._failed = False
+        if last is not None and last.brokers.keys() - current.brokers.keys():
+            by_broker.evict_removed_brokers(current.brokers.keys())
+        changed = None if last is None else find_changed_brokers(last, current)
+        if changed is None or changed or (last is not None and current.epoch != last.epoch):
+            self.generation += 1
+            for listener in list(self._listeners):
+                listener.on_brokers_changed(changed, current.epoch)
+        return current
+
+
+_watchers: WeakKeyDictionary[asyncio.AbstractEventLoop, SnapshotWatcher] = WeakKeyDictionary()
+
+
+def get_snapshot_watcher() -> SnapshotWatcher:
+    """Return the SnapshotWatcher of the running event loop."""
+    loop = asyncio.get_running_loop()
+    if loop not in _watchers:
+        _watchers[loop] = SnapshotWatcher()
+    return _watchers[loop]
+
+
+def count_open_sockets() -> int:
+    """Return the number of sockets in this process that are waiting for updates."""
+    return sum(len(watcher._listeners) for watcher in list(_watchers.values()))  # noqa: SLF001 # of this module

@@ -1,0 +1,312 @@
+"""The topics that a page can subscribe to for live updates.
+
+Each topic has a function, `view(rights, params, zone, now_ms)`, that returns the page's current data. It runs the same
+query as the initial page load, in a thread, with `zone` as Django's current time zone. It can raise
+`SubscriptionRefused` to end the subscription. `params` comes from the browser and is untrusted.
+
+Users with the same permissions share the result. The function must therefore depend only on `rights.scopes`, not on the
+user's identity, unless the topic's `is_personal` returns True.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Callable, Hashable, Mapping
+from dataclasses import dataclass, replace
+from typing import Any
+from urllib.parse import parse_qs
+
+import msgspec
+from django.db.models import Max
+from django.utils import timezone
+
+from brokers import clock
+from brokers.alerts.models import Change
+from dashboard.accounts.rights import Rights
+from dashboard.alerts.queries.live import build_live_update_for_alerts
+from dashboard.charts.dashboards.page import build_live_dashboard_view
+from dashboard.charts.plots.chart_url import ChartUrl, parse_chart_url
+from dashboard.charts.queries.page import build_chart_page, build_live_update_for_chart
+from dashboard.cluster.queries.collector.page import build_collector_page
+from dashboard.cluster.queries.nodes.charts import read_live_broker_chart_points
+from dashboard.cluster.queries.nodes.page import build_broker_page
+from dashboard.common.lists.page import build_list_page
+from dashboard.common.metrics.data_age import build_stale_data_warning, load_brokers_with_status_fields
+from dashboard.common.queues.visible_queue import find_queue
+from dashboard.messages.queries.replays.page import build_replay_page
+from dashboard.messages.queries.replays.params import parse_page_number, parse_replay_filter
+from dashboard.messages.queries.replays.replay_list import build_replay_list
+from dashboard.overview.queries.charts import read_live_overview_points
+from dashboard.overview.queries.page import Overview, build_overview
+from dashboard.overview.queries.totals import build_live_overview_values
+from dashboard.problems.queries.filters import MY_TEAMS, Filters
+from dashboard.problems.queries.open_problems import find_problem
+from dashboard.problems.queries.page import build_problem_list_page, build_problem_page
+from dashboard.queues.queries.charts import read_live_queue_chart_points
+from dashboard.queues.queries.page import build_queue_page
+from dashboard.shell.list_registry import LISTS
+from dashboard.shell.live.refused import SubscriptionRefused, build_broker_not_found_error
+from dashboard.shell.live.snapshot_watcher import JOBS
+from dashboard.timeline.queries import TimelineTarget, list_chart_markers
+from dashboard.timeline.queries.version import hash_latest_timeline_events
+from dashboard.web.batch import run_query_or_reuse_stale_result
+from dashboard.web.cells import View
+from dashboard.web.ids import parse_id
+
+Params = Mapping[str, Any]
+TopicView = Callable[[Rights, Params, dt.tzinfo, int], View]
+
+# The Alerts page covers all brokers, so any poll may change it. While no alert changes, recomputing the page takes at
+# most this share of the time.
+_ALERTS_SHARE = 0.05
+_alert_views: dict[Hashable, tuple[float, View]] = {}
+
+
+def _parse_optional_broker_id(params: Params) -> int | None:
+    value = params.get("broker")
+    return parse_id(str(value)) or None if isinstance(value, str | int) else None
+
+
+def _require_broker_id(params: Params) -> int:
+    """Return the broker ID in `params`. Raises SubscriptionRefused if it is missing or invalid."""
+    broker_id = _parse_optional_broker_id(params)
+    if broker_id is None:
+        raise SubscriptionRefused("The broker ID is missing or invalid. Reload the page.")
+    return broker_id
+
+
+def _get_subscribed_broker_ids(params: Params) -> frozenset[int] | None:
+    """Return the IDs of the brokers that a subscription watches.
+
+    This is just the broker given in `params`. If no broker is given, return None, which means all brokers.
+    """
+    broker_id = _parse_optional_broker_id(params)
+    return None if broker_id is None else frozenset({broker_id})
+
+
+def _get_text_param(params: Params, key: str) -> str:
+    value = params.get(key, "")
+    return value if isinstance(value, str) else ""
+
+
+def _build_alerts_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
+    """Return the live data for firing alerts, or for pending alerts if the `tab` parameter is `pending`."""
+    pending = params.get("tab") == "pending"
+    newest = Change.objects.aggregate(newest=Max("id"))["newest"]
+    key = rights.scopes, pending, str(zone), newest
+    until, view = _alert_views.get(key, (0.0, None))
+    began = clock.monotonic()
+    if view is None or began >= until:
+        view = build_live_update_for_alerts(rights, now_ms, pending=pending)
+        for old in [other for other, (ends, _) in _alert_views.items() if ends < began]:
+            _alert_views.pop(old, None)
+        _alert_views[key] = clock.monotonic() + (clock.monotonic() - began) / _ALERTS_SHARE, view
+    return view
+
+
+def _load_overview_page(rights: Rights, params: Params, now_ms: int) -> Overview:
+    page = build_overview(
+        rights, _parse_optional_broker_id(params), _get_text_param(params, "vhost"), now_ms, live=True
+    )
+    if page is None:
+        raise build_broker_not_found_error()
+    return page
+
+
+def _build_overview_view(rights: Rights, params: Params, _zone: dt.tzinfo, now_ms: int) -> View:
+    """Return the live data for the Overview page. The `broker`, `vhost` and `range` parameters are optional."""
+    page = _load_overview_page(rights, params, now_ms)
+    return page.build_live_view(read_live_overview_points(page, _get_text_param(params, "range"), now_ms))
+
+
+def _build_all_brokers_view(rights: Rights, _params: Params, zone: dt.tzinfo, now_ms: int) -> View:
+    """Return the live data for all brokers and their totals."""
+    page = _load_overview_page(rights, {}, now_ms)
+    return msgspec.structs.replace(page.build_live_view(), cells=build_live_overview_values(page, zone))
+
+
+def _build_problems_view(rights: Rights, params: Params, _zone: dt.tzinfo, now_ms: int) -> View:
+    """Return the live data for the Problems page. `params` holds its filters, broker, vhost and page number."""
+    vhost, number, filters = (
+        _get_text_param(params, "vhost"),
+        _get_text_param(params, "page"),
+        Filters.from_query_params(params),
+    )
+    page = build_problem_list_page(
+        rights,
+        _parse_optional_broker_id(params),
+        vhost,
+        filters,
+        number,
+        now_ms,
+        recommendations=bool(params["recommendations"]) if "recommendations" in params else None,
+        expanded=_get_text_param(params, "expanded"),
+    )
+    if page is None:
+        raise build_broker_not_found_error()
+    return page.build_live_view(now_ms // 60_000 if params.get("open") else 0)
+
+
+def _build_problem_view(rights: Rights, params: Params, _zone: dt.tzinfo, now_ms: int) -> View:
+    """Return the live data for the problem identified by the `broker` and `key` parameters."""
+    problem = find_problem(rights, _require_broker_id(params), _get_text_param(params, "key"), now_ms)
+    if problem is None:
+        raise SubscriptionRefused("This problem doesn’t exist, or you don’t have access to it.")
+    return build_problem_page(rights, problem, now_ms).build_live_view()
+
+
+def _build_broker_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
+    """Return the live data for a broker's page.
+
+    `params` holds the broker ID, the charts' time range and the sort order of the exchange table.
+    """
+    page = build_broker_page(rights, _require_broker_id(params), zone, now_ms, _get_text_param(params, "exchanges"))
+    if page is None:
+        raise build_broker_not_found_error()
+    charts = read_live_broker_chart_points(page.facts, {"range": _get_text_param(params, "range")}, now_ms)
+    return msgspec.structs.replace(page.build_live_view(), charts=charts)
+
+
+def _build_queue_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
+    """Return the live data for the queue identified by the `broker`, `vhost` and `name` parameters.
+
+    The data includes the points for the queue's charts, as selected by the `range` and optional `chart` parameters.
+    """
+    vhost, name, span, chart = (_get_text_param(params, key) for key in ("vhost", "name", "range", "chart"))
+    queue = find_queue(rights, _require_broker_id(params), vhost, name, now_ms)
+    if queue is None:
+        raise SubscriptionRefused("Queue not found, or you don't have access to it.")
+    target = TimelineTarget(queue.facts.id, vhost, "queue", name)
+    marks = run_query_or_reuse_stale_result(
+        ("markers", target), timezone.override(zone)(lambda: list_chart_markers(rights, [target]))
+    )
+    return build_queue_page(rights, queue, zone, now_ms, marks).build_live_view(
+        read_live_queue_chart_points(queue, {"range": span, "chart": chart}, now_ms)
+    )
+
+
+def _build_stale_data_warning_view(rights: Rights, params: Params, _zone: dt.tzinfo, now_ms: int) -> View:
+    return build_stale_data_warning(
+        rights, load_brokers_with_status_fields(), now_ms, _parse_optional_broker_id(params)
+    ).build_live_view()
+
+
+def _build_charts_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
+    """Return the live data for the Charts page, leaving out series that the user may not see.
+
+    `params["address"]` is the page's query string, which selects the charts.
+    """
+    return build_live_update_for_chart(build_chart_page(rights, _parse_chart_params(params, zone), zone, now_ms))
+
+
+def _get_broker_ids_in_chart(params: Params) -> frozenset[int] | None:
+    return _parse_chart_params(params, dt.UTC).broker_ids
+
+
+def _parse_chart_params(params: Params, zone: dt.tzinfo) -> ChartUrl:
+    try:
+        return parse_chart_url(parse_qs(_get_text_param(params, "address"), max_num_fields=100), zone)
+    except ValueError as error:
+        raise SubscriptionRefused("The chart's URL is invalid. Reload the page.") from error
+
+
+def _build_dashboard_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
+    """Return the live data for all panels of the dashboard `params["dashboard"]`, in the page's time range."""
+    texts = {name: _get_text_param(params, name) for name in params}
+    # Other viewers share one result, which must not include what only one of them can see.
+    viewer_rights = rights if _is_personal_dashboard(params) else replace(rights, user_id=None)
+    return build_live_dashboard_view(viewer_rights, texts, zone, now_ms)
+
+
+def _is_personal_dashboard(params: Params) -> bool:
+    return params.get("personal") is True
+
+
+def _build_list_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
+    """Return the live data for a list page, such as the queue list.
+
+    `params["list"]` names the list, and the optional `params["broker"]` limits it to one broker. The other entries are
+    the page's URL parameters.
+    """
+    listing = LISTS.get(_get_text_param(params, "list"))
+    if listing is None:
+        raise SubscriptionRefused("List not found. Reload the page.")
+    broker_id = _require_broker_id(params) if params.get("broker") is not None else None
+    page = build_list_page(listing, rights, listing.parse_query(params), zone, now_ms, broker_id, live=True)
+    if page is None:
+        raise build_broker_not_found_error()
+    return page.build_live_view()
+
+
+def _build_view_function_for_list(name: str) -> TopicView:
+    """Return a function that computes the live data for a list page, such as the queue list."""
+    return lambda rights, params, zone, now_ms: _build_list_view(rights, {**params, "list": name}, zone, now_ms)
+
+
+def _build_replays_view(rights: Rights, params: Params, zone: dt.tzinfo, _now_ms: int) -> View:
+    """Return the live data for the list of replays."""
+    show, page = parse_replay_filter(params.get("show")), parse_page_number(params.get("page"))
+    broker_id, vhost = _parse_optional_broker_id(params), _get_text_param(params, "vhost")
+    return build_replay_list(rights, zone, show, page, broker_id=broker_id, vhost=vhost).build_live_view()
+
+
+def _build_replay_view(rights: Rights, params: Params, zone: dt.tzinfo, now_ms: int) -> View:
+    """Return the live data for a replay's page."""
+    replay_id = params.get("replay")
+    number = parse_page_number(params.get("page"))
+    page = (
+        build_replay_page(rights, replay_id, zone, now_ms, open_only=params.get("open") is True, number=number)
+        if isinstance(replay_id, int)
+        else None
+    )
+    if page is None:
+        raise SubscriptionRefused("Replay not found, or you don't have access to it.")
+    return page.build_live_view()
+
+
+def _build_timeline_view(rights: Rights, params: Params, _zone: dt.tzinfo, _now_ms: int) -> View:
+    """Build a live update that only signals that the timeline has changed."""
+    target = TimelineTarget(
+        _parse_optional_broker_id(params), *(_get_text_param(params, key) for key in ("vhost", "kind", "name"))
+    )
+    return View({}, shape=hash_latest_timeline_events(rights, target))
+
+
+def _list_replay_update_sources(params: Params) -> frozenset[int]:
+    return frozenset({JOBS}) | (_get_subscribed_broker_ids(params) or frozenset())
+
+
+@dataclass(frozen=True, slots=True)
+class Topic:
+    """A kind of live update that a page can subscribe to.
+
+    `brokers` is a function that returns the IDs of the brokers to watch for changes, or None to watch all brokers.
+    """
+
+    view: TopicView
+    brokers: Callable[[Params], frozenset[int] | None] = _get_subscribed_broker_ids
+    # Whether the view depends on the user, and so can't be shared with other users.
+    is_personal: Callable[[Params], bool] = lambda _params: False
+
+
+TOPICS: dict[str, Topic] = {
+    "alerts": Topic(_build_alerts_view),
+    "explore": Topic(_build_charts_view, _get_broker_ids_in_chart),
+    "dashboard": Topic(_build_dashboard_view, is_personal=_is_personal_dashboard),
+    "fleet": Topic(_build_all_brokers_view),
+    "overview": Topic(_build_overview_view),
+    "problems": Topic(
+        _build_problems_view, is_personal=lambda params: Filters.from_query_params(params).owner == MY_TEAMS
+    ),
+    "problem": Topic(_build_problem_view),
+    "timeline": Topic(_build_timeline_view),
+    "late": Topic(_build_stale_data_warning_view),
+    "broker": Topic(_build_broker_view),
+    "collector": Topic(lambda rights, _params, _zone, now_ms: build_collector_page(rights, now_ms).build_live_view()),
+    "queue": Topic(_build_queue_view),
+    "queues": Topic(_build_view_function_for_list("queues")),
+    "list": Topic(_build_list_view),
+    "dead_letters": Topic(_build_view_function_for_list("dead_letters")),
+    "replays": Topic(_build_replays_view, _list_replay_update_sources),
+    "replay": Topic(_build_replay_view, _list_replay_update_sources),
+}

@@ -1,0 +1,416 @@
+// Live updates over one WebSocket per page. See docs/architecture.md for the protocol. Every element with `data-topic`
+// gets a subscription. Frames are applied once per animation frame and only then acknowledged, so that a slow browser
+// receives the latest data instead of a backlog.
+//
+// API for other modules:
+//   subscribe(topic, params, handlers, name?) → { name, resubscribe(params), unsubscribe() }
+//   resubscribe(name, params)   the subscription of `<main data-topic>` is named "page"
+//   handlers: { frame(frame, view), refused(message) }, both optional; `view` is the full state after the frame.
+// A frame's points are dispatched on `[data-chart=KEY]` as a `warren:chart` event with this `detail`:
+//   points { times, values }   new points, which replace existing ones from their first timestamp on
+//   full                       true if `points` covers the whole time range
+//   start                      points older than this should be dropped
+//   whole { times, values }    all points after this frame, for listeners that redraw from scratch
+//   atMs                       the time of the latest poll (a point's timestamp is the start of its step)
+
+import { basePath } from "../../web/base_path.js";
+import { setClock, show } from "./cells.js";
+import { applied, emptyView } from "./frames.js";
+import { removeBanner, showBanner, setStatus, showNoConnection, showNoWebsocket } from "./live_state.js";
+import { createPageRefresher } from "../../web/refresh.js";
+import { setRowOrder } from "../../common/rows.js";
+
+const MIN_BACKOFF_MS = 500;
+const MAX_BACKOFF_MS = 30_000;
+// The longest delay between retries while Warren's database is unavailable.
+const DATABASE_RETRY_MS = 5_000;
+// Show a warning banner after being disconnected for this long.
+const BANNER_DELAY_MS = 15_000;
+// After this many failures, fetch the page over HTTP. If that works, a proxy is blocking WebSockets, so fall back to
+// refreshing the page periodically.
+const FALLBACK_FAILURES = 3;
+const FALLBACK_REFRESH_MS = 10_000;
+// Brokers are polled at least once a minute, so a socket that is idle for longer may have died without closing.
+const IDLE_TIMEOUT_MS = 75_000;
+// Counted in runs of the one-second timer, because a page that is busy drawing can't receive the response.
+const RESPONSE_TIMEOUT_S = 6;
+const SESSION_RETRY_MS = 1_000;
+// If the one-second timer takes this long, the computer was asleep and the connection is probably dead.
+const SLEEP_THRESHOLD_MS = 10_000;
+
+const NOT_SIGNED_IN = 4401;
+const NO_DATABASE = 1013;
+const TOO_MANY_FAULTS = 4400;
+
+const subscriptions = new Map();
+let socket = null;
+let stopped = false;
+let failures = 0;
+let lostAt = 0;
+let noDatabase = false;
+let httpWorks = false;
+let lastFrameAt = 0;
+// Seconds left for the server to respond, or 0 if no response is expected.
+let responseCountdown = 0;
+let lastCheckAt = Date.now();
+let lastSeq = 0;
+let timer = 0;
+let pendingFrames = new Map();
+let pendingAcks = [];
+let scheduled = false;
+
+const refresher = createPageRefresher({ after: handlePageRefresh, signedOut: stopSignedOut });
+
+/** Subscribe to a topic. Returns a handle for changing the parameters and unsubscribing. */
+export function subscribe(topic, params = {}, handlers = {}, name = `s${subscriptions.size + 1}-${Date.now()}`) {
+  subscriptions.set(name, { name, topic, params, handlers, view: emptyView(), element: null });
+  send(buildSubscribe(name, topic, params));
+  connect();
+  return {
+    name,
+    resubscribe: (changed) => resubscribe(name, changed),
+    unsubscribe: () => {
+      subscriptions.delete(name);
+      send({ op: "unsubscribe", sub: name });
+    },
+  };
+}
+
+/** Change a subscription's parameters. The server responds immediately with the full state. */
+export function resubscribe(name, params) {
+  const subscription = subscriptions.get(name);
+  if (!subscription) return;
+  subscription.params = params;
+  send(buildSubscribe(name, subscription.topic, params));
+}
+
+/** Match the subscriptions to the page's `data-topic` elements. Runs on load and after every htmx swap. */
+function syncSubscriptions() {
+  const found = new Map();
+  // If nothing else on the page is live, the stale data banner (#late) needs a connection only once it is shown.
+  const isLive = document.querySelector("[data-topic]:not(#late), [data-late]") || subscriptions.has("late");
+  for (const element of isLive ? document.querySelectorAll("[data-topic]") : []) {
+    found.set(element.id === "main" || !element.id ? "page" : element.id, element);
+  }
+  for (const [name, subscription] of subscriptions) {
+    if (subscription.element && !found.has(name)) {
+      subscriptions.delete(name);
+      send({ op: "unsubscribe", sub: name });
+    }
+  }
+  for (const [name, element] of found) {
+    const { topic, params } = element.dataset;
+    const existing = subscriptions.get(name);
+    if (existing?.topic === topic && existing.drawnParams === params) {
+      existing.element = element;
+      continue;
+    }
+    subscribe(topic, JSON.parse(params || "{}"), {}, name);
+    Object.assign(subscriptions.get(name), { element, drawnParams: params });
+    // Use the page's render time until the first frame arrives. It is behind by the time that the page took to load.
+    if (!lastSeq && element.dataset.now) setClock(Number(element.dataset.now));
+  }
+}
+
+// Connection
+
+function connect() {
+  if (socket || stopped || !subscriptions.size) return;
+  clearTimeout(timer);
+  const url = new URL(`${basePath}/ws/live`, location.href);
+  url.protocol = location.protocol === "https:" ? "wss:" : "ws:";
+  const newSocket = new WebSocket(url);
+  socket = newSocket;
+  newSocket.addEventListener("open", () => {
+    if (socket !== newSocket) return;
+    lastFrameAt = performance.now();
+    subscribeAll();
+  });
+  newSocket.addEventListener("message", (event) => {
+    if (socket === newSocket) handleFrame(JSON.parse(event.data));
+  });
+  newSocket.addEventListener("close", (event) => {
+    if (socket === newSocket) handleDisconnect(event.code);
+  });
+}
+
+function subscribeAll() {
+  lastSeq = 0;
+  if (document.hidden) send({ op: "hide" });
+  for (const { name, topic, params } of subscriptions.values()) send(buildSubscribe(name, topic, params));
+  startResponseTimeout();
+}
+
+/** Treat the connection as dead unless a frame arrives within RESPONSE_TIMEOUT_S. */
+function startResponseTimeout() {
+  responseCountdown = document.hidden || !subscriptions.size ? 0 : RESPONSE_TIMEOUT_S;
+}
+
+/** Resubscribe to everything. The response proves that the connection is alive, and makes up for missed updates. */
+function checkConnection() {
+  if (document.hidden || socket?.readyState !== WebSocket.OPEN) return;
+  for (const { name, topic, params } of subscriptions.values()) send(buildSubscribe(name, topic, params));
+  startResponseTimeout();
+}
+
+function buildSubscribe(sub, topic, params) {
+  return { op: "subscribe", sub, topic, params, markup: true };
+}
+
+function send(message) {
+  if (socket?.readyState === WebSocket.OPEN) socket.send(JSON.stringify(message));
+}
+
+/** Close the socket and ignore any further events from it. */
+function disconnect() {
+  const dropped = socket;
+  socket = null;
+  dropped?.close();
+}
+
+function handleDisconnect(code) {
+  disconnect();
+  if (code === NOT_SIGNED_IN) {
+    // Changing the password in another tab rotates the session key, and the new cookie arrives a moment later.
+    if (lastSeq) timer = setTimeout(connect, SESSION_RETRY_MS);
+    else stopSignedOut();
+    return;
+  }
+  if (code === TOO_MANY_FAULTS) {
+    stopped = true;
+    setStatus("stopped", "Not live. Reload the page.");
+    return;
+  }
+  lostAt ||= performance.now();
+  failures += 1;
+  noDatabase = code === NO_DATABASE;
+  const maxDelay = noDatabase ? DATABASE_RETRY_MS : httpWorks ? FALLBACK_REFRESH_MS : MAX_BACKOFF_MS;
+  const delay = Math.min(maxDelay, MIN_BACKOFF_MS * 2 ** (failures - 1)) * (0.5 + Math.random() / 2);
+  showDisconnected();
+  timer = setTimeout(retry, delay);
+}
+
+async function retry() {
+  if (failures >= FALLBACK_FAILURES && !noDatabase && !document.hidden) httpWorks = await refresher.fetchNow();
+  if (httpWorks) document.dispatchEvent(new CustomEvent("warren:redrawn"));
+  connect();
+}
+
+function showDisconnected() {
+  if (stopped || !lostAt) return;
+  if (httpWorks && failures > FALLBACK_FAILURES) {
+    showNoWebsocket(FALLBACK_REFRESH_MS / 1000);
+    return;
+  }
+  setStatus("reconnecting", navigator.onLine ? "Reconnecting…" : "Offline");
+  if (!noDatabase && performance.now() - lostAt < BANNER_DELAY_MS) return;
+  // The displayed data may be older than the disconnect.
+  const shownAt = Math.max(...[...subscriptions.values()].map(({ view }) => view.atMs));
+  showNoConnection(Date.now() - (performance.now() - lostAt), shownAt, { noDatabase });
+}
+
+function stopSignedOut() {
+  stopped = true;
+  disconnect();
+  removeBanner("lost");
+  const address = location.pathname + location.search;
+  setStatus("stopped", "Signed out", { text: "Sign in", address });
+  showBanner("signed-out", "Your session has ended. This page is no longer updating.", {
+    text: "Sign in again",
+    address,
+  });
+}
+
+/** Update the status indicator. The data can be stale even if the connection is healthy. */
+function showConnected() {
+  if (document.hidden) setStatus("paused", "Paused");
+  else if (document.querySelector("[data-late]")) setStatus("late", "Data is stale");
+  else setStatus("live", "Live");
+}
+
+function handleReconnect() {
+  failures = 0;
+  lostAt = 0;
+  noDatabase = httpWorks = false;
+  removeBanner("lost");
+  removeBanner("no-websocket");
+  showConnected();
+}
+
+// Frames
+
+function handleFrame(frame) {
+  lastFrameAt = performance.now();
+  responseCountdown = 0;
+  if (frame.op === "refused") {
+    handleRejection(frame);
+    return;
+  }
+  if (typeof Object.values(frame.cells ?? {})[0] === "object") {
+    // This server runs an older version that doesn't send markup. During an upgrade, a retry soon reaches a new one.
+    handleDisconnect(0);
+    return;
+  }
+  if (frame.seq !== lastSeq + 1) {
+    // A frame was lost, so the local state is unreliable. Reconnect to get the full state.
+    disconnect();
+    connect();
+    return;
+  }
+  lastSeq = frame.seq;
+  setClock(frame.now_ms);
+  const subscription = subscriptions.get(frame.sub);
+  if (subscription) {
+    subscription.view = applied(subscription.view, frame);
+    const queued = pendingFrames.get(frame.sub) ?? [];
+    queued.push(frame);
+    pendingFrames.set(frame.sub, queued);
+  }
+  pendingAcks.push(frame.seq);
+  scheduleFlush();
+  if (failures || lostAt || !["live", "late"].includes(document.getElementById("live-state")?.dataset.state))
+    handleReconnect();
+}
+
+function handleRejection({ sub, sentence: message }) {
+  if (!sub) {
+    console.warn(`Live updates: ${message}`);
+    return;
+  }
+  const subscription = subscriptions.get(sub);
+  if (!subscription) return;
+  subscriptions.delete(sub);
+  if (subscription.handlers.refused) subscription.handlers.refused(message);
+  else {
+    setStatus("stopped", "Not live");
+    showBanner("refused", message);
+  }
+  // Disconnect if no subscriptions remain. Otherwise the page would keep reporting on an unused connection.
+  if (subscriptions.size) return;
+  lostAt = 0;
+  removeBanner("lost");
+  disconnect();
+}
+
+/** Apply pending frames on the next animation frame, or after a timeout if the browser isn't rendering. */
+function scheduleFlush() {
+  if (scheduled) return;
+  scheduled = true;
+  const flushOnce = () => {
+    if (!scheduled) return;
+    scheduled = false;
+    flushFrames();
+  };
+  requestAnimationFrame(flushOnce);
+  setTimeout(flushOnce, 400);
+}
+
+function flushFrames() {
+  const frames = pendingFrames;
+  const acks = pendingAcks;
+  pendingFrames = new Map();
+  pendingAcks = [];
+  for (const [name, queued] of frames) {
+    const subscription = subscriptions.get(name);
+    if (!subscription) continue;
+    showCells(new Map(queued.flatMap(({ cells = {} }) => Object.entries(cells))));
+    for (const frame of queued) {
+      showCharts(frame, subscription.view);
+      subscription.handlers.frame?.(frame, subscription.view);
+    }
+    showOrder(subscription);
+    if (subscription.element) refresher.want(subscription.element, subscription.view.shape);
+  }
+  for (const seq of acks) send({ op: "ack", seq });
+}
+
+function showCells(markup) {
+  const elements = [...document.querySelectorAll("[data-live]")].filter(({ dataset }) => markup.has(dataset.live));
+  show(elements, markup);
+}
+
+function showCharts(frame, view) {
+  for (const [key, { times, values, full = false, start = 0 }] of Object.entries(frame.charts ?? {})) {
+    const whole = view.charts.get(key) ?? { times: [], values: {} };
+    const detail = { points: { times, values }, full, start, whole, atMs: view.atMs };
+    for (const element of document.querySelectorAll(`[data-chart="${CSS.escape(key)}"]`)) {
+      element.dispatchEvent(new CustomEvent("warren:chart", { detail }));
+    }
+  }
+}
+
+function showOrder(subscription) {
+  if (!subscription.view.order || !subscription.element) return;
+  for (const body of document.querySelectorAll("[data-rows]")) {
+    if ((body.dataset.rows || "page") !== subscription.name) continue;
+    // The order covers the rows of all tables on the page. Each table selects its own rows by key prefix.
+    const keys = subscription.view.order.filter((key) => key.startsWith(body.dataset.rowsOf ?? ""));
+    setRowOrder(body, keys, { swapped: reapply, signedOut: stopSignedOut });
+  }
+}
+
+/** Keep the subscriptions unchanged after a refresh, since the new `data-params` may reflect a zoomed time range. */
+function handlePageRefresh() {
+  for (const subscription of subscriptions.values()) {
+    if (subscription.element) subscription.drawnParams = subscription.element.dataset.params;
+    // While disconnected, the refreshed page is newer than the stored state.
+    if (lostAt) subscription.view = emptyView();
+  }
+  reapply();
+  const { now } = document.getElementById("main").dataset;
+  if (lostAt && now) setClock(Number(now));
+  else if (lastSeq && !lostAt) showConnected();
+}
+
+/** Apply the stored state again after all or part of the page was re-rendered. */
+function reapply() {
+  for (const subscription of subscriptions.values()) {
+    showCells(subscription.view.cells);
+    showOrder(subscription);
+  }
+}
+
+// Browser events
+
+document.addEventListener("visibilitychange", () => {
+  send({ op: document.hidden ? "hide" : "show" });
+  if (document.hidden) {
+    responseCountdown = 0;
+    if (socket) setStatus("paused", "Paused");
+  } else {
+    lastFrameAt = performance.now();
+    lastCheckAt = Date.now();
+    startResponseTimeout();
+    failures = 0;
+    connect();
+    showDisconnected();
+  }
+});
+addEventListener("online", () => {
+  failures = 0;
+  checkConnection();
+  connect();
+});
+// Warren may be running on localhost, so test the connection instead of assuming that it is dead.
+addEventListener("offline", checkConnection);
+addEventListener("pagehide", disconnect);
+addEventListener("pageshow", (event) => {
+  if (event.persisted) connect();
+});
+document.addEventListener("htmx:afterSettle", syncSubscriptions);
+setInterval(() => {
+  // In most browsers performance.now() pauses while the computer sleeps, but Date.now() doesn't.
+  const slept = Date.now() - lastCheckAt > SLEEP_THRESHOLD_MS;
+  lastCheckAt = Date.now();
+  showDisconnected();
+  if (document.hidden || socket?.readyState !== WebSocket.OPEN) return;
+  if (responseCountdown) {
+    responseCountdown -= 1;
+    if (!responseCountdown) handleDisconnect(0);
+  } else if (slept || performance.now() - lastFrameAt > IDLE_TIMEOUT_MS) {
+    checkConnection();
+  }
+}, 1000);
+
+syncSubscriptions();
+if (subscriptions.size) setStatus("reconnecting", "Connecting…");

@@ -1,0 +1,20 @@
+// The entry point for every page.
+import "../accounts/activity.js";
+import "../common/chosen.js";
+import "../web/confirm.js";
+import "../web/copy.js";
+import "../web/forms.js";
+import "../web/dialogs.js";
+import "./keys.js";
+import "./live/live.js";
+import "../messages/message_pane.js";
+import "./palette.js";
+import "./pins.js";
+import "../messages/reading.js";
+import "./scope.js";
+import "../web/tabs.js";
+import "./theme.js";
+import "../web/time_picker.js";
+import "../web/tips.js";
+import "../web/toasts.js";
+import "../web/zone.js";

@@ -1,0 +1,442 @@
+"""Browser tests for a page's live updates: reconnecting, hiding, row order, charts and status."""
+
+from __future__ import annotations
+
+import json
+import re
+import time
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+from playwright.sync_api import Page, expect
+
+from dashboard.web.cells import Cell
+from tests.shell.live.conftest import HOST, FakeServer
+from tests.support.browser import BrowserErrors
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.browser
+
+HIDE = """(hidden) => {
+  Object.defineProperty(document, 'hidden', { value: hidden, configurable: true });
+  document.dispatchEvent(new Event('visibilitychange'));
+}"""
+ROWS = "[...document.querySelectorAll('tr')].map((row) => row.dataset.row).join('')"
+
+Show = Callable[..., Page]
+
+
+def render_main(inner: str, **more: str) -> str:
+    attributes = "".join(f' data-{name}="{value}"' for name, value in more.items())
+    return f'<main id="main" data-topic="fleet" data-params="{{}}"{attributes}>{inner}</main>'
+
+
+def render_table(keys: str, url: str = "") -> str:
+    rows = "".join(f'<tr data-row="{key}"><td><input type="checkbox">{key}</td></tr>' for key in keys)
+    at = f' data-rows-url="{url}"' if url else ""
+    return render_main(
+        f'<section class="card"><div class="tw"><table><tbody data-rows{at}>{rows}</tbody></table></div></section>'
+        '<p id="aside">Elsewhere</p>'
+    )
+
+
+def make_cell(text: str) -> Cell:
+    return Cell(text=text)
+
+
+@pytest.fixture
+def server(page: Page) -> FakeServer:
+    page.clock.install()
+    return FakeServer(page)
+
+
+@pytest.mark.slow
+def test_page_subscribes_and_shows_updated_values(server: FakeServer, bare_page: Show) -> None:
+    page = bare_page(render_main('<b data-live="x">…</b><i data-live="kept">as drawn</i>'))
+    asked = server.wait_for("subscribe")
+    assert asked == {"op": "subscribe", "sub": "page", "topic": "fleet", "params": {}, "markup": True}
+    server.send("state", cells={"x": make_cell("<i>5</i>")})
+    expect(page.locator("b")).to_have_text("<i>5</i>")
+    expect(page.locator("#live-state")).to_have_text("Live")
+    server.send("change", cells={"x": make_cell("6")})
+    expect(page.locator("b")).to_have_text("6")
+    expect(page.locator("i")).to_have_text("as drawn")
+    server.send("change", gone=["x"])
+    expect(page.locator("b.unknown")).to_have_text("—")
+
+
+def test_static_page_opens_no_socket(server: FakeServer, bare_page: Show) -> None:
+    page = bare_page("<main>Users</main>")
+    page.clock.run_for(1500)
+    assert not server.sockets
+    expect(page.locator("#live-state")).to_have_text("")
+
+
+def test_page_reconnects_and_resubscribes(server: FakeServer, bare_page: Show) -> None:
+    page = bare_page(render_main('<b data-live="x">…</b>'))
+    server.wait_for("subscribe")
+    server.send("state", cells={"x": make_cell("5")})
+    server.sockets[-1].close(code=1012)
+    expect(page.locator("#live-state")).to_have_text("Reconnecting…")
+    server.wait_for("subscribe")
+    server.send("state", cells={"x": make_cell("7")})
+    expect(page.locator("b")).to_have_text("7")
+    expect(page.locator("#live-state")).to_have_text("Live")
+    assert len(server.sockets) == 2
+
+
+def test_prolonged_disconnect_shows_a_notice(server: FakeServer, bare_page: Show, complaints: BrowserErrors) -> None:
+    page = bare_page(render_main('<b data-live="x">5</b>'))
+    server.wait_for("subscribe")
+    server.send("state", ack=False, cells={"x": make_cell("5")})
+    page.route_web_socket("**/ws/live", lambda socket: socket.close(code=1012))
+    page.route(f"{HOST}/", lambda route: route.abort())
+    server.sockets[-1].close(code=1012)
+    expect(page.locator("#live-state")).to_have_text("Reconnecting…")
+    page.clock.run_for(20_000)
+    notice = page.locator('[data-live-notice="lost"]')
+    expect(notice).to_contain_text("No connection to Warren since")
+    expect(notice).to_contain_text("The data may be stale.")
+    page.close()
+    complaints.clear()
+
+
+def test_page_shows_the_age_of_its_data_during_a_database_outage(server: FakeServer, bare_page: Show) -> None:
+    page = bare_page(render_main('<b data-live="x">5</b>'))
+    server.wait_for("subscribe")
+    polled_ms = time.time_ns() // 1_000_000 - 80_000
+    server.send("state", cells={"x": make_cell("5")}, at_ms=polled_ms)
+    server.sockets[-1].close(code=1013)
+    notice = page.locator('[data-live-notice="lost"]')
+    expect(notice).to_contain_text("Warren’s database has been unavailable since")
+    shown = page.evaluate("ms => new Date(ms).toLocaleTimeString('en-GB', {timeZone: 'Asia/Tokyo'})", polled_ms)
+    expect(notice).to_contain_text(f"Showing data from {shown}.")
+    server.wait_for("subscribe")
+    server.send("state", cells={"x": make_cell("7")})
+    expect(page.locator("#live-state")).to_have_text("Live")
+    expect(notice).to_have_count(0)
+
+
+def test_page_reconnects_if_the_server_uses_an_old_protocol(server: FakeServer, bare_page: Show) -> None:
+    page = bare_page(render_main('<b data-live="x">5</b>'))
+    server.wait_for("subscribe")
+    old = {"op": "state", "sub": "page", "seq": 1, "now_ms": 0, "at_ms": 0, "cells": {"x": {"text": "6"}}}
+    server.sockets[-1].send(json.dumps(old))
+    expect(page.locator("#live-state")).to_have_text("Reconnecting…")
+    server.wait_for("subscribe")
+    server.send("state", cells={"x": make_cell("7")})
+    expect(page.locator("b")).to_have_text("7")
+    expect(page.locator("#live-state")).to_have_text("Live")
+
+
+def test_page_resubscribes_after_a_gap_in_sequence_numbers(server: FakeServer, bare_page: Show) -> None:
+    page = bare_page(render_main('<b data-live="x">…</b>'))
+    server.wait_for("subscribe")
+    server.send("state", cells={"x": make_cell("5")})
+    server.seq += 1
+    server.send("change", ack=False, cells={"x": make_cell("wrong")})
+    server.wait_for("subscribe")
+    server.send("state", cells={"x": make_cell("8")})
+    expect(page.locator("b")).to_have_text("8")
+
+
+def test_page_reports_visibility_changes(server: FakeServer, bare_page: Show) -> None:
+    page = bare_page(render_main('<b data-live="x">…</b>'))
+    server.wait_for("subscribe")
+    server.send("state", cells={"x": make_cell("5")})
+    page.evaluate(HIDE, True)
+    server.wait_for("hide")
+    expect(page.locator("#live-state")).to_have_text("Paused")
+    page.evaluate(HIDE, False)
+    server.wait_for("show")
+    server.send("state", cells={"x": make_cell("9")})
+    expect(page.locator("b")).to_have_text("9")
+    expect(page.locator("#live-state")).to_have_text("Live")
+
+
+def test_page_reconnects_when_the_server_stays_silent(server: FakeServer, bare_page: Show) -> None:
+    page = bare_page(render_main('<b data-live="x">…</b>'))
+    server.wait_for("subscribe")
+    server.send("state", ack=False, cells={"x": make_cell("5")})
+    page.clock.run_for(80_000)
+    server.wait_for("subscribe")
+    page.clock.run_for(8_000)
+    server.wait_for("subscribe")
+    assert len(server.sockets) == 2
+
+
+def test_busy_page_keeps_its_connection(server: FakeServer, bare_page: Show) -> None:
+    page = bare_page(render_main('<b data-live="x">…</b>'))
+    server.wait_for("subscribe")
+    # Timers run only once, as they do after a long task.
+    page.clock.fast_forward(8_000)
+    server.send("state", cells={"x": make_cell("5")})
+    expect(page.locator("#live-state")).to_have_text("Live")
+    assert len(server.sockets) == 1
+
+
+def test_page_resubscribes_after_system_sleep(server: FakeServer, bare_page: Show) -> None:
+    page = bare_page(render_main('<b data-live="x">…</b>'))
+    server.wait_for("subscribe")
+    server.send("state", ack=False, cells={"x": make_cell("5")})
+    page.clock.run_for(2_000)
+    assert not [message for message in server.said if message["op"] == "subscribe"]
+    # The clock goes on, timers and performance.now() do not.
+    page.clock.set_system_time(page.evaluate("Date.now()") / 1000 + 8 * 3600)
+    page.clock.run_for(2_000)
+    server.wait_for("subscribe")
+
+
+def test_expired_session_shows_sign_in_link(server: FakeServer, bare_page: Show) -> None:
+    page = bare_page(render_main('<b data-live="x">5</b>'))
+    server.wait_for("subscribe")
+    server.sockets[-1].close(code=4401)
+    expect(page.locator("#live-state a")).to_have_attribute("href", "/")
+    expect(page.locator('[data-live-notice="signed-out"]')).to_contain_text("Your session has ended")
+    page.clock.run_for(5000)
+    assert len(server.sockets) == 1, "it went on knocking"
+
+
+def test_page_reconnects_after_session_key_rotation(server: FakeServer, bare_page: Show) -> None:
+    page = bare_page(render_main('<b data-live="x">…</b>'))
+    server.wait_for("subscribe")
+    server.send("state", cells={"x": make_cell("5")})
+    server.sockets[-1].close(code=4401)
+    server.wait_for("subscribe")
+    server.send("state", cells={"x": make_cell("6")})
+    expect(page.locator("b")).to_have_text("6")
+    expect(page.locator("#live-state")).to_have_text("Live")
+    expect(page.locator('[data-live-notice="signed-out"]')).to_have_count(0)
+
+
+def test_refusal_message_is_shown_escaped(server: FakeServer, bare_page: Show) -> None:
+    page = bare_page(render_main('<b data-live="x">5</b>'))
+    server.wait_for("subscribe")
+    server.sockets[-1].send('{"op":"refused","sub":"page","sentence":"<b>Not</b> yours any more."}')
+    expect(page.locator('[data-live-notice="refused"] p')).to_have_text("<b>Not</b> yours any more.")
+
+
+def test_refused_subscription_shows_the_not_live_status(server: FakeServer, bare_page: Show) -> None:
+    page = bare_page(render_main('<b data-live="x">5</b>'))
+    server.wait_for("subscribe")
+    server.send("state", cells={"x": make_cell("5")})
+    server.sockets[-1].send('{"op":"refused","sub":"page","sentence":"There is no such broker any more."}')
+    expect(page.locator("#live-state")).to_have_text("Not live")
+    server.sockets[-1].close(code=1012)
+    for hidden in (True, False):
+        page.evaluate(HIDE, hidden)
+        page.clock.run_for(1500)
+        expect(page.locator("#live-state")).to_have_text("Not live")
+
+
+def test_rows_are_reordered(server: FakeServer, bare_page: Show) -> None:
+    page = bare_page(render_table("abcd"))
+    server.wait_for("subscribe")
+    server.send("state", cells={}, order=list("dacb"))
+    assert page.evaluate(ROWS) == "dacb"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("how", ["hover", "focus", "select"])
+def test_reordering_waits_while_user_interacts_with_rows(how: str, server: FakeServer, bare_page: Show) -> None:
+    page = bare_page(render_table("abcd"))
+    server.wait_for("subscribe")
+    row = page.locator("tr[data-row=b]")
+    box = row.locator("input")
+    {"hover": row.hover, "focus": box.focus, "select": box.check}[how]()
+    if how == "select":
+        page.locator("#aside").hover()
+        box.blur()
+    server.send("state", cells={}, order=list("dcba"))
+    expect(page.locator("[data-rows-note]")).to_have_text("3 rows would move")
+    assert page.evaluate(ROWS) == "abcd"
+    if how == "select":
+        box.uncheck()
+    box.blur()
+    page.locator("#aside").hover()
+    expect(page.locator("[data-rows-note]")).to_be_hidden()
+    assert page.evaluate(ROWS) == "dcba"
+
+
+def test_rows_are_refetched_when_added_or_removed(server: FakeServer, bare_page: Show) -> None:
+    page = bare_page(render_table("abc", url="/rows"))
+    asked: list[str] = []
+
+    def serve_rows(route: Any) -> None:
+        asked.append(route.request.headers.get("hx-request", ""))
+        body = "".join(f'<tr data-row="{key}"><td><b data-live="{key}">old</b></td></tr>' for key in "xab")
+        route.fulfill(body=body, content_type="text/html")
+
+    page.route(f"{HOST}/rows", serve_rows)
+    page.evaluate("document.querySelector('tr[data-row=a]').mark = 'kept'")
+    server.wait_for("subscribe")
+    server.send("state", cells={"x": make_cell("new")}, order=list("xab"))
+    expect(page.locator("tr[data-row=x] b")).to_have_text("new")
+    assert page.evaluate(ROWS) == "xab"
+    assert page.evaluate("document.querySelector('tr[data-row=a]').mark") == "kept"
+    assert asked == ["true"]
+
+
+def test_failed_row_fetch_is_retried(server: FakeServer, bare_page: Show, complaints: BrowserErrors) -> None:
+    page = bare_page(render_table("abc", url="/rows"))
+    answers = [{"status": 503}, {"body": "".join(f'<tr data-row="{key}"></tr>' for key in "xab")}]
+    page.route(f"{HOST}/rows", lambda route: route.fulfill(content_type="text/html", **answers.pop(0)))
+    server.wait_for("subscribe")
+    server.send("state", cells={}, order=list("xab"))
+    wait_until(lambda: page.evaluate(ROWS) and complaints.found, 30, "the first request fails")
+    page.clock.run_for(1200)
+    server.send("change", cells={"x": make_cell("1")})
+    expect(page.locator("tr[data-row=x]")).to_have_count(1)
+    complaints.clear()
+
+
+@pytest.mark.slow
+def test_failed_page_fetch_is_retried(server: FakeServer, bare_page: Show, complaints: BrowserErrors) -> None:
+    page = bare_page(render_main("<p>Old</p>", shape="one"))
+    answers = [{"status": 502}, {"body": f"<body>{render_main('<p>New</p>', shape='two')}</body>"}]
+    page.route(f"{HOST}/", lambda route: route.fulfill(content_type="text/html", **answers.pop(0)))
+    server.wait_for("subscribe")
+    server.send("state", cells={}, shape="two")
+    expect(page.locator("main p")).to_have_text("New")
+    complaints.clear()
+
+
+def test_rows_are_not_refetched_in_a_loop(server: FakeServer, bare_page: Show) -> None:
+    page = bare_page(render_table("abc", url="/rows"))
+    asked: list[str] = []
+    page.route(f"{HOST}/rows", lambda route: (asked.append("x"), route.fulfill(body="", content_type="text/html")))
+    server.wait_for("subscribe")
+    server.send("state", cells={}, order=list("xab"))
+    server.send("change", cells={"x": make_cell("1")})
+    wait_until(lambda: page.evaluate(ROWS) is not None and asked, 30, "the rows are fetched")
+    page.clock.run_for(1500)
+    server.send("change", cells={"x": make_cell("2")})
+    page.clock.run_for(1500)
+    assert asked == ["x"]
+
+
+def test_page_is_rerendered_when_its_layout_changes(server: FakeServer, bare_page: Show) -> None:
+    old = render_main('<p id="note">All quiet</p><input id="typed"><b data-live="x">1</b>', shape="one")
+    new = render_main(
+        '<p id="warned">Look</p><p id="note">Not quiet</p><input id="typed"><b data-live="x">1</b>', shape="two"
+    )
+    page = bare_page(old)
+    page.fill("#typed", "half a wor")
+    page.evaluate("document.getElementById('typed').mark = 'same element'")
+    page.route(f"{HOST}/", lambda route: route.fulfill(body=f"<body>{new}</body>", content_type="text/html"))
+    server.wait_for("subscribe")
+    server.send("state", cells={"x": make_cell("5")}, shape="one")
+    server.send("change", cells={"x": make_cell("6")}, shape="two")
+    expect(page.locator("#warned")).to_have_text("Look")
+    expect(page.locator("#note")).to_have_text("Not quiet")
+    expect(page.locator("b")).to_have_text("6")
+    expect(page.locator("#typed")).to_have_value("half a wor")
+    expect(page.locator("#typed")).to_be_focused()
+    assert page.evaluate("document.getElementById('typed').mark") == "same element"
+
+
+def test_delete_button_is_disabled_after_rerendering(server: FakeServer, bare_page: Show) -> None:
+    page = bare_page(render_main("<p>Running</p>", shape="one"), script="shell/main.js")
+    field = '<input id="dn" data-must-equal="orders.dlq" data-enables="dgo"><button id="dgo">Delete</button>'
+    new = render_main(f"<p>Ended</p>{field}", shape="two")
+    page.route(f"{HOST}/", lambda route: route.fulfill(body=f"<body>{new}</body>", content_type="text/html"))
+    server.wait_for("subscribe")
+    server.send("state", cells={}, shape="two")
+    expect(page.locator("#dgo")).to_be_disabled()
+    page.fill("#dn", "orders.dlq")
+    expect(page.locator("#dgo")).to_be_enabled()
+
+
+def test_rerendering_reuses_elements_after_a_moved_one(server: FakeServer, bare_page: Show) -> None:
+    one, two = '<div id="one">1</div>', '<div id="two">2</div>'
+    page = bare_page(render_main(f"\n{one}\n{two}\n<p>old</p>\n", shape="one"))
+    paragraph = page.locator("main p").element_handle()
+    new = render_main(f"\n{two}\n{one}\n<p>new</p>\n", shape="two")
+    page.route(f"{HOST}/", lambda route: route.fulfill(body=f"<body>{new}</body>", content_type="text/html"))
+    server.wait_for("subscribe")
+    server.send("state", cells={}, shape="two")
+    expect(page.locator("main")).to_have_text("2 1 new")
+    assert paragraph.evaluate("(element) => element.isConnected")
+
+
+def test_rerendering_keeps_flash_messages_and_charts(server: FakeServer, bare_page: Show) -> None:
+    said = (
+        '<div data-keep role="status">Saved.</div><div>one</div><div data-chart="depth"><svg></svg></div><div>two</div>'
+    )
+    page = bare_page(render_main(said, shape="one"))
+    new = render_main('<div>ONE</div><p>between</p><div data-chart="depth"></div><div>TWO</div>', shape="two")
+    page.route(f"{HOST}/", lambda route: route.fulfill(body=f"<body>{new}</body>", content_type="text/html"))
+    server.wait_for("subscribe")
+    server.send("state", cells={}, shape="two")
+    expect(page.locator("main p")).to_have_text("between")
+    assert page.evaluate("[...document.querySelector('main').children].map((one) => one.textContent)") == [
+        "Saved.",
+        "ONE",
+        "between",
+        "",
+        "TWO",
+    ]
+    expect(page.locator("[data-chart] svg")).to_have_count(1)
+
+
+def test_chart_points_are_dispatched_as_events(server: FakeServer, bare_page: Show) -> None:
+    page = bare_page(render_main('<div data-chart="depth"></div>'))
+    page.evaluate(
+        "window.got = []; document.querySelector('[data-chart]')"
+        ".addEventListener('warren:chart', (event) => window.got.push(event.detail))"
+    )
+    server.wait_for("subscribe")
+    whole = {"times": [1, 2, 3], "values": {"ready": [1, None, 3]}, "start": 1, "full": True}
+    server.send("state", cells={}, charts={"depth": whole})
+    server.send("change", charts={"depth": {"times": [4], "values": {"ready": [4]}, "start": 2}})
+    first, second = page.evaluate("window.got")
+    assert first["full"]
+    assert first["points"] == {"times": [1, 2, 3], "values": {"ready": [1, None, 3]}}
+    assert not second["full"]
+    assert second["points"] == {"times": [4], "values": {"ready": [4]}}
+    assert second["whole"] == {"times": [2, 3, 4], "values": {"ready": [None, 3, 4]}}
+
+
+def test_modules_can_subscribe_resubscribe_and_unsubscribe(server: FakeServer, bare_page: Show) -> None:
+    page = bare_page(render_main(""))
+    server.wait_for("subscribe")
+    page.evaluate(
+        """async () => {
+          const live = await import('/static/js/shell/live/live.js');
+          window.got = [];
+          const frame = (frame, view) => window.got.push(view.atMs);
+          window.one = live.subscribe('queue', { range: '1h' }, { frame }, 'chart');
+        }"""
+    )
+    assert server.wait_for("subscribe") == {
+        "op": "subscribe",
+        "sub": "chart",
+        "topic": "queue",
+        "params": {"range": "1h"},
+        "markup": True,
+    }
+    server.send("state", sub="chart", cells={}, at_ms=5)
+    assert page.evaluate("window.got") == [5]
+    page.evaluate("window.one.resubscribe({ range: '6h' })")
+    assert server.wait_for("subscribe")["params"] == {"range": "6h"}
+    page.evaluate("window.one.unsubscribe()")
+    assert server.wait_for("unsubscribe") == {"op": "unsubscribe", "sub": "chart"}
+
+
+@pytest.mark.slow
+def test_page_falls_back_to_polling_without_websockets(page: Page, bare_page: Show) -> None:
+    page.route_web_socket(re.compile(r"/ws/live$"), lambda socket: socket.close())
+    bare_page(render_main("<p>Old</p>"))
+    new = render_main("<p>New</p>")
+    page.route(f"{HOST}/", lambda route: route.fulfill(body=f"<body>{new}</body>", content_type="text/html"))
+    expect(page.locator("#live-state")).to_have_text("Updated every 10 s", timeout=20_000)
+    expect(page.locator("main > p")).to_have_text("New")
+    expect(page.get_by_role("status")).to_contain_text("blocking WebSockets")
+
+    server = FakeServer(page)
+    page.evaluate("dispatchEvent(new Event('online'))")
+    server.wait_for("subscribe")
+    server.send("state", cells={})
+    expect(page.locator("#live-state")).to_have_text("Live")
+    expect(page.get_by_role("status")).to_have_count(0)
