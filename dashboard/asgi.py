@@ -54,7 +54,7 @@ async def handle_http_request(scope: Any, receive: Any, send: Any) -> None:
         await _pages(scope, receive, send)
         return
     # Few installations use the MCP server, and it takes a second to import.
-    from dashboard.assistants.server import handle_mcp_request  # noqa: PLC0415 - as above
+    from dashboard.integrations.mcp.server import handle_mcp_request  # noqa: PLC0415 - as above
 
     await handle_mcp_request(scope, receive, send)
 

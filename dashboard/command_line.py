@@ -11,10 +11,10 @@ from cryptography.fernet import Fernet
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import execute_from_command_line
 
-from dashboard.cli.main import get_error_status, run_command_if_remote
 from dashboard.command_help import format_command_overview, get_version_string
 from dashboard.config import environment as env
 from dashboard.config.data_folder import describe_missing_database, is_offline_check
+from dashboard.integrations.cli.main import get_error_status, run_command_if_remote
 
 _NO_DRIVER = (
     "WARREN_DATABASE_URL points to PostgreSQL, but the driver is not installed. "

@@ -15,7 +15,7 @@ _routes: list[URLPattern | URLResolver] = [
     path("account/second-factor/", include("dashboard.accounts.second_factor.urls")),
     path("account/sso/", include("dashboard.accounts.sso.views")),
     path("api/v1/", include("dashboard.shell.api.urls")),
-    path("", include("dashboard.gateway.views")),
+    path("", include("dashboard.integrations.gateway.views")),
 ]
 urlpatterns = [path(f"{BASE_PATH[1:]}/", include(_routes))] if BASE_PATH else _routes
 

@@ -14,9 +14,9 @@ from brokers.units.plurals import format_count_with_noun
 from dashboard.backup.archived_messages import KeptMessages
 from dashboard.backup.contents import BackupError
 from dashboard.backup.replacement import Replacement
-from dashboard.cli.output import escape_multiline_text
 from dashboard.config.keys.fingerprints import describe_keys, list_own_fingerprints
 from dashboard.config.keys.required import WrongKeysError
+from dashboard.integrations.cli.output import escape_multiline_text
 from dashboard.supervisor.start_checks import CannotStartError
 
 

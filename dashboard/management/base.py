@@ -7,8 +7,8 @@ from typing import Any
 
 from django.core.management.base import BaseCommand, CommandError, CommandParser
 
-from dashboard.cli.arguments import CONNECTION_HELP, PARSERS
-from dashboard.cli.output import escape_multiline_text
+from dashboard.integrations.cli.arguments import CONNECTION_HELP, PARSERS
+from dashboard.integrations.cli.output import escape_multiline_text
 
 
 class WarrenCommand(BaseCommand):
@@ -31,7 +31,7 @@ class WarrenCommand(BaseCommand):
 
 
 class SharedCommand(WarrenCommand):
-    """A command that can run locally or against a remote Warren. Remote runs are handled by `dashboard.cli`."""
+    """A command that can run locally or against a remote Warren. Remote runs are handled by `dashboard.integrations.cli`."""
 
     @property
     def command_name(self) -> str:
@@ -43,7 +43,7 @@ class SharedCommand(WarrenCommand):
 
 
 class RemoteCommand(SharedCommand):
-    """A command that only works through the REST API, and is implemented in `dashboard.cli`.
+    """A command that only works through the REST API, and is implemented in `dashboard.integrations.cli`.
 
     This class is a stub that provides the text for `--help` and for the command reference.
     """

@@ -16,10 +16,10 @@ from django.db.migrations.executor import MigrationExecutor
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.models import User
-from dashboard.cli.main import get_error_status
-from dashboard.cli.output import CliError, discard_stdout
 from dashboard.config.data_folder import COMMAND
 from dashboard.config.keys.required import WrongKeysError, verify_and_record_keys
+from dashboard.integrations.cli.main import get_error_status
+from dashboard.integrations.cli.output import CliError, discard_stdout
 from dashboard.management.base import SharedCommand
 from dashboard.supervisor.start_checks import describe_database_settings, get_url_of_running_instance
 
@@ -27,7 +27,7 @@ _MOST_NAMED = 20
 
 
 class LocalFlowCommand(SharedCommand):
-    """A command that runs its flow from `dashboard.cli` with a transport that uses the local database."""
+    """A command that runs its flow from `dashboard.integrations.cli` with a transport that uses the local database."""
 
     def run_flow(self, options: argparse.Namespace) -> int:
         """Run the flow, and return the exit status."""

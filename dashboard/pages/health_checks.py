@@ -18,8 +18,8 @@ from dashboard.accounts.api.auth import Person
 from dashboard.accounts.guards import RefusedError, require_role
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.install.registry import Stage, run_checks
-from dashboard.pages.queue_selection import QueueSelection
-from dashboard.pages.warren_metrics import build_prometheus_registry
+from dashboard.integrations.prometheus.queue_selection import QueueSelection
+from dashboard.integrations.prometheus.warren_metrics import build_prometheus_registry
 from dashboard.web.api.errors import ProblemError, build_error_response
 
 logger = logging.getLogger(__name__)

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 from django.core.management import BaseCommand, get_commands, load_command_class
 
-from dashboard.cli.arguments import PARSERS
 from dashboard.command_help import COMMANDS
+from dashboard.integrations.cli.arguments import PARSERS
 from dashboard.reference.markdown import render_page, render_table
 
 

@@ -21,7 +21,7 @@ DESTINATIONS = {
     "brokers/topology/definition_backups.py": ["topology.DefinitionsCopy.sealed"],
     "brokers/topology/definition_uploads.py": ["topology.DefinitionsUpload.sealed"],
     "dashboard/accounts/undo_log.py": ["accounts.AuditStep.sealed_undo"],
-    "dashboard/gateway/direct_connections.py": [None],
+    "dashboard/integrations/gateway/direct_connections.py": [None],
     "dashboard/install/shared_settings.py": [None],
     "dashboard/config/keys/registry.py": ["mfa.Authenticator.data"],
     "dashboard/messages/views/replays.py": [None],

@@ -27,7 +27,7 @@ from brokers.series.store import save_snapshot
 from dashboard.accounts.models import Role
 from dashboard.alerts.queries.thresholds import build_metric_choices
 from dashboard.common.links.queues import build_queue_url
-from dashboard.pages.broker_metrics import find_indices_of_unhealthiest_queues
+from dashboard.integrations.prometheus.broker_metrics import find_indices_of_unhealthiest_queues
 from tests.health.test_failure_states import fail, fail_on_poison
 from tests.health.worked_queue import Workload, iter_polls
 from tests.problems.support import list_problem_rows

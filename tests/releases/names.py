@@ -17,13 +17,13 @@ from brokers.alerts.message import AlertedObject, Message
 from brokers.series.metrics import Kind
 from brokers.teams.document import TeamDocument
 from dashboard.accounts.audit_log.records import CSV_COLUMNS, AuditRecord
-from dashboard.assistants.server import get_mcp_server
-from dashboard.cli.arguments import PARSERS
 from dashboard.config.settings_catalog import VARIABLES
-from dashboard.gateway import routes
-from dashboard.pages import broker_metrics
-from dashboard.pages.queue_selection import QueueSelection
-from dashboard.pages.warren_metrics import build_prometheus_registry
+from dashboard.integrations.cli.arguments import PARSERS
+from dashboard.integrations.gateway import routes
+from dashboard.integrations.mcp.server import get_mcp_server
+from dashboard.integrations.prometheus import broker_metrics
+from dashboard.integrations.prometheus.queue_selection import QueueSelection
+from dashboard.integrations.prometheus.warren_metrics import build_prometheus_registry
 from dashboard.shell.api.openapi import build_openapi_document
 from dashboard.shell.api.urls import api
 from dashboard.shell.list_registry import LISTS

@@ -12,8 +12,8 @@ from brokers import clock
 from brokers.messages.streams import parse_stream_offset
 from brokers.rabbitmq.amqp.properties import decode_properties
 from dashboard.accounts.models import Role
-from dashboard.cli.arguments import PARSERS
 from dashboard.config import environment
+from dashboard.integrations.cli.arguments import PARSERS
 from dashboard.messages.forms.publish import PublishForm
 from dashboard.web.api.schemas import format_timestamp
 from dashboard.web.time_range.window import parse_window

@@ -59,7 +59,7 @@ WHOLE = {
     "brokers.units.durations:format_rule_duration": "ms",
     "dashboard.accounts.throttle:format_wait_time": "s",
     "dashboard.charts.plots.points:_format_interval": "ms",
-    "dashboard.cli.reports:format_message_count": "messages",
+    "dashboard.integrations.cli.reports:format_message_count": "messages",
     "dashboard.common.confirmations.preview:format_message_count": "messages",
     "dashboard.messages.lists.descriptions:_format_ttl": "ms",
     "dashboard.problems.notifications.alert_lines:_format_consumer_count": "count",

@@ -16,7 +16,7 @@ from brokers.alerts.rules_file import RulesFileError, diff_rules, dump_rules, re
 from brokers.alerts.templates import TEMPLATES
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role, User
-from dashboard.cli.reports import convert_rules_to_json
+from dashboard.integrations.cli.reports import convert_rules_to_json
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.cases import all_cases

@@ -27,7 +27,8 @@ from dashboard.access.queries.index import PermissionIndex
 from dashboard.access.queries.permission_check import decide_access_with_external_auth
 from dashboard.access.queries.visible_permissions import list_external_auth_backends
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
-from dashboard.cli.access_io import (
+from dashboard.common.confirmations.contract import Consent
+from dashboard.integrations.cli.access_io import (
     DECISION_STATUS,
     ERROR_STATUS,
     FINDING_FIELDS,
@@ -37,8 +38,7 @@ from dashboard.cli.access_io import (
     reaches_severity,
     read_question,
 )
-from dashboard.cli.output import CliError
-from dashboard.common.confirmations.contract import Consent
+from dashboard.integrations.cli.output import CliError
 from dashboard.management.base import SharedCommand
 from dashboard.management.table_commands import convert_db_errors_to_command_errors, get_broker_by_name
 

@@ -1,4 +1,4 @@
-"""`warren brokers`, which is implemented in `dashboard.cli.brokers`."""
+"""`warren brokers`, which is implemented in `dashboard.integrations.cli.brokers`."""
 
 from dashboard.management.base import RemoteCommand
 

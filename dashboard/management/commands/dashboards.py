@@ -11,7 +11,7 @@ from dashboard.accounts.audit import get_command_line_actor
 from dashboard.charts.dashboards.actions import apply_dashboards
 from dashboard.charts.dashboards.files import dump_all_dashboards, read_dashboards
 from dashboard.charts.dashboards.queries import Viewer
-from dashboard.cli.yaml_files import FileChanges, export_or_apply_file
+from dashboard.integrations.cli.yaml_files import FileChanges, export_or_apply_file
 from dashboard.management.table_commands import LocalFlowCommand
 from dashboard.management.yaml_files import convert_file_errors
 

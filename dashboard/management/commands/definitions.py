@@ -17,14 +17,14 @@ from brokers.rabbitmq.definitions.comparison import Comparison
 from brokers.rabbitmq.definitions.document import DefinitionsError, VhostChoiceError
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_command_line_actor
-from dashboard.cli.definitions import build_confirmation_error, print_import_progress, run_definitions
-from dashboard.cli.main import get_error_status
-from dashboard.cli.output import Json
 from dashboard.cluster.actions import definitions as acting
 from dashboard.cluster.actions import definitions_import as importing
 from dashboard.cluster.api.definitions_schemas import DefinitionsDiff, ImportStatus
 from dashboard.common.confirmations.api import PreviewOut
 from dashboard.common.confirmations.contract import ConfirmationRequiredError, Consent
+from dashboard.integrations.cli.definitions import build_confirmation_error, print_import_progress, run_definitions
+from dashboard.integrations.cli.main import get_error_status
+from dashboard.integrations.cli.output import Json
 from dashboard.management.table_commands import LocalFlowCommand, get_broker_by_name, require_usable_keys
 
 logger = logging.getLogger(__name__)

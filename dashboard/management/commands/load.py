@@ -14,9 +14,9 @@ from brokers.probe.load.runs import LoadTestRun
 from brokers.probe.load.settings import NUMBERS, LoadTestSettings
 from brokers.probe.load.tally import LoadFigures
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
-from dashboard.cli.quantities import build_int_type
 from dashboard.cluster.actions import load_tests
 from dashboard.cluster.queries.probe.load_formatting import describe_planned_load_test, list_load_test_warnings
+from dashboard.integrations.cli.quantities import build_int_type
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import convert_db_errors_to_command_errors, get_broker_by_name
 

@@ -33,8 +33,8 @@ class Command(WarrenCommand):
     @convert_db_errors_to_command_errors()
     def handle(self, *_args: Any, **options: Any) -> None:
         """Serve until the assistant disconnects."""
-        from dashboard.assistants.caller import CALLER, Caller  # noqa: PLC0415 - takes a second to import
-        from dashboard.assistants.server import get_mcp_server  # noqa: PLC0415 - as above
+        from dashboard.integrations.mcp.caller import CALLER, Caller  # noqa: PLC0415 - takes a second to import
+        from dashboard.integrations.mcp.server import get_mcp_server  # noqa: PLC0415 - as above
 
         user = get_user_by_name(options["user"])
         if not user.is_active:

@@ -22,9 +22,9 @@ from brokers.rabbitmq.amqp.raw_message import message_to_json
 from brokers.registry.models import Broker
 from brokers.text_encoding import FileError
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
-from dashboard.cli.arguments import ALL_MESSAGES
-from dashboard.cli.messages import ReadMessage, ReadResult, print_messages
-from dashboard.cli.output import print_json, print_to_stderr
+from dashboard.integrations.cli.arguments import ALL_MESSAGES
+from dashboard.integrations.cli.messages import ReadMessage, ReadResult, print_messages
+from dashboard.integrations.cli.output import print_json, print_to_stderr
 from dashboard.management.table_commands import LocalFlowCommand, get_broker_by_name
 from dashboard.messages.actions import messages as acting
 from dashboard.messages.actions.publish_file import PublishTarget, publish_file

@@ -8,10 +8,10 @@ from typing import Any
 
 from django.conf import settings
 
-from dashboard.cli.quantities import build_float_type
 from dashboard.install.preparation import collect_static_files_if_changed, prepare_installation
 from dashboard.install.registry import Stage
 from dashboard.install.startup import BEFORE_MIGRATING, enforce_checks
+from dashboard.integrations.cli.quantities import build_float_type
 from dashboard.management.service_command import ServiceCommand
 from dashboard.supervisor.start_checks import CannotStartError, convert_storage_errors_to_start_errors
 

@@ -1,4 +1,4 @@
-"""`warren problems`, which is implemented in `dashboard.cli.problems`."""
+"""`warren problems`, which is implemented in `dashboard.integrations.cli.problems`."""
 
 from dashboard.management.base import RemoteCommand
 

@@ -1,4 +1,4 @@
-"""`warren queues`, which is implemented in `dashboard.cli.queues`."""
+"""`warren queues`, which is implemented in `dashboard.integrations.cli.queues`."""
 
 from dashboard.management.base import RemoteCommand
 

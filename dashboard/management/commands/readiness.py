@@ -1,4 +1,4 @@
-"""`warren readiness`, which is implemented in `dashboard.cli.readiness`."""
+"""`warren readiness`, which is implemented in `dashboard.integrations.cli.readiness`."""
 
 from dashboard.management.base import RemoteCommand
 

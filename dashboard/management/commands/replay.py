@@ -15,10 +15,10 @@ from brokers.jobs.models import Job, JobState
 from brokers.messages.replay.spec import parse_replay_spec
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_command_line_actor
-from dashboard.cli.output import Json, print_to_stderr
-from dashboard.cli.replay import REPLAY_COUNTS, StartedReplay, run_replay
 from dashboard.common.confirmations.contract import Consent, issue_confirmation_token
 from dashboard.config.data_folder import COMMAND
+from dashboard.integrations.cli.output import Json, print_to_stderr
+from dashboard.integrations.cli.replay import REPLAY_COUNTS, StartedReplay, run_replay
 from dashboard.management.table_commands import LocalFlowCommand, get_broker_by_name
 from dashboard.messages.actions.replay_confirmation import preview_replay
 from dashboard.messages.actions.replay_request import ReplayRequest

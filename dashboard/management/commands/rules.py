@@ -19,10 +19,10 @@ from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.alerts.actions import rules as acting
-from dashboard.cli.conversion_report import NOT_SAVED
-from dashboard.cli.output import Json
-from dashboard.cli.rules import Backtest, BacktestAlert, run_rules
-from dashboard.cli.yaml_files import FileChanges
+from dashboard.integrations.cli.conversion_report import NOT_SAVED
+from dashboard.integrations.cli.output import Json
+from dashboard.integrations.cli.rules import Backtest, BacktestAlert, run_rules
+from dashboard.integrations.cli.yaml_files import FileChanges
 from dashboard.management.table_commands import LocalFlowCommand
 from dashboard.management.yaml_files import convert_file_errors
 from dashboard.web.api.schemas import format_timestamp, serialize_number_or_infinity

@@ -1,4 +1,4 @@
-"""`warren search`, which is implemented in `dashboard.cli.search`."""
+"""`warren search`, which is implemented in `dashboard.integrations.cli.search`."""
 
 from dashboard.management.base import RemoteCommand
 

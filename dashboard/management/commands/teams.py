@@ -9,7 +9,7 @@ from django.core.management.base import CommandError
 from brokers.alerts.rule_import import summarize_difference
 from brokers.teams import teams_file
 from dashboard.accounts.audit import get_command_line_actor
-from dashboard.cli.yaml_files import FileChanges, export_or_apply_file
+from dashboard.integrations.cli.yaml_files import FileChanges, export_or_apply_file
 from dashboard.management.table_commands import LocalFlowCommand
 from dashboard.management.yaml_files import convert_file_errors
 from dashboard.teams.actions import apply_teams

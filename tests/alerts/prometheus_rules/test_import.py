@@ -10,7 +10,7 @@ from brokers.alerts.models import Channel, Rule
 from dashboard.accounts.models import AuditEntry, Role
 from tests.alerts.prometheus_rules.test_files import RULES
 from tests.alerts.rows import make_rule
-from tests.cli.test_remote import warren
+from tests.integrations.cli.test_remote import warren
 from tests.support.builders import make_user
 from tests.support.pages import Page, signed_in
 

@@ -19,7 +19,7 @@ from brokers.rabbitmq.structs import Node
 from dashboard.accounts.models import Role
 from tests.brokers.messages.test_messages_command import run  # noqa: F401 - a fixture
 from tests.brokers.messages.test_replay_failures import running, wait_for_job
-from tests.gateway.test_permissions import GatewayClient
+from tests.integrations.gateway.test_permissions import GatewayClient
 from tests.messages.pages.conftest import register_queue
 from tests.messages.pages.test_queue_page import build_queue_url
 from tests.support.broker_memory import NodeMemory, consume_positions, fill_queue

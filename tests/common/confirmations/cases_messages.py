@@ -17,9 +17,9 @@ from brokers.messages import archive_storage, archiving
 from brokers.messages.groups import compute_group
 from brokers.messages.peeking import peek_queue
 from dashboard.accounts.rights import load_rights
-from dashboard.assistants.caller import CALLER, Caller, ToolCallError
-from dashboard.assistants.write_tools import purge_queue, replay_messages
 from dashboard.common.confirmations.preview import DestructiveAction
+from dashboard.integrations.mcp.caller import CALLER, Caller, ToolCallError
+from dashboard.integrations.mcp.write_tools import purge_queue, replay_messages
 from dashboard.management.commands.replay import Command
 from tests.common.confirmations.race import QUEUE, Case, Scene
 from tests.support.letters import run_job_inline

@@ -22,7 +22,7 @@ from dashboard.accounts.models import Role
 from dashboard.common.confirmations.contract import UNCHECKED
 from dashboard.operations.actions import operations
 from dashboard.operations.queries.losses import count_messages_at_risk
-from tests.gateway.test_permissions import GatewayClient
+from tests.integrations.gateway.test_permissions import GatewayClient
 from tests.messages.auto_scans.site import Site
 from tests.support.builders import make_user
 from tests.support.letters import replay, run_job_inline

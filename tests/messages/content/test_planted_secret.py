@@ -35,8 +35,8 @@ from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.audit_log.models import AuditChange
 from dashboard.accounts.models import AuditEntry, Grant, Power, Role, User
 from dashboard.accounts.rights import load_rights
-from dashboard.assistants import tools, write_tools
-from dashboard.assistants.caller import CALLER, Caller
+from dashboard.integrations.mcp import tools, write_tools
+from dashboard.integrations.mcp.caller import CALLER, Caller
 from dashboard.messages.actions.content import save_schema
 from dashboard.messages.queries.replays.dry_run import DryRunSummary, SkippedMessages, Way
 from tests.messages.content.conftest import make_api_caller

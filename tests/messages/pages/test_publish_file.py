@@ -13,7 +13,7 @@ from django.core.files.uploadedfile import SimpleUploadedFile
 
 from dashboard.accounts.models import AuditEntry, Role
 from tests.brokers.messages.dumps import DUMPS, MESSAGES
-from tests.gateway.test_rabbitmqadmin import script
+from tests.integrations.gateway.test_rabbitmqadmin import script
 from tests.messages.pages.test_publish_page import administrator, empty
 from tests.messages.pages.test_queue_page import client_of
 from tests.support.builders import make_user

@@ -1,1 +1,0 @@
-"""Audited user actions, shared by the pages and the API."""

@@ -1,0 +1,244 @@
+"""Defines the command-line arguments that the remote and local versions of a command share."""
+
+from __future__ import annotations
+
+from argparse import ArgumentParser
+from collections.abc import Callable
+from typing import Final
+
+from dashboard.integrations.cli.access_arguments import add_access_arguments
+from dashboard.integrations.cli.quantities import build_float_type, build_int_type
+
+ALL_MESSAGES: Final = 1_000_000_000
+CONNECTION_HELP: Final = (
+    "To use a remote Warren, add --url URL or set WARREN_URL, and set WARREN_TOKEN to an API token. "
+    "For a private CA, add --ca-file FILE."
+)
+_STATUSES: Final = ("unacknowledged", "acknowledged", "pending", "suppressed", "silenced", "resolved")
+_BROKER: Final = "the broker's name in Warren"
+_ALWAYS_JSON: Final = "has no effect: the output is always JSON"
+
+
+def _add_brokers_arguments(parser: ArgumentParser) -> None:
+    parser.add_argument("--json", action="store_true", help="print the REST API's items")
+
+
+def _add_queues_arguments(parser: ArgumentParser) -> None:
+    parser.add_argument("broker", help=_BROKER)
+    parser.add_argument("--vhost", help="only queues in this vhost")
+    parser.add_argument("--name", metavar="TEXT", help="only queues whose name contains this text")
+    parser.add_argument("--dlq", action="store_true", help="only dead-letter queues")
+    parser.add_argument("--backlog", action="store_true", help="only queues with ready messages")
+    parser.add_argument("--no-consumers", action="store_true", help="only queues without consumers")
+    parser.add_argument(
+        "--sort",
+        choices=("name", "ready", "unacked", "consumers", "lag"),
+        default="name",
+        help="the sort column; numbers are sorted highest first (default: name)",
+    )
+    parser.add_argument("--json", action="store_true", help="print the REST API's items")
+
+
+def _add_problems_arguments(parser: ArgumentParser) -> None:
+    parser.add_argument("broker", nargs="?", help=f"{_BROKER} (default: all brokers)")
+    parser.add_argument("--vhost", help="only problems in this vhost and those of the whole broker")
+    parser.add_argument(
+        "--severity", choices=("critical", "warning", "unknown", "notice"), help="only problems with this severity"
+    )
+    parser.add_argument("--status", choices=_STATUSES, help="default: unacknowledged and acknowledged problems")
+    parser.add_argument(
+        "--recommendations",
+        choices=("include", "exclude", "only"),
+        default="include",
+        help="whether to list problems that need no action today (default: include)",
+    )
+    parser.add_argument("--json", action="store_true", help="print the REST API's items")
+
+
+def _add_search_arguments(parser: ArgumentParser) -> None:
+    parser.add_argument("terms", nargs="+", help="text, an ID or field:value")
+    parser.add_argument("--broker", help=f"{_BROKER} (default: all brokers)")
+    parser.add_argument("--vhost", help="only queues in this vhost")
+    parser.add_argument("--queue", help="only this dead-letter queue and its archive")
+    parser.add_argument(
+        "--count", type=build_int_type(positive=True), default=20, help="the most messages to print (default: 20)"
+    )
+    parser.add_argument("--json", action="store_true", help="print the REST API response")
+
+
+def _add_readiness_arguments(parser: ArgumentParser) -> None:
+    parser.add_argument("broker", help=_BROKER)
+    parser.add_argument("--target", metavar="VERSION", help="a release series, such as 4.2 (default: the newest)")
+    parser.add_argument("--vhost", help="only objects in this vhost and those of the whole broker")
+    parser.add_argument("--json", action="store_true", help="print the REST API response")
+
+
+def _add_messages_arguments(parser: ArgumentParser) -> None:
+    verbs = parser.add_subparsers(dest="verb", required=True)
+    peek = verbs.add_parser("peek", aliases=["look"], help="print the first messages in a queue without removing them")
+    peek.add_argument(
+        "--count", type=build_int_type(), metavar="N", default=10, help="number of messages (default: 10)"
+    )
+    export = verbs.add_parser(
+        "export", help="print all messages in a queue, in the format that `messages publish` reads"
+    )
+    export.add_argument(
+        "--count", type=build_int_type(), metavar="N", default=ALL_MESSAGES, help="only the first N messages"
+    )
+    for reading in (peek, export):
+        _add_object_name_arguments(reading, "queue")
+        reading.add_argument("--json", action="store_true", help=_ALWAYS_JSON)
+        reading.add_argument(
+            "--take",
+            action="store_true",
+            help="archive messages in Warren if requeuing would destroy them",
+        )
+        reading.add_argument(
+            "--archive",
+            action="store_true",
+            help="move the messages from the queue to Warren's archive, which needs little broker memory",
+        )
+        reading.add_argument("--offset", default="", help="stream offset to start at: first, last, a number or a time")
+        reading.add_argument(
+            "--reveal",
+            default="",
+            metavar="REASON",
+            help="print masked values, and record the reason in the audit log",
+        )
+    publish = verbs.add_parser("publish", help="publish messages from stdin: an export, or a dump from another tool")
+    _add_object_name_arguments(publish, "exchange")
+    publish.add_argument("--key", help="the routing key for all messages (default: each message's own key)")
+
+
+def _add_replay_arguments(parser: ArgumentParser) -> None:
+    parser.add_argument("broker", help=_BROKER)
+    parser.add_argument("vhost", help="the vhost's name, such as /")
+    parser.add_argument("queue", help="the queue's name")
+    target = parser.add_mutually_exclusive_group()
+    target.add_argument(
+        "--to-own-queue", action="store_true", help="send each message only to the queue it was dead-lettered from"
+    )
+    target.add_argument("--to-queue", metavar="NAME", help="send all messages to this queue")
+    target.add_argument("--to-exchange", metavar="NAME", help="send all messages to this exchange")
+    parser.add_argument("--key", help="the routing key for --to-exchange (default: each message's own key)")
+    parser.add_argument("--to-vhost", metavar="VHOST", help="the target vhost (default: the source vhost)")
+    parser.add_argument("--to-broker", metavar="BROKER", help="the target broker (default: the source broker)")
+    parser.add_argument("--first", type=build_int_type(), metavar="N", help="only the first N messages")
+    parser.add_argument("--rate", type=build_float_type("/s"), metavar="R", help="at most R messages per second")
+    parser.add_argument(
+        "--often", action="store_true", help="include messages that were already replayed 3 or more times"
+    )
+    parser.add_argument("--pause-on-failures", action="store_true", help="pause if too many messages fail again")
+    parser.add_argument(
+        "--max-backlog",
+        type=build_int_type(positive=True),
+        metavar="N",
+        help="keep at most N replayed messages waiting in a target queue",
+    )
+    parser.add_argument(
+        "--wait",
+        type=build_int_type("seconds", positive=True),
+        metavar="SECONDS",
+        help="after sending, wait this long for consumers to process the messages, and exit with 1 unless they did",
+    )
+    parser.add_argument("--dry-run", action="store_true", help="only print the planned destinations, as JSON")
+    parser.add_argument(
+        "--confirmation",
+        default="",
+        metavar="TOKEN",
+        help="the token from a dry run; replays at most the messages it counted, even if a target queue is full",
+    )
+    parser.add_argument("--json", action="store_true", help=_ALWAYS_JSON)
+
+
+def _add_rules_arguments(parser: ArgumentParser) -> None:
+    verbs = parser.add_subparsers(dest="verb", required=True)
+    export = verbs.add_parser("export", help="write all rules to a file")
+    export.add_argument("file", nargs="?", default="-", help="the file to write (default: standard output)")
+    apply = verbs.add_parser("apply", help="add and update rules from a Warren or Prometheus rules file")
+    apply.add_argument("file", help="the YAML file to read")
+    apply.add_argument("--dry-run", action="store_true", help="only print what would change")
+    apply.add_argument("--prune", action="store_true", help="delete rules that are not in the file")
+    apply.add_argument(
+        "--yes", action="store_true", help="save converted Prometheus rules instead of only printing them"
+    )
+    apply.add_argument("--broker", default="", help="limit Prometheus rules to this broker name or pattern")
+    test = verbs.add_parser("backtest", help="print when the rules in a file would have fired, as JSON lines")
+    test.add_argument("file", help="the YAML file to read")
+    test.add_argument("--span", default="7d", help="how far back to test, such as 24h (default: 7d)")
+    export.add_argument("--json", action="store_true", help="write JSON instead of YAML")
+    apply.add_argument("--json", action="store_true", help="print the changes as JSON")
+    test.add_argument("--json", action="store_true", help=_ALWAYS_JSON)
+
+
+def _add_teams_arguments(parser: ArgumentParser) -> None:
+    verbs = parser.add_subparsers(dest="verb", required=True)
+    export = verbs.add_parser("export", help="write all teams to a file")
+    export.add_argument("file", nargs="?", default="-", help="the file to write (default: standard output)")
+    apply = verbs.add_parser("apply", help="add and update teams from a file")
+    apply.add_argument("file", help="the YAML file to read")
+    apply.add_argument("--dry-run", action="store_true", help="only print what would change")
+    apply.add_argument("--prune", action="store_true", help="delete teams that are not in the file")
+
+
+def _add_dashboards_arguments(parser: ArgumentParser) -> None:
+    verbs = parser.add_subparsers(dest="verb", required=True)
+    export = verbs.add_parser("export", help="write all shared dashboards to a file")
+    export.add_argument("file", nargs="?", default="-", help="the file to write (default: standard output)")
+    apply = verbs.add_parser("apply", help="add and update shared dashboards from a file")
+    apply.add_argument("file", help="the YAML file to read")
+    apply.add_argument("--dry-run", action="store_true", help="only print what would change")
+    apply.add_argument("--prune", action="store_true", help="delete dashboards that are not in the file")
+    for verb in (export, apply):
+        verb.add_argument("--private", action="store_true", help="use your private dashboards instead (remote only)")
+
+
+def _add_definitions_arguments(parser: ArgumentParser) -> None:
+    verbs = parser.add_subparsers(dest="verb", required=True)
+    export = verbs.add_parser("export", help="write a definitions file")
+    diff = verbs.add_parser("diff", help="compare a file with the broker; exit with 1 if they differ")
+    load = verbs.add_parser("import", help="import a file; exit with 1 if any part was not applied")
+    for verb in (export, diff, load):
+        verb.add_argument("broker", help=_BROKER)
+        verb.add_argument("--vhost", default="", help="only this vhost (default: the whole broker)")
+    export.add_argument("file", nargs="?", default="-", help="default: standard output")
+    export.add_argument(
+        "--backup", action="store_true", help="export the latest nightly backup instead of the current definitions"
+    )
+    export.add_argument("--json", action="store_true", help="has no effect: an export is always JSON")
+    for verb in (diff, load):
+        verb.add_argument("file", help="a definitions file, or - for standard input")
+        verb.add_argument("--from-vhost", default="", help="the vhost in the file whose objects go into --vhost")
+        verb.add_argument("--json", action="store_true", help="print the REST API response")
+    diff.add_argument("--ignore-extra", action="store_true", help="ignore objects that exist only on the broker")
+    load.add_argument("--dry-run", action="store_true", help="only show what would change")
+    load.add_argument("--delete-extra", action="store_true", help="also delete objects that exist only on the broker")
+    load.add_argument(
+        "--expected-messages",
+        type=build_int_type(),
+        metavar="N",
+        help="allow deletions and policy changes that delete up to N messages",
+    )
+
+
+def _add_object_name_arguments(parser: ArgumentParser, kind: str) -> None:
+    parser.add_argument("broker", help=_BROKER)
+    parser.add_argument("vhost", help="the vhost's name, such as /")
+    parser.add_argument(kind, help="empty for the default exchange" if kind == "exchange" else None)
+
+
+# Each command has a module of the same name in this package, with a function `run(client, options)`.
+PARSERS: Final[dict[str, Callable[[ArgumentParser], None]]] = {
+    "brokers": _add_brokers_arguments,
+    "queues": _add_queues_arguments,
+    "problems": _add_problems_arguments,
+    "readiness": _add_readiness_arguments,
+    "messages": _add_messages_arguments,
+    "search": _add_search_arguments,
+    "replay": _add_replay_arguments,
+    "rules": _add_rules_arguments,
+    "definitions": _add_definitions_arguments,
+    "teams": _add_teams_arguments,
+    "dashboards": _add_dashboards_arguments,
+    "access": add_access_arguments,
+}

@@ -1,0 +1,248 @@
+"""A client for a remote Warren's REST API."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Mapping
+from functools import cached_property
+from http import HTTPStatus
+from ipaddress import ip_address
+from pathlib import Path
+from typing import Any, Final
+from urllib.parse import quote, urlsplit
+
+import requests
+
+from brokers import clock
+from dashboard.integrations.cli.output import CliError, Json, print_to_stderr
+
+# Seconds to connect and to wait for a response. A dry run or a comparison can read from the broker for minutes.
+_TIMEOUT: Final = (10, 600)
+_PAGE_SIZE: Final = 500
+_POLL_S: Final = 0.5
+_OUTAGE_S: Final = 60.0
+_MAX_NAMES: Final = 20
+_UNAVAILABLE: Final = frozenset({502, 503, 504})
+_OUTCOME_UNKNOWN: Final = " The request may have been carried out. Check Warren's audit log before you try again."
+
+
+class ApiError(CliError):
+    """Raised if a request to Warren's API fails.
+
+    `status` is the HTTP status code, or None if no response arrived. `errors` maps each invalid field to its error
+    message.
+    """
+
+    def __init__(self, message: str, status: int | None = None, errors: Mapping[str, str] | None = None) -> None:
+        super().__init__(message)
+        self.status, self.errors = status, errors or {}
+
+
+class Client:
+    """A client for Warren's REST API that authenticates with an API token.
+
+    Paths are relative to `/api/v1`. A failed request raises CliError.
+    """
+
+    def __init__(self, url: str, token: str, ca_file: str = "") -> None:
+        self.url = _normalize_url(url)
+        if not token:
+            raise CliError("Set WARREN_TOKEN to an API token. You can create one on your account page in Warren.")
+        if not re.fullmatch(r"wrn_[!-~]+", token):
+            raise CliError("The token is not a Warren API token. API tokens start with wrn_.")
+        if ca_file and not Path(ca_file).is_file():
+            raise CliError(f"The CA certificate {ca_file} doesn't exist.")
+        self._token, self._ca_file = token, ca_file
+        self._session = requests.Session()
+
+    def close(self) -> None:
+        self._session.close()
+
+    def get(self, path: str, **query: object) -> Json:
+        return self._decode_json_response(self._send_request("GET", path, query))
+
+    def get_text(self, path: str, content_type: str, **params: Any) -> str:
+        response = self._send_request("GET", path, params)
+        if not response.headers.get("Content-Type", "").startswith(content_type):
+            raise self._build_unexpected_response_error(response)
+        return response.content.decode()
+
+    def post(self, path: str, body: Json | bytes, **query: object) -> Json:
+        """Post a JSON object, or the raw bytes of a file."""
+        return self._decode_json_response(self._send_request("POST", path, query, body))
+
+    def get_all_pages(self, path: str, **query: object) -> list[Json]:
+        """Fetch every page of a paginated list, and return all of the items."""
+        items: list[Json] = []
+        number, has_next = 1, True
+        while has_next:
+            page = self.get(path, **query, page=number, page_size=_PAGE_SIZE)
+            if "items" not in page:
+                raise CliError(f"{self.url} did not respond like Warren. Check the URL.")
+            items += page["items"]
+            number, has_next = number + 1, bool(page["next"])
+        return items
+
+    def poll_job_status(self, path: str) -> Iterator[Json]:
+        """Fetch and yield a job's status repeatedly. Retry if Warren is briefly unavailable."""
+        last_response, reported = clock.monotonic(), False
+        while True:
+            try:
+                status = self.get(path)
+            except ApiError as error:
+                # Warren 1.0 returns 500 while its database is unavailable.
+                if error.status not in {None, 500, *_UNAVAILABLE} or clock.monotonic() - last_response > _OUTAGE_S:
+                    raise
+                if not reported:
+                    print_to_stderr(f"{error} Retrying.")
+                reported = True
+            else:
+                last_response, reported = clock.monotonic(), False
+                yield status
+            clock.sleep(_POLL_S)
+
+    @cached_property
+    def brokers(self) -> list[Json]:
+        """The brokers that the token can see."""
+        return self.get_all_pages("/brokers")
+
+    @cached_property
+    def broker_names(self) -> dict[int, str]:
+        return {broker["id"]: broker["name"] for broker in self.brokers}
+
+    def find_broker_id(self, name: str) -> int:
+        """Return the ID of the broker with this name, or raise CliError if there is none."""
+        for broker_id, known in self.broker_names.items():
+            if known == name:
+                return broker_id
+        names = self.broker_names.values()
+        hint = f"Available brokers: {_list_names(names)}." if names else "This token has no access to any broker."
+        raise CliError(f"There is no broker named {name}. {hint}")
+
+    def require_vhost(self, vhost: str | None, broker_id: int | None) -> None:
+        """Raise CliError if a vhost filter is unknown on the broker, or without `broker_id`, on every broker."""
+        if not vhost:
+            return
+        ids = self.broker_names if broker_id is None else [broker_id]
+        names = {one["name"] for pk in ids for one in self.get(f"/brokers/{pk}")["vhosts"]}
+        # Before the first poll, no vhost is known.
+        if names and vhost not in names:
+            raise CliError(f"There is no vhost named {vhost}. Available vhosts: {_list_names(names)}.")
+
+    def _send_request(
+        self, method: str, path: str, query: Mapping[str, object], body: Json | bytes | None = None
+    ) -> requests.Response:
+        params = {
+            name: "true" if value is True else str(value) for name, value in query.items() if _is_parameter_set(value)
+        }
+        is_file = isinstance(body, bytes)
+        try:
+            response = self._session.request(
+                method,
+                f"{self.url}/api/v1{path}",
+                params=params,
+                data=body if is_file else None,
+                json=None if is_file else body,
+                headers={"Content-Type": "application/octet-stream"} if is_file else None,
+                # Passing `auth` keeps requests from replacing the token with a password from ~/.netrc.
+                auth=self._add_authorization_header,
+                verify=self._ca_file or True,
+                timeout=_TIMEOUT,
+                allow_redirects=False,
+            )
+        except requests.RequestException as error:
+            raise ApiError(self._describe_request_failure(error, method)) from error
+        if response.status_code >= HTTPStatus.MULTIPLE_CHOICES:
+            raise self._build_api_error(response, method)
+        return response
+
+    def _add_authorization_header(self, request: requests.PreparedRequest) -> requests.PreparedRequest:
+        request.headers["Authorization"] = f"Bearer {self._token}"
+        return request
+
+    def _decode_json_response(self, response: requests.Response) -> Json:
+        try:
+            value = response.json()
+        except ValueError:
+            value = None
+        if not isinstance(value, dict):
+            raise self._build_unexpected_response_error(response)
+        return value
+
+    def _build_unexpected_response_error(self, response: requests.Response) -> ApiError:
+        return ApiError(
+            f"{self.url} responded with status {response.status_code}, but not like Warren's API. Check the URL, "
+            "including its path, and any proxy in front of Warren.",
+            response.status_code,
+        )
+
+    def _describe_request_failure(self, error: requests.RequestException, method: str) -> str:
+        cause: BaseException = error
+        while (earlier := cause.__cause__ or cause.__context__) is not None:
+            cause = earlier
+        reason = str(getattr(cause, "verify_message", None) or getattr(cause, "strerror", None) or cause).rstrip(".")
+        if isinstance(error, requests.exceptions.SSLError):
+            return f"The TLS connection to {self.url} failed: {reason}. For a private CA, use --ca-file."
+        if isinstance(error, requests.ConnectTimeout) or "Failed to" in str(error):
+            return f"Can't connect to {self.url}: {reason}."
+        return f"No response from {self.url}: {reason}.{'' if method == 'GET' else _OUTCOME_UNKNOWN}"
+
+    def _build_api_error(self, response: requests.Response, method: str) -> ApiError:
+        status = response.status_code
+        if response.is_redirect:
+            target = response.headers["Location"].partition("?")[0]
+            return ApiError(
+                f"{self.url} redirects to {target}. Check the URL, including https:// and its path.", status
+            )
+        if response.headers.get("Content-Type", "").startswith("application/problem+json"):
+            problem = self._decode_json_response(response)
+            errors, detail = problem.get("errors") or {}, str(problem.get("detail", response.reason))
+            lines = [f"{name}: {message}" for name, message in errors.items()]
+            return ApiError("\n".join(lines) if len(lines) > 1 else detail, status, errors)
+        if status in _UNAVAILABLE:
+            unknown = "" if method == "GET" else _OUTCOME_UNKNOWN
+            return ApiError(f"{self.url} is unavailable (status {status}).{unknown}", status)
+        if status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE:
+            return ApiError(f"The file is too large for the proxy in front of {self.url}. Raise its limit.", status)
+        return self._build_unexpected_response_error(response)
+
+
+def quote_path_segment(name: str) -> str:
+    """Percent-encode a vhost or queue name for a URL path.
+
+    Raises CliError if the name is empty, `.` or `..`, because a URL path can't contain these names.
+    """
+    if name in {"", ".", ".."}:
+        raise CliError(f"The name “{name}” can't be used in a URL.")
+    return quote(name, safe="", errors="surrogateescape")
+
+
+def _list_names(names: Collection[str]) -> str:
+    return ", ".join(sorted(names)[:_MAX_NAMES]) + (", …" if len(names) > _MAX_NAMES else "")
+
+
+def _is_parameter_set(value: object) -> bool:
+    return value is not None and value is not False and value != ""
+
+
+def _normalize_url(url: str) -> str:
+    """Validate Warren's URL, and return it without a trailing slash or API path."""
+    if not url:
+        raise CliError("Set --url or WARREN_URL to Warren's URL, such as https://warren.example.com.")
+    try:
+        parts = urlsplit(url)
+        is_valid = parts.scheme in {"http", "https"} and parts.hostname and parts.port != 0
+    except ValueError:
+        is_valid = False
+    if not is_valid or "@" in parts.netloc or parts.query or parts.fragment:
+        raise CliError("Invalid URL. Use the form https://warren.example.com, without a password or query.")
+    if parts.scheme == "http" and not _is_loopback(parts.hostname or ""):
+        print_to_stderr("Warning: http:// sends the token unencrypted. Use https://.")
+    return url.rstrip("/").removesuffix("/api/v1")
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"

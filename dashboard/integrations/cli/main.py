@@ -1,0 +1,91 @@
+"""Runs a command against a remote Warren server, unless the command should run locally."""
+
+from __future__ import annotations
+
+import argparse
+import io
+import os
+import sys
+from collections.abc import Sequence
+from contextlib import closing
+from importlib import import_module
+from typing import Final
+
+from django.core.exceptions import ImproperlyConfigured
+
+from dashboard.config import environment as env
+from dashboard.config.data_folder import COMMAND, is_offline_check
+from dashboard.integrations.cli.arguments import PARSERS
+from dashboard.integrations.cli.output import CliError, discard_stdout, print_to_stderr
+
+_ALWAYS_REMOTE: Final = frozenset({"brokers", "queues", "problems", "readiness", "search"})
+# With WARREN_URL set, a user expects these commands to change the remote Warren, not a local database.
+_NEVER_REMOTE: Final = frozenset({"route", "load", "user", "token"})
+# Exit status 1 is a result of these commands.
+_ERROR_STATUS: Final = {"access": 3, "definitions": 2, "readiness": 2, "search": 2}
+
+
+def get_error_status(command: str) -> int:
+    return _ERROR_STATUS.get(command, 1)
+
+
+def run_command_if_remote(arguments: Sequence[str]) -> int | None:
+    """Run a command against a remote Warren server, and return its exit status.
+
+    If the command should run locally instead, do nothing and return None.
+    """
+    parser = argparse.ArgumentParser(prog=COMMAND, add_help=False, allow_abbrev=False)
+    for option in ("--url", "--token", "--ca-file"):
+        parser.add_argument(option)
+    connection, rest = parser.parse_known_args(arguments)
+    name = rest[0] if rest else ""
+    has_options = any(value is not None for value in vars(connection).values())
+    # An empty variable counts as unset, but an empty --url from a script must not select the local database.
+    has_variable = bool(os.environ.get("WARREN_URL") or os.environ.get("WARREN_URL_FILE"))
+    if is_offline_check(rest) and not has_options:
+        return None
+    if not (has_options or name in _ALWAYS_REMOTE or (has_variable and name in {*PARSERS, *_NEVER_REMOTE})):
+        return None
+    try:
+        if name not in PARSERS:
+            remedy = "Remove --url and --token." if has_options else "Unset WARREN_URL to use the local database."
+            problem = f"“{name}” doesn't work with a remote Warren. {remedy}" if name else "Enter a command."
+            raise CliError(f"{problem} Remote commands: {', '.join(PARSERS)}.")
+        return _run_remote_command(name, rest[1:], connection)
+    except (CliError, ImproperlyConfigured) as error:
+        print_to_stderr(str(error))
+        return get_error_status(name)
+    except BrokenPipeError:
+        discard_stdout()  # the reader, such as `head`, has exited
+        return get_error_status(name)
+    except KeyboardInterrupt:
+        return 130
+
+
+def _run_remote_command(name: str, arguments: Sequence[str], connection: argparse.Namespace) -> int:
+    from dashboard.integrations.cli.client import Client  # noqa: PLC0415 - local commands don't need requests
+
+    parser = argparse.ArgumentParser(prog=f"{COMMAND} {name}")
+    PARSERS[name](parser)
+    try:
+        options = parser.parse_args(_drop_django_options(arguments))
+    except SystemExit:
+        # argparse exits with 2, which is a result of `access`.
+        raise SystemExit(max(2, get_error_status(name))) from None
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        sys.stdout.reconfigure(encoding="utf-8", errors="backslashreplace")
+    url = env.get_text("WARREN_URL") if connection.url is None else connection.url
+    token = env.get_text("WARREN_TOKEN") if connection.token is None else connection.token
+    with closing(Client(url.strip(), token.strip(), connection.ca_file or "")) as client:
+        status: int = import_module(f"dashboard.integrations.cli.{name}").run(client, options)
+    sys.stdout.flush()
+    return status
+
+
+def _drop_django_options(arguments: Sequence[str]) -> list[str]:
+    """Remove the options that Django lists in every command's help. They have no effect on a remote command."""
+    parser = argparse.ArgumentParser(prog=COMMAND, add_help=False, allow_abbrev=False)
+    parser.add_argument("--no-color", "--force-color", "--traceback", "--skip-checks", action="store_true")
+    parser.add_argument("-v", "--verbosity", type=int, choices=range(4))
+    parser.add_argument("--settings", "--pythonpath")
+    return parser.parse_known_args(arguments)[1]

@@ -1,0 +1,92 @@
+"""The flow of `warren messages peek` and `export`, and the remote transport, which can only peek."""
+
+from __future__ import annotations
+
+from argparse import Namespace
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Final, NamedTuple, Protocol
+
+from dashboard.integrations.cli.client import Client, quote_path_segment
+from dashboard.integrations.cli.output import CliError, Json, print_json, print_to_stderr
+from dashboard.integrations.cli.reports import format_message_count
+
+_MAX_COUNT: Final = 1000
+_DETAILS: Final = ("position", "offset", "redelivered", "delivery_count", "inbox_id", "decoded")
+_MESSAGE: Final = ("exchange", "routing_key", "properties", "headers", "body_encoding", "body")
+
+
+class ReadMessage(NamedTuple):
+    """`exported` is in the format that `warren messages publish` reads. `details` has the fields that a peek adds."""
+
+    exported: Json
+    details: Json
+    is_masked: bool
+
+
+class ReadResult(NamedTuple):
+    """The messages that were read. `incomplete_reason` is empty unless some requested messages were not read."""
+
+    messages: Iterable[ReadMessage]
+    archived_count: int
+    incomplete_reason: str
+    notes: Iterable[str]
+
+
+class MessagesTransport(Protocol):
+    def read_messages(self, options: Namespace) -> ReadResult: ...
+
+
+def run(client: Client, options: Namespace) -> int:
+    return print_messages(_RemoteTransport(client), options)
+
+
+def print_messages(transport: MessagesTransport, options: Namespace) -> int:
+    """Print the messages to standard output as JSON lines, and notes to standard error."""
+    result = transport.read_messages(options)
+    count = masked = 0
+    for exported, details, is_masked in result.messages:
+        names = () if options.verb == "export" else _DETAILS
+        print_json({name: details[name] for name in names if details[name] is not None} | exported, indent=None)
+        count, masked = count + 1, masked + is_masked
+    if masked:
+        print_to_stderr(
+            f"Masked values in {format_message_count(masked)}. "
+            "To print messages that you can publish again, use --reveal REASON."
+        )
+    is_archive_unexpected = bool(result.archived_count) and not (options.take or options.archive)
+    if result.archived_count:
+        reason = ", because requeuing was not safe" if is_archive_unexpected else ""
+        print_to_stderr(f"Archived {result.archived_count:,} of {format_message_count(count)} in Warren{reason}.")
+    for note in filter(None, result.notes):
+        print_to_stderr(note)
+    if result.incomplete_reason:
+        print_to_stderr(f"Not all messages were read. {result.incomplete_reason}")
+    return int(bool(result.incomplete_reason) or is_archive_unexpected)
+
+
+@dataclass(frozen=True, slots=True)
+class _RemoteTransport:
+    client: Client
+
+    def read_messages(self, options: Namespace) -> ReadResult:
+        if options.verb not in {"look", "peek"}:
+            raise CliError(f"“messages {options.verb}” works only on Warren's machine. Use the web UI or the REST API.")
+        if options.take or options.archive:
+            flag = "--take" if options.take else "--archive"
+            raise CliError(f"{flag} works only on Warren's machine. Archive the messages in the web UI.")
+        if not 1 <= options.count <= _MAX_COUNT:
+            raise CliError(f"--count must be between 1 and {_MAX_COUNT:,}.")
+        queue = f"{quote_path_segment(options.vhost)}/{quote_path_segment(options.queue)}"
+        path = f"/brokers/{self.client.find_broker_id(options.broker)}/queues/{queue}/messages"
+        response = self.client.get(path, count=options.count, offset=options.offset, reveal=options.reveal)
+        messages = response["messages"]
+        archived = sum(message["inbox_id"] is not None for message in messages)
+        empty_note = "" if messages or response["fewer"] else "The queue has no ready messages."
+        notes = (response["plan"]["left_on_broker"], empty_note)
+        return ReadResult(map(_convert_api_message, messages), archived, response["fewer"], notes)
+
+
+def _convert_api_message(message: Json) -> ReadMessage:
+    details = message | {"decoded": message["decoded"] and message["decoded"]["value"]}
+    return ReadMessage({name: message[name] for name in _MESSAGE}, details, bool(message["masked"]))

@@ -1,0 +1,44 @@
+"""Implements the `warren queues` command."""
+
+from __future__ import annotations
+
+from argparse import Namespace
+from typing import Final
+
+from dashboard.integrations.cli.client import Client
+from dashboard.integrations.cli.output import Json, print_json, print_table, print_to_stderr
+from dashboard.integrations.cli.values import UNKNOWN, format_metric, warn_if_broker_data_is_stale
+from dashboard.web.lag_accuracy import format_lag_with_accuracy
+
+_HEADERS: Final = ("VHOST", "QUEUE", "TYPE", "STATE", "READY", "UNACKED", "CONSUMERS", "LAG")
+
+
+def run(client: Client, options: Namespace) -> int:
+    broker_id = client.find_broker_id(options.broker)
+    queues = client.get_all_pages(
+        f"/brokers/{broker_id}/queues",
+        vhost=options.vhost,
+        name=options.name,
+        dlq=options.dlq,
+        has_backlog=options.backlog,
+        no_consumers=options.no_consumers,
+        sort="time_lag" if options.sort == "lag" else options.sort,
+        order="asc" if options.sort == "name" else "desc",
+    )
+    if not queues:
+        client.require_vhost(options.vhost, broker_id)
+    if options.json:
+        print_json(queues)
+    elif queues:
+        print_table(_HEADERS, [_format_row(queue) for queue in queues], numeric=_HEADERS[4:])
+    else:
+        print_to_stderr("No queues found.")
+    warn_if_broker_data_is_stale(client, broker_id)
+    return 0
+
+
+def _format_row(queue: Json) -> tuple[str, ...]:
+    counts = (format_metric(queue, name) for name in ("ready", "unacked", "consumers"))
+    source = queue["figures"].get("lag_source")
+    lag = format_metric(queue, "time_lag", lambda seconds: format_lag_with_accuracy(seconds, source))
+    return queue["vhost"], queue["name"], queue["type"] or UNKNOWN, queue["state"], *counts, lag

@@ -1,0 +1,192 @@
+"""The flow of `warren replay`, and its remote transport."""
+
+from __future__ import annotations
+
+from argparse import Namespace
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final, NamedTuple, Protocol
+
+from brokers import clock
+from dashboard.integrations.cli.client import Client
+from dashboard.integrations.cli.output import CliError, Json, print_json, print_to_stderr
+from dashboard.integrations.cli.reports import format_message_count
+
+# The options that have the same name in the REST API and in ReplayRequest.
+_FIELDS: Final = (
+    "vhost",
+    "queue",
+    "to_queue",
+    "to_exchange",
+    "to_own_queue",
+    "key",
+    "to_vhost",
+    "first",
+    "rate",
+    "often",
+)
+_FINISHED: Final = frozenset({"done", "failed", "cancelled"})
+_REPORT_EVERY_S: Final = 10.0
+REPLAY_COUNTS: Final = (
+    "sent",
+    "in_doubt",
+    "unroutable",
+    "held",
+    "left",
+    "came_back",
+    "to_inbox",
+    "sent_before",
+    "missing",
+)
+_ENDINGS: Final = {"failed": "failed", "cancelled": "was canceled", "paused": "is not finished"}
+# Without --wait, a command still reports the messages that a running consumer rejects at once.
+_IMMEDIATE_FAILURES_S: Final = 1.5
+_UNDELIVERED: Final = {
+    "in_doubt": "in doubt: sent but not confirmed.",
+    "unroutable": "not delivered: unroutable, or rejected by the broker.",
+    "held": "held back: see the replay's page for the reasons.",
+    "missing": "missing: removed from the queue after the replay started.",
+}
+
+
+class StartedReplay(NamedTuple):
+    id: int
+    url: str
+    title: str = ""
+
+
+class ReplayTransport(Protocol):
+    """Runs a replay. Reports and statuses are in the REST API's format."""
+
+    def dry_run(self, options: Namespace, fields: Json) -> Json: ...
+
+    def start_replay(self, options: Namespace, fields: Json) -> StartedReplay: ...
+
+    def follow_replay(self, replay_id: int) -> Iterator[Json]:
+        """Wait until the replay ends or pauses itself, then poll its status. Yields at least one status."""
+
+
+def run(client: Client, options: Namespace) -> int:
+    return run_replay(_RemoteTransport(client), options)
+
+
+def run_replay(transport: ReplayTransport, options: Namespace, *, compact_dry_run: bool = False) -> int:
+    """Print the counts to standard output, and progress and errors to standard error."""
+    fields = {name: getattr(options, name) for name in _FIELDS}
+    # Older servers reject these fields.
+    if options.pause_on_failures or options.max_backlog is not None:
+        fields |= {"pause_on_failures": options.pause_on_failures, "max_backlog": options.max_backlog}
+    if options.dry_run:
+        report = transport.dry_run(options, fields)
+        print_json(report, indent=None, compact=compact_dry_run)
+        for line in _describe_dry_run(report):
+            print_to_stderr(line)
+        return int(bool(report["why"] or report["stay"] or report["full"]))
+    replay_id, url, title = transport.start_replay(options, fields)
+    try:
+        print_to_stderr(f"Started replay {replay_id} on {options.broker}: {title or url}")
+        replay = _wait_for_outcome(transport.follow_replay(replay_id), options.wait)
+    except (KeyboardInterrupt, CliError):
+        print_to_stderr(f"Replay {replay_id} is still running. To cancel it, use {url}")
+        raise
+    outcome = replay.get("outcome", "unknown")
+    if "outcome_summary" in replay:
+        print_to_stderr(replay["outcome_summary"])
+    print_json({name: replay["counts"][name] for name in REPLAY_COUNTS} | {"outcome": outcome}, indent=None)
+    lines = _describe_failed_replay(replay_id, replay["state"], replay["sentence"], replay["counts"], url)
+    for line in lines:
+        print_to_stderr(line)
+    return int(bool(lines) or (options.wait is not None and outcome not in {"succeeded", "empty"}))
+
+
+def _wait_for_outcome(statuses: Iterator[Json], wait: int | None) -> Json:
+    replay = next(statuses)
+    ended_at = clock.monotonic()
+    while _is_outcome_pending(replay, clock.monotonic() - ended_at, wait) and (newer := next(statuses, None)):
+        replay = newer
+    return replay
+
+
+def _describe_dry_run(report: Json) -> Iterator[str]:
+    """Yield the summary and the warnings of a replay's dry run."""
+    yield f"Dry run: read {format_message_count(report['examined'])}. Nothing was sent."
+    if report["why"]:
+        yield report["why"]
+    if held := report["held_by_consumers"]:
+        yield f"{held:,} more {'message is' if held == 1 else 'messages are'} held by consumers (unacked)."
+    for stay in report["stay"]:
+        yield f"{stay['count']:,} would stay: {stay['reason']}"
+    for twice in report["duplicates"]:
+        count = format_message_count(twice["count"])
+        yield f"{twice['queue']} would get {count} a second time. To avoid that, use --to-own-queue."
+    if report["lost_if_rejected"]:
+        yield f"Messages that are rejected again will be lost: {report['lost_if_rejected']}"
+    yield from report["full"]
+    if warning := report.get("redelivery_warning"):
+        yield warning
+
+
+def _describe_failed_replay(replay_id: int, state: str, reason: str, counts: Json, url: str) -> list[str]:
+    """Return the lines of an error report for a replay that failed, was canceled or left messages undelivered.
+
+    Return an empty list if the replay succeeded.
+    """
+    lines = [f"{format_message_count(counts[name])} {text}" for name, text in _UNDELIVERED.items() if counts[name]]
+    if lines:
+        lines.append(f"See {url}")
+    if state != "done":
+        lines.insert(0, f"Replay {replay_id} {_ENDINGS[state]}. {reason}")
+    return lines
+
+
+def _is_outcome_pending(replay: Json, waited_s: float, wait: int | None) -> bool:
+    """Return whether a command should keep waiting after its replay has ended. `wait` is the value of --wait."""
+    outcome, is_watching = replay.get("outcome"), bool(replay.get("watching"))
+    if wait is None:
+        return outcome == "processing" and waited_s < _IMMEDIATE_FAILURES_S
+    return is_watching and outcome in {"waiting", "processing", "unknown"} and waited_s < wait
+
+
+@dataclass(frozen=True, slots=True)
+class _RemoteTransport:
+    client: Client
+
+    def dry_run(self, options: Namespace, fields: Json) -> Json:
+        return self._post_replay(options, fields | {"dry_run": True})
+
+    def start_replay(self, options: Namespace, fields: Json) -> StartedReplay:
+        confirmation = {"confirmation": options.confirmation} if options.confirmation else {}
+        replay_id = self._post_replay(options, fields | confirmation)["id"]
+        return StartedReplay(replay_id, f"{self.client.url}/replays/{replay_id}")
+
+    def follow_replay(self, replay_id: int) -> Iterator[Json]:
+        last_note, noted_at = "", clock.monotonic()
+        statuses = self.client.poll_job_status(f"/replays/{replay_id}")
+        while (replay := next(statuses))["state"] not in _FINISHED:
+            if replay["state"] == "paused" and replay["sentence"]:
+                yield replay  # it paused itself
+                return
+            note = _describe_progress(replay)
+            if note != last_note and clock.monotonic() - noted_at > _REPORT_EVERY_S:
+                print_to_stderr(note)
+                last_note, noted_at = note, clock.monotonic()
+        yield replay
+        yield from statuses
+
+    def _post_replay(self, options: Namespace, fields: Json) -> Json:
+        body = fields | {"broker_id": self.client.find_broker_id(options.broker)}
+        if options.rate is not None and not 0 < options.rate < float("inf"):
+            raise CliError("--rate must be a number greater than 0.")
+        if options.to_broker is not None:
+            body["to_broker_id"] = self.client.find_broker_id(options.to_broker)
+        return self.client.post("/replays", body)
+
+
+def _describe_progress(replay: Json) -> str:
+    if replay["state"] == "queued":
+        return "The replay is waiting for a worker. Check that Warren's jobs process is running."
+    if replay["state"] == "paused":
+        return "The replay is paused. You can resume it on its page."
+    counts = replay["counts"]
+    total = "" if counts["total"] is None else f" of {counts['total']:,}"
+    return f"Sent {counts['sent']:,}{total}. {replay['sentence']}".strip()

@@ -1,0 +1,164 @@
+"""Handles gateway requests that modify a broker."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from http import HTTPStatus
+from typing import Any, Final
+
+from django.http import Http404, HttpRequest, HttpResponse
+
+from brokers.messages.content import MASKED_EXPORT, MASKED_HEADER
+from brokers.rabbitmq.errors import BrokerError
+from brokers.rabbitmq.http import BrokerResponse
+from brokers.rabbitmq.management import Management, build_api_url
+from brokers.rabbitmq.operations.calls import OutcomeUnknownError, may_have_reached_broker
+from brokers.registry.connections import get_http_clients_or_raise
+from brokers.registry.models import Broker
+from dashboard.accounts.audit import ActionRefusedError, Actor
+from dashboard.integrations.gateway import actions as acting
+from dashboard.integrations.gateway.broker_reads import SHARED, check_credentials_after_401
+from dashboard.integrations.gateway.direct_connections import replace_node_name_with_alias
+from dashboard.integrations.gateway.messages import serialize_peeked_messages
+from dashboard.integrations.gateway.own_users import refuse_if_warren_would_be_locked_out
+from dashboard.integrations.gateway.request_body import parse_json_body, read_uploaded_json_file
+from dashboard.integrations.gateway.responses import LIMITS, build_json_response, convert_to_django_response
+from dashboard.integrations.gateway.routes import Route, RouteRequirement
+from dashboard.messages.actions.reveal import get_masked_or_unmasked_content_reader
+from dashboard.operations.actions.monitoring_access import grant_monitoring_access
+
+_REQUEUES: Final = frozenset({"ack_requeue_true", "reject_requeue_true"})
+_REVEAL_HEADER: Final = "Warren-Reveal-Reason"
+_CONSUMES_MASKED: Final = (
+    "Nothing was read. This request removes messages from the queue, so their masked values would be lost. "
+    f"Use ack_requeue_true, or send a {_REVEAL_HEADER} header if you have the permission to reveal masked data."
+)
+
+
+@dataclass(frozen=True, slots=True)
+class WriteHandler:
+    """Forwards write requests to one broker on behalf of a user."""
+
+    request: HttpRequest
+    actor: Actor
+    broker: Broker
+
+    def write(self, route: Route, names: Mapping[str, str], segments: list[str], body: bytes) -> HttpResponse:
+        """Forward a write request to the broker, and record it in the audit log.
+
+        Can raise Http404, RefusedError, ActionRefusedError or BrokerError.
+        """
+        vhost = names.get("vhost", "")
+        if route.needs is RouteRequirement.CLOSE and "name" in names:
+            vhost = self._fetch_connection_vhost(names["name"])
+            if not self.actor.rights.can_see_whole_broker(self.broker.pk):
+                # The user can read their own audit log entry.
+                names = {**names, "name": replace_node_name_with_alias(names["name"])}
+        if vhost and not self.actor.rights.can_see_vhost(self.broker.pk, vhost):
+            raise Http404
+        if route.action == "definitions.import" and self.request.content_type == "multipart/form-data":
+            body = read_uploaded_json_file(self.request, body)
+        fields = parse_json_body(body, required=self.request.method != "DELETE")
+        if route.action == "messages.get" and (
+            peeked := self._handle_get_messages_request(vhost, names["name"], fields)
+        ):
+            return peeked
+        if route.action == "messages.publish" and _has_masked_message_header(fields):
+            raise ActionRefusedError(MASKED_EXPORT)
+        created: list[str] = []
+
+        def forward_request() -> BrokerResponse:
+            self._refuse_if_harmful(route, names, fields)
+            imported = _list_imported_vhosts(fields) if route.action == "definitions.import" and not vhost else set()
+            missing = imported - self._fetch_vhost_names() if imported else set()
+            answer = self._send_to_broker(segments, body)
+            if route.action == "vhost.set" and answer.status == HTTPStatus.CREATED:
+                created.append(vhost)
+            elif answer.status < HTTPStatus.MULTIPLE_CHOICES:
+                created.extend(sorted(missing))
+            return answer
+
+        try:
+            answer = acting.send_and_audit_broker_request(
+                self.actor, self.broker, route, vhost, names, fields, forward_request
+            )
+            # RabbitMQ's response has no place for a warning. A failure is in the audit log.
+            grant_monitoring_access(self.actor, self.broker, created)
+        finally:
+            SHARED.invalidate()
+        return convert_to_django_response(answer)
+
+    def _refuse_if_harmful(self, route: Route, names: Mapping[str, str], fields: Mapping[str, Any]) -> None:
+        refuse_if_warren_would_be_locked_out(self.broker, route.action, names, fields)
+        if route.action == "messages.get":
+            acting.refuse_oversized_get(
+                self.broker, names["vhost"], names["name"], _parse_int(fields.get("count")) or 1
+            )
+
+    def _handle_get_messages_request(self, vhost: str, queue: str, fields: Mapping[str, Any]) -> HttpResponse | None:
+        """Handle the management API's "get messages" request.
+
+        If the client wants the messages requeued, Warren peeks at them itself and returns the response. If the client
+        wants to consume them, return None, which tells the caller to forward the request to the broker.
+        """
+        count = _parse_int(fields.get("count")) or 1
+        reason = self.request.headers.get(_REVEAL_HEADER, "")
+        reader = get_masked_or_unmasked_content_reader(self.actor, self.broker, vhost, queue, reason, messages=count)
+        if str(fields.get("ackmode")) in _REQUEUES:
+            peeked = acting.peek_via_gateway(self.actor, self.broker, vhost, queue, count)
+            encoding, truncate = str(fields.get("encoding", "auto")), _parse_int(fields.get("truncate"))
+            response = build_json_response(serialize_peeked_messages(peeked, reader, encoding, truncate))
+            if peeked.warning:
+                # RabbitMQ's response format has no place for this.
+                response["Warren-Warning"] = peeked.warning.replace("’", "'")
+            return response
+        if reader.has_masking_rules:
+            raise ActionRefusedError(_CONSUMES_MASKED)
+        return None
+
+    def _send_to_broker(self, segments: list[str], body: bytes) -> BrokerResponse:
+        request, client = self.request, get_http_clients_or_raise(self.broker).acting
+        try:
+            answer = client.request(
+                request.method or "",
+                build_api_url(client.endpoint, segments, request.GET.dict()),
+                body=body or None,
+                accept="*/*",
+                limits=LIMITS,
+                headers={"X-Reason": request.headers["X-Reason"]} if "X-Reason" in request.headers else None,
+            )
+        except BrokerError as error:
+            if may_have_reached_broker(error):
+                raise OutcomeUnknownError(error) from error
+            raise
+        check_credentials_after_401(client, answer)
+        return answer
+
+    def _fetch_connection_vhost(self, name: str) -> str:
+        clients = get_http_clients_or_raise(self.broker)
+        return Management(clients.endpoint, client=clients.management).fetch_connection(name).vhost or ""
+
+    def _fetch_vhost_names(self) -> set[str]:
+        client = get_http_clients_or_raise(self.broker).acting
+        return {vhost.name for vhost in Management(client.endpoint, client=client).list_vhosts()}
+
+
+def _list_imported_vhosts(definitions: Mapping[str, Any]) -> set[str]:
+    vhosts = definitions.get("vhosts")
+    listed = vhosts if isinstance(vhosts, list) else []
+    return {str(vhost.get("name")) for vhost in listed if isinstance(vhost, dict)}
+
+
+def _has_masked_message_header(fields: Mapping[str, Any]) -> bool:
+    properties = fields.get("properties")
+    headers = properties.get("headers") if isinstance(properties, dict) else None
+    return isinstance(headers, dict) and MASKED_HEADER.decode() in headers
+
+
+def _parse_int(value: object) -> int | None:
+    """Parse a non-negative integer, or return None if it is invalid.
+
+    Strings are accepted too, because rabbitmqadmin sends numbers as strings.
+    """
+    return int(str(value)[:9]) if str(value).isdecimal() else None

@@ -1,0 +1,125 @@
+"""MCP tools that modify a broker. They require an API token that allows changes.
+
+Each tool is called twice. The first call returns a preview and a single-use confirmation code (see
+`dashboard.common.confirmations`). The second call passes that code, and can't affect more messages than the preview showed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Final
+
+from django.urls import reverse
+
+from brokers.jobs.services import JobError
+from brokers.messages.replay.spec import MessageSelection
+from brokers.messages.unacked import describe_unacked_messages
+from brokers.rabbitmq.errors import BrokerError
+from brokers.rabbitmq.operations.table import OPERATIONS
+from brokers.registry.models import Broker
+from dashboard.accounts.audit import ActionRefusedError
+from dashboard.accounts.guards import RefusedError
+from dashboard.common.confirmations.contract import ConfirmationRequiredError, Consent, issue_confirmation_token
+from dashboard.common.confirmations.preview import format_message_count
+from dashboard.common.failures import explain_broker_error
+from dashboard.integrations.mcp.caller import CALLER, Caller, ToolCallError, mark_as_untrusted
+from dashboard.messages.actions import replays
+from dashboard.messages.actions.replay_confirmation import preview_replay
+from dashboard.messages.actions.replay_request import ReplayRequest
+from dashboard.operations.actions import operations
+
+_SWITCHED_OFF = (
+    "This token is read-only for AI assistants. To allow replays and purges, the user can create a token under "
+    "API tokens in the account menu, or run `warren mcp --may-act`."
+)
+
+
+def purge_queue(broker: str, vhost: str, queue: str, confirm: str = "") -> str:
+    """Permanently delete all ready messages in a queue.
+
+    Call this tool without `confirm` first: it deletes nothing and returns the message count and a code. Ask the user,
+    and repeat the call with that code only if they agree.
+    """
+    asker, row = _authorize_write(broker, vhost)
+    with _convert_to_tool_call_error(asker, row):
+        purge, values = OPERATIONS["queue.purge"], {"vhost": vhost, "name": queue}
+        if not confirm:
+            preview = operations.preview_operation(asker.actor, row, purge, values)
+            ask = (
+                "Ask your user. "
+                f"To delete them, repeat the call with confirm={issue_confirmation_token(asker.actor, preview)}."
+            )
+            return mark_as_untrusted([f"Nothing was deleted yet from {queue}. {preview.summary}", *preview.notes, ask])
+        done = operations.run(asker.actor, row, purge, values, Consent(confirm))
+    return mark_as_untrusted([done.sentence])
+
+
+def replay_messages(broker: str, vhost: str, queue: str, group: str = "", confirm: str = "") -> str:
+    """Replay a dead-letter queue's messages to the queues that dead-lettered them.
+
+    To replay only one failure group, set `group` to a group key returned by the `failed_messages` tool.
+
+    Call this tool without `confirm` first: it sends nothing and returns a preview and a code. Ask the user, and repeat
+    the call with that code only if they agree.
+    """
+    asker, row = _authorize_write(broker, vhost)
+    chosen = MessageSelection(groups=(group,)) if group else MessageSelection()
+    request = ReplayRequest(vhost, queue, to_own_queue=True, select=chosen)
+    with _convert_to_tool_call_error(asker, row):
+        if not confirm:
+            trial = replays.simulate_replay(asker.actor, row, request)
+            lines = [
+                f"Nothing was sent yet. Messages read: {trial.examined} of {trial.total}. Selected: {trial.chosen}."
+            ]
+            lines += [
+                trial.why,
+                describe_unacked_messages(trial.held_by_consumers),
+                trial.lost_if_rejected,
+                *trial.full,
+            ]
+            lines += [
+                f"- {part.count} would go to {', '.join(part.queues) or 'no queue (they stay in the source)'}"
+                for part in trial.go
+            ]
+            lines += [f"- {part.count} would stay: {part.reason}" for part in trial.stay]
+            preview = preview_replay(row, request, trial)
+            lines.append(
+                f"At most {format_message_count(preview.losses[0].messages)} will be sent. {preview.warning}".strip()
+            )
+            lines.append(
+                "Ask your user. "
+                f"To send them, repeat the call with confirm={issue_confirmation_token(asker.actor, preview)}."
+            )
+            return mark_as_untrusted(lines)
+        job = replays.start_audited_replay(asker.actor, row, request, consent=Consent(confirm))
+    return mark_as_untrusted([f"Replay {job.pk} started.", asker.build_url(reverse("pages:replay", args=[job.pk]))])
+
+
+ACTING: Final[tuple[Callable[..., str], ...]] = (purge_queue, replay_messages)
+
+
+def _authorize_write(broker: str, vhost: str) -> tuple[Caller, Broker]:
+    """Check that the caller may make changes through MCP, and return the caller and the broker.
+
+    Raises ToolCallError if the token doesn't allow changes or the user can't see the vhost.
+    """
+    asker = CALLER.get()
+    if not asker.may_act:
+        raise ToolCallError(_SWITCHED_OFF)
+    return asker, asker.get_broker_if_vhost_is_visible(broker, vhost)
+
+
+@contextmanager
+def _convert_to_tool_call_error(asker: Caller, broker: Broker) -> Iterator[None]:
+    """Re-raise errors from a refused or failed action as ToolCallError, so that the assistant sees them."""
+    try:
+        yield
+    except ConfirmationRequiredError as error:
+        raise ToolCallError(f"{error} Call without `confirm` to get a new code.") from error
+    except (ActionRefusedError, RefusedError) as error:
+        raise ToolCallError(str(error)) from error
+    except JobError as error:
+        raise ToolCallError(error.sentence) from error
+    except BrokerError as error:
+        raise ToolCallError(explain_broker_error(asker.rights, broker, error)) from error

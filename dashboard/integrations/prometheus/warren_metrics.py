@@ -1,0 +1,142 @@
+"""Exports Warren's own health metrics to Prometheus, together with the broker metrics."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from django.conf import settings
+from django.db.models import Count, Min, Sum
+from prometheus_client import CollectorRegistry, ProcessCollector
+from prometheus_client.core import GaugeMetricFamily, Metric
+from prometheus_client.registry import Collector
+
+from brokers.collect.collector_health import build_collector_health
+from brokers.collect.responses.costs import decode_costs
+from brokers.collect.state import Condition, get_broker_state
+from brokers.registry.models import Broker
+from brokers.series.levels import Level
+from brokers.series.metrics import Kind
+from brokers.series.models import Snapshot, Span
+from dashboard.integrations.prometheus.broker_metrics import BrokerMetricsCollector, SeriesLimits
+from dashboard.integrations.prometheus.queue_selection import QueueSelection
+from dashboard.shell.live.snapshot_watcher import count_open_sockets
+
+
+def build_prometheus_registry(now_ms: int, selection: QueueSelection) -> CollectorRegistry:
+    """Return a new registry for one scrape, with Warren's health, broker and process metrics."""
+    collectors = CollectorRegistry(auto_describe=False)
+    collectors.register(HealthMetricsCollector(now_ms))
+    bounds = SeriesLimits(settings.WARREN_METRICS_QUEUES, settings.WARREN_METRICS_VHOSTS)
+    collectors.register(BrokerMetricsCollector(now_ms, bounds, selection))
+    ProcessCollector(registry=collectors)
+    return collectors
+
+
+class HealthMetricsCollector(Collector):
+    """A Prometheus collector for Warren's own health metrics. It runs three database queries."""
+
+    def __init__(self, now_ms: int) -> None:
+        self.now_ms = now_ms
+
+    def collect(self) -> Iterator[Metric]:
+        """Yield Warren's health metrics for Prometheus, omitting samples whose value is unknown."""
+        brokers = list(Broker.objects.select_related("poll_state").order_by("id"))
+        conditions = {broker.pk: get_broker_state(broker, self.now_ms).condition for broker in brokers}
+        yield self._count_brokers_by_state(conditions)
+        yield self._collect_broker_states(brokers, conditions)
+        yield from self._collect_poll_metrics(brokers)
+        yield from self._collect_history_metrics(brokers)
+        sockets = GaugeMetricFamily("warren_websockets_open", "Open WebSocket connections to this web process.")
+        sockets.add_metric([], count_open_sockets())
+        yield sockets
+
+    @staticmethod
+    def _count_brokers_by_state(conditions: dict[int, Condition]) -> Metric:
+        family = GaugeMetricFamily("warren_brokers", "Number of brokers by collection state.", labels=["state"])
+        for condition in Condition:
+            family.add_metric([condition.value], sum(state is condition for state in conditions.values()))
+        return family
+
+    @staticmethod
+    def _collect_broker_states(brokers: list[Broker], conditions: dict[int, Condition]) -> Metric:
+        family = GaugeMetricFamily(
+            "warren_broker_state",
+            "1 for the broker's current state, 0 for the other states.",
+            labels=["broker", "state"],
+        )
+        for broker in brokers:
+            for condition in Condition:
+                family.add_metric([broker.name, condition.value], int(conditions[broker.pk] is condition))
+        return family
+
+    def _collect_poll_metrics(self, brokers: list[Broker]) -> Iterator[Metric]:
+        def build_gauge(name: str, says: str, *labels: str) -> GaugeMetricFamily:
+            return GaugeMetricFamily(f"warren_broker_{name}", says, labels=["broker", *labels])
+
+        age = build_gauge("poll_age_seconds", "Time since the last poll that stored a snapshot.")
+        failures = build_gauge("poll_failures", "Consecutive failed polls.")
+        cadence = build_gauge("poll_cadence_seconds", "Effective polling interval.")
+        answering = build_gauge(
+            "tick_broker_seconds", "Time that the broker's nodes spent responding to the last poll."
+        )
+        cpu = build_gauge("tick_cpu_seconds", "Worker CPU time in the last poll.")
+        row = build_gauge(
+            "answer_to_row_seconds", "Time from the broker's last response to the stored snapshot, in the last poll."
+        )
+        share = build_gauge(
+            "answering_ratio",
+            "Fraction of time that the broker spends responding to Warren's metric and definition polls.",
+        )
+        wire = build_gauge("tick_wire_bytes", "Bytes transferred in the last poll.")
+        objects = build_gauge("objects", "Objects in the last snapshot.", "kind")
+        for broker in brokers:
+            poll = getattr(broker, "poll_state", None)
+            if poll is None:
+                continue
+            name = [broker.name]
+            cadence.add_metric(name, max(poll.cadence_ms, broker.cadence_s * 1000) / 1000)
+            failures.add_metric(name, poll.failures)
+            if poll.last_ok_ms:
+                age.add_metric(name, max(0, self.now_ms - poll.last_ok_ms) / 1000)
+            measures = decode_costs(poll.measures)
+            if not measures.began_ms:
+                continue
+            answering.add_metric(name, measures.total_response_seconds)
+            share.add_metric(name, build_collector_health(poll, broker.cadence_s).share)
+            cpu.add_metric(name, measures.cpu_s)
+            wire.add_metric(name, measures.wire_bytes)
+            if measures.answer_to_row_ms is not None:
+                row.add_metric(name, measures.answer_to_row_ms / 1000)
+            for kind in Kind:
+                if kind.value in measures.rows:
+                    objects.add_metric([broker.name, kind.value], measures.rows[kind.value])
+        yield from (age, failures, cadence, answering, share, cpu, row, wire, objects)
+
+    def _collect_history_metrics(self, brokers: list[Broker]) -> Iterator[Metric]:
+        """Yield metrics on the size of the stored history and how far its compaction is behind.
+
+        This runs two database queries.
+        """
+        waiting = GaugeMetricFamily(
+            "warren_history_snapshots", "Snapshots not yet compacted into blocks.", labels=["broker"]
+        )
+        size = GaugeMetricFamily(
+            "warren_history_bytes", "Disk space used by stored history, by resolution.", labels=["broker", "resolution"]
+        )
+        behind = GaugeMetricFamily(
+            "warren_history_oldest_snapshot_age_seconds",
+            "Compaction lag: the age of the oldest snapshot not yet compacted into a block.",
+            labels=["broker"],
+        )
+        names = {broker.pk: broker.name for broker in brokers}
+        rows = Snapshot.objects.values("broker_id").annotate(count=Count("id"), oldest=Min("at_ms"))
+        for row in rows.order_by("broker_id"):
+            if row["broker_id"] in names:
+                waiting.add_metric([names[row["broker_id"]]], row["count"])
+                behind.add_metric([names[row["broker_id"]]], max(0, self.now_ms - row["oldest"]) / 1000)
+        stored = Span.objects.values("broker_id", "level").annotate(size=Sum("stored_bytes"))
+        for part in stored.order_by("broker_id", "level"):
+            if part["broker_id"] in names:
+                resolution = Level(part["level"]).name.lower()
+                size.add_metric([names[part["broker_id"]], resolution], part["size"])
+        yield from (waiting, behind, size)
