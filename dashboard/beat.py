@@ -1,7 +1,7 @@
 """A Celery beat scheduler that skips tasks that have no work to do.
 
 Twice a second, the scheduler queries the database for pending work. Such a query costs a tenth as much as sending a
-task to a worker. The beat process never imports the task modules (see `dashboard.beat_loader`).
+task to a worker. The beat process never imports the task modules (see `dashboard.install.supervisor.beat_loader`).
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import django
 from celery import beat
 
 from brokers import clock
-from dashboard.install.monitor import record_loop
+from dashboard.install.checks.monitor import record_loop
 
 django.setup()
 

@@ -20,7 +20,7 @@ from brokers.decoders import warm_up_msgspec_decoders
 from brokers.jobs import QUEUE
 from dashboard.config.data_folder import describe_unusable_folder
 from dashboard.config.heap import release_unused_memory
-from dashboard.install.monitor import MonitorStep, start_monitoring
+from dashboard.install.checks.monitor import MonitorStep, start_monitoring
 
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "dashboard.settings")
 
@@ -124,7 +124,7 @@ app.conf.imports = [
     "dashboard.accounts.sessions",
     "dashboard.accounts.undo_log",
     "dashboard.accounts.audit_log.forwarding",
-    "dashboard.install.tasks",
+    "dashboard.install.checks.tasks",
     "dashboard.problems.notifications.tasks",
     "dashboard.problems.detection.tasks",
     "dashboard.problems.notifications.heartbeat",

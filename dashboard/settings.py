@@ -149,7 +149,7 @@ INSTALLED_APPS = [
     "dashboard.accounts",
     "dashboard.timeline.annotations",
     "dashboard.accounts.audit_log",
-    "dashboard.backup",
+    "dashboard.install.backup",
     "dashboard.common.confirmations",
     "dashboard.charts.dashboards",
     "dashboard.config.keys",

@@ -27,7 +27,7 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from types import FrameType
 
-from dashboard.supervisor.portability import does_process_exist, request_signal_on_parent_exit
+from dashboard.install.supervisor.portability import does_process_exist, request_signal_on_parent_exit
 
 # Debian's /usr/sbin/rabbitmq-server is a wrapper that switches to the `rabbitmq` user, so use the real server.
 _SERVERS = (

@@ -29,10 +29,10 @@ from dashboard.accounts.audit import act, get_startup_actor
 from dashboard.accounts.rights import Role
 from dashboard.config.data_folder import FILES_DIR
 from dashboard.config.keys.required import WrongKeysError, verify_keys_for_upgrade
+from dashboard.install.checks.registry import Stage
+from dashboard.install.checks.startup import AFTER_MIGRATING, enforce_checks
 from dashboard.install.install_lock import hold_installation_lock
-from dashboard.install.registry import Stage
-from dashboard.install.startup import AFTER_MIGRATING, enforce_checks
-from dashboard.supervisor.start_checks import CannotStartError
+from dashboard.install.supervisor.start_checks import CannotStartError
 
 # Packages that provide static files. Their versions stand in for the files' content in the fingerprint.
 _PACKAGES = ("django-htmx", "plotly", "django-ninja", "whitenoise")

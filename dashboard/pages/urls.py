@@ -34,6 +34,7 @@ from dashboard.cluster.views import (
 )
 from dashboard.cluster.views import nodes as cluster
 from dashboard.connections.views import connection, publishers
+from dashboard.install import views as health_checks
 from dashboard.messages.views import (
     archive,
     auto_scans,
@@ -55,7 +56,6 @@ from dashboard.messages.views import (
 from dashboard.operations.views import jobs as operation_jobs
 from dashboard.operations.views import operations, policies
 from dashboard.overview import views as overview
-from dashboard.pages import health_checks
 from dashboard.problems.views import actions as problem_actions
 from dashboard.problems.views import group_resolution, problems
 from dashboard.problems.views import silences_and_history as alerts

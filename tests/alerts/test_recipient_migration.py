@@ -10,7 +10,7 @@ from django.db.migrations.executor import MigrationExecutor
 from brokers.alerts.models import Alert, Channel, Notification
 from dashboard.problems.notifications.compose import create_due_notifications
 from tests.alerts.rows import NOW, end_alerts, list_notifications
-from tests.backup.conftest import use_database
+from tests.install.backup.conftest import use_database
 
 MINUTE = 60_000
 

@@ -25,7 +25,7 @@ from brokers.registry.models import Broker
 from brokers.registry.services import get_broker_endpoint
 from brokers.series.metrics import Kind
 from dashboard.demo.local_rabbitmq import reserve_free_ports
-from dashboard.install.broker_check import check_brokers
+from dashboard.install.checks.broker_check import check_brokers
 from tests.collect.conftest import Poll, load_directory, register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker

@@ -12,7 +12,7 @@ from kombu import Connection
 
 from dashboard.config import environment as env
 from dashboard.config.redis_config import load_redis_config
-from dashboard.install.local_checks import check_settings
+from dashboard.install.checks.local_checks import check_settings
 
 
 def test_setting_is_read_from_a_file(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from dashboard.supervisor.output import Log
+from dashboard.install.supervisor.output import Log
 
 SCRIPT = """
 import logging, threading, warnings

@@ -15,11 +15,11 @@ from dashboard.common.process_checks import probe_results, redis_status
 from dashboard.common.process_checks.finding import Finding
 from dashboard.config import environment as env
 from dashboard.config.redis_config import load_redis_config
-from dashboard.install import key_check, monitor, service_checks
-from dashboard.install.local_checks import check_settings
-from dashboard.install.registry import CHECKS, Stage, run_checks
-from dashboard.install.startup import enforce_checks
-from dashboard.supervisor.start_checks import CannotStartError
+from dashboard.install.checks import key_check, monitor, service_checks
+from dashboard.install.checks.local_checks import check_settings
+from dashboard.install.checks.registry import CHECKS, Stage, run_checks
+from dashboard.install.checks.startup import enforce_checks
+from dashboard.install.supervisor.start_checks import CannotStartError
 
 
 def test_checks_need_only_earlier_checks() -> None:

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from dashboard.command_help import COMMANDS
 from dashboard.config.data_folder import BASE_DIR
+from dashboard.install.command_help import COMMANDS
 
 
 @pytest.mark.slow

@@ -14,7 +14,7 @@ import pytest
 
 from brokers.registry.models import Broker
 from dashboard.config.settings_catalog import VARIABLES
-from dashboard.install import key_check, local_checks, process_health
+from dashboard.install.checks import key_check, local_checks, process_health
 from tests.support.dashboard_server import DashboardServer
 from tests.support.waiting import wait_until
 
@@ -123,7 +123,7 @@ def test_doctor_warns_when_remote_browsers_would_be_rejected(
 ) -> None:
     code = (
         "import django; django.setup()\n"
-        "from dashboard.install.local_checks import check_settings\n"
+        "from dashboard.install.checks.local_checks import check_settings\n"
         "for one in check_settings(): print(one.sentence, one.remedy)"
     )
     others = {name: value for name, value in os.environ.items() if not name.startswith("WARREN_")}

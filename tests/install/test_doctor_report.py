@@ -13,7 +13,7 @@ from django.core.management import call_command
 from brokers.collect.models import PollState
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.worker import Worker
-from dashboard.install import broker_check, process_health
+from dashboard.install.checks import broker_check, process_health
 from tests.jobs.conftest import make_worker, worker
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker

@@ -13,7 +13,7 @@ from cryptography.fernet import Fernet
 
 from dashboard.config.data_folder import BASE_DIR
 from dashboard.config.settings_catalog import DOCUMENTED_VARIABLES
-from dashboard.install.local_checks import check_settings
+from dashboard.install.checks.local_checks import check_settings
 from tests.install.separate_processes import run_python
 from tests.support import conda
 from tests.support.downloads import UnavailableError, skip_unavailable

@@ -11,12 +11,13 @@ import pytest
 from django.db import connections, transaction
 from pytest_django import DjangoDbBlocker
 
-from dashboard.backup.databases import open_temporary_connection
 from dashboard.common.process_checks.finding import Finding
 from dashboard.common.process_checks.redis_check import check_certificate_verification, check_redis
 from dashboard.config.postgresql import is_behind_connection_pooler
 from dashboard.config.redis_config import load_redis_config
-from dashboard.install import install_lock, shared_settings, web_checks
+from dashboard.install import install_lock
+from dashboard.install.backup.databases import open_temporary_connection
+from dashboard.install.checks import shared_settings, web_checks
 from tests.support import services
 from tests.support.misbehaving import misbehaving_server, respond_with
 from tests.support.postgres import Postgres

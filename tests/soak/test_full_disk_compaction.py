@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.durability.test_full_disk import small_disk  # noqa: F401 - a fixture
+from tests.install.durability.test_full_disk import small_disk  # noqa: F401 - a fixture
 from tests.soak.size import SOAK_MARKS
 
 pytestmark = [*SOAK_MARKS, pytest.mark.faults]

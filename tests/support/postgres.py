@@ -22,7 +22,7 @@ from urllib.parse import quote
 import psycopg
 import pytest
 
-from dashboard.supervisor.portability import request_signal_on_parent_exit
+from dashboard.install.supervisor.portability import request_signal_on_parent_exit
 from tests.support.downloads import skip_unavailable
 
 OWNER = "warren"

@@ -28,10 +28,10 @@ from dashboard.demo.local_rabbitmq import LocalRabbitMQError
 from dashboard.demo.seed import BROKER_NAME, seed_demo
 from dashboard.demo.shop import OPEN_FILE
 from dashboard.demo.topology import ACTOR, WATCHER, derive_password
+from dashboard.install.supervisor.plan import Child
+from dashboard.install.supervisor.processes import get_local_url
+from dashboard.install.supervisor.start_checks import CannotStartError
 from dashboard.management.commands.up import Command as Up
-from dashboard.supervisor.plan import Child
-from dashboard.supervisor.processes import get_local_url
-from dashboard.supervisor.start_checks import CannotStartError
 
 _SEEDED = "demo-seeded"
 _SIGN_IN = "demo-sign-in"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from typing import Any
 
-from dashboard.install.registry import Stage, run_checks
+from dashboard.install.checks.registry import Stage, run_checks
 from dashboard.management.base import WarrenCommand
 
 

@@ -7,8 +7,8 @@ from typing import Any
 
 from django.core.management.base import CommandParser
 
-from dashboard.backup.command_output import convert_to_command_error, describe_replacement
-from dashboard.backup.restore import move_to_postgresql
+from dashboard.install.backup.command_output import convert_to_command_error, describe_replacement
+from dashboard.install.backup.restore import move_to_postgresql
 from dashboard.management.base import WarrenCommand
 
 

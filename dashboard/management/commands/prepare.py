@@ -8,12 +8,12 @@ from typing import Any
 
 from django.conf import settings
 
+from dashboard.install.checks.registry import Stage
+from dashboard.install.checks.startup import BEFORE_MIGRATING, enforce_checks
 from dashboard.install.preparation import collect_static_files_if_changed, prepare_installation
-from dashboard.install.registry import Stage
-from dashboard.install.startup import BEFORE_MIGRATING, enforce_checks
+from dashboard.install.supervisor.start_checks import CannotStartError, convert_storage_errors_to_start_errors
 from dashboard.integrations.cli.quantities import build_float_type
 from dashboard.management.service_command import ServiceCommand
-from dashboard.supervisor.start_checks import CannotStartError, convert_storage_errors_to_start_errors
 
 
 class Command(ServiceCommand):

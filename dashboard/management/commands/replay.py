@@ -17,6 +17,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.common.confirmations.contract import Consent, issue_confirmation_token
 from dashboard.config.data_folder import COMMAND
+from dashboard.install.supervisor.start_checks import get_url_of_running_instance
 from dashboard.integrations.cli.output import Json, print_to_stderr
 from dashboard.integrations.cli.replay import REPLAY_COUNTS, StartedReplay, run_replay
 from dashboard.management.table_commands import LocalFlowCommand, get_broker_by_name
@@ -24,7 +25,6 @@ from dashboard.messages.actions.replay_confirmation import preview_replay
 from dashboard.messages.actions.replay_request import ReplayRequest
 from dashboard.messages.actions.replays import simulate_replay, start_audited_replay
 from dashboard.messages.queries.replay_outcome import get_replay_result
-from dashboard.supervisor.start_checks import get_url_of_running_instance
 
 # How long a replay can stay queued before we assume that no worker is running. Workers check twice a second.
 NO_WORKER_AFTER_S = 7.0

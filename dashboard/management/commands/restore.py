@@ -8,8 +8,8 @@ from typing import Any
 
 from django.core.management.base import CommandParser
 
-from dashboard.backup.command_output import convert_to_command_error, describe_replacement
-from dashboard.backup.restore import restore_backup_from_file, restore_backup_from_stream
+from dashboard.install.backup.command_output import convert_to_command_error, describe_replacement
+from dashboard.install.backup.restore import restore_backup_from_file, restore_backup_from_stream
 from dashboard.management.base import WarrenCommand
 
 _FLAGS = {

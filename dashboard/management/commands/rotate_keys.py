@@ -10,8 +10,8 @@ from dashboard.config.keys.fingerprints import list_own_fingerprints
 from dashboard.config.keys.registry import read_key_usage
 from dashboard.config.keys.required import WrongKeysError
 from dashboard.install.install_lock import hold_installation_lock
+from dashboard.install.key_rotation import rotate_keys
 from dashboard.install.preparation import apply_migrations
-from dashboard.keys.rotation import rotate_keys
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import convert_db_errors_to_command_errors
 

@@ -16,16 +16,13 @@ from dashboard.common.process_checks import probe_results
 from dashboard.config import environment as env
 from dashboard.config.data_folder import BASE_DIR
 from dashboard.config.json_logs import PROCESS_VARIABLE
+from dashboard.install.checks.registry import Stage
+from dashboard.install.checks.startup import enforce_checks
 from dashboard.install.install_lock import hold_installation_lock
 from dashboard.install.preparation import collect_static_files_if_changed
-from dashboard.install.registry import Stage
-from dashboard.install.startup import enforce_checks
+from dashboard.install.supervisor.processes import list_processes
+from dashboard.install.supervisor.start_checks import CannotStartError, convert_storage_errors_to_start_errors
 from dashboard.management.service_command import ServiceCommand
-from dashboard.supervisor.processes import list_processes
-from dashboard.supervisor.start_checks import (
-    CannotStartError,
-    convert_storage_errors_to_start_errors,
-)
 
 
 class Command(ServiceCommand):

@@ -13,7 +13,7 @@ from dashboard.accounts import tokens
 from dashboard.accounts.actions import members as people
 from dashboard.accounts.audit import act, get_command_line_actor
 from dashboard.accounts.models import ApiToken, Role, User
-from dashboard.backup.access_merge import find_rolled_back_tokens
+from dashboard.install.backup.access_merge import find_rolled_back_tokens
 from dashboard.integrations.cli.quantities import build_int_type
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import (

@@ -12,22 +12,22 @@ from django.db import connections
 from dashboard.config import environment as env
 from dashboard.config.data_folder import BASE_DIR
 from dashboard.install import preparation
-from dashboard.install.registry import Stage
-from dashboard.install.startup import BEFORE_MIGRATING, enforce_checks
-from dashboard.management.service_command import ServiceCommand
-from dashboard.supervisor.plan import Child, ProcessPlan, build_child_environment, write_plan_to_pipe
-from dashboard.supervisor.processes import (
+from dashboard.install.checks.registry import Stage
+from dashboard.install.checks.startup import BEFORE_MIGRATING, enforce_checks
+from dashboard.install.supervisor.plan import Child, ProcessPlan, build_child_environment, write_plan_to_pipe
+from dashboard.install.supervisor.processes import (
     ENVIRONMENT,
     delete_stale_tasks,
     get_local_url,
     list_processes_with_embedded_beat,
 )
-from dashboard.supervisor.start_checks import (
+from dashboard.install.supervisor.start_checks import (
     CannotStartError,
     convert_storage_errors_to_start_errors,
     lock_data_folder,
     require_available_port,
 )
+from dashboard.management.service_command import ServiceCommand
 
 
 class Command(ServiceCommand):
@@ -99,7 +99,7 @@ class Command(ServiceCommand):
             status_file=str(settings.WARREN_DATA_DIR / "up.json"),
             welcome=welcome,
             json_logs=settings.WARREN_LOG_FORMAT == "json",
-            preload="dashboard.preload",
+            preload="dashboard.install.supervisor.preload",
         )
         # The supervisor starts in a fresh interpreter, without this process's memory and secrets. Use absolute paths,
         # because the working directory is about to change.
@@ -107,5 +107,5 @@ class Command(ServiceCommand):
         os.environ["WARREN_STATIC_DIR"] = str(settings.STATIC_ROOT)
         env.make_file_paths_absolute()
         os.chdir(BASE_DIR)
-        command = [sys.executable, "-m", "dashboard.supervisor", str(write_plan_to_pipe(plan))]
+        command = [sys.executable, "-m", "dashboard.install.supervisor", str(write_plan_to_pipe(plan))]
         os.execve(sys.executable, command, build_child_environment() | ENVIRONMENT)  # noqa: S606 - our own module

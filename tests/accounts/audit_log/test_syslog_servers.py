@@ -19,7 +19,7 @@ from dashboard.accounts.audit_log.forwarding import forward_entries
 from dashboard.accounts.audit_log.models import ForwardingState
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.config.audit_destination import parse_destination
-from dashboard.install.service_checks import check_audit_forwarding
+from dashboard.install.checks.service_checks import check_audit_forwarding
 from tests.support.builders import make_user
 from tests.support.network_servers import Server, rsyslog, syslog_ng
 from tests.support.pages import Page, signed_in

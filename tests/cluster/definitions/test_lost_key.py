@@ -5,7 +5,7 @@ from cryptography.fernet import Fernet
 
 from brokers.registry.models import Broker
 from brokers.topology.definition_backups import decrypt_backup, save_backup
-from dashboard.install.key_check import check_encryption_keys
+from dashboard.install.checks.key_check import check_encryption_keys
 from tests.support.builders import make_broker
 
 pytestmark = pytest.mark.django_db

@@ -20,7 +20,7 @@ from brokers.registry.models import Broker
 from brokers.series.models import Span
 from dashboard.accounts import tokens
 from dashboard.accounts.models import Role, User
-from dashboard.install import service_checks
+from dashboard.install.checks import service_checks
 from tests.support.builders import append_snapshot, make_broker, make_user
 
 pytestmark = pytest.mark.django_db

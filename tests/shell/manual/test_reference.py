@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from dashboard.config.data_folder import BASE_DIR
-from dashboard.reference.pages import PAGES
+from dashboard.install.reference.pages import PAGES
 
 
 @pytest.mark.parametrize("path", PAGES)

@@ -1,0 +1,104 @@
+"""Runs the checks in a thread of each Celery process, and stores the results for `probe`.
+
+- Ready: the checks pass, and the main loop is running.
+- Live: the main loop is running, or is waiting for the database or Redis, which a restart wouldn't fix.
+
+Tasks and jobs have their own threads, so a long task affects neither result.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import os
+import signal
+import threading
+from typing import Any
+
+from celery import bootsteps
+from django.conf import settings
+from django.db import close_old_connections
+
+from brokers import clock
+from brokers.jobs import QUEUE
+from dashboard.common.process_checks import probe_results
+
+logger = logging.getLogger(__name__)
+
+_INTERVAL_S = 5.0
+_STALLED_S = 30.0
+# When each main loop last ran, by process name. With `warren up`, the worker's process also runs beat.
+_last_loop: dict[str, float] = {}
+
+
+def start_monitoring(process: str) -> None:
+    _last_loop[process] = -math.inf
+    if len(_last_loop) == 1:
+        threading.Thread(target=_monitor_forever, name="monitor", daemon=True).start()
+
+
+def record_loop(process: str) -> None:
+    if process in _last_loop:
+        _last_loop[process] = clock.monotonic()
+
+
+class MonitorStep(bootsteps.StartStopStep):
+    """Monitors a Celery worker. Celery starts this step after each connect, and stops it after each disconnect."""
+
+    requires = ("celery.worker.consumer.tasks:Tasks",)
+
+    def __init__(self, parent: Any, **options: Any) -> None:
+        super().__init__(parent, **options)
+        self._process = "jobs" if {*parent.app.amqp.queues.consume_from} == {QUEUE} else "worker"
+        self._timer: Any = None
+        start_monitoring(self._process)
+
+    def start(self, parent: Any) -> None:
+        record_loop(self._process)
+        self._timer = parent.timer.call_repeatedly(_INTERVAL_S, record_loop, (self._process,))
+
+    def stop(self, parent: Any) -> None:  # noqa: ARG002 - Celery's signature
+        if self._timer:
+            self._timer.cancel()
+
+
+def _monitor_forever() -> None:
+    previous = ""
+    while True:
+        clock.sleep(_INTERVAL_S)
+        try:
+            close_old_connections()
+            problem = update_probes()
+        except Exception:
+            # The stored results expire, so the probes fail if this continues.
+            logger.exception("Can't update the probes.")
+            continue
+        if problem and problem != previous:
+            logger.warning("Not ready: %s", problem)
+        elif previous and not problem:
+            logger.info("Ready.")
+        previous = problem
+
+
+def update_probes() -> str:
+    """Run the checks and store the results. Return the message of the failed checks, or ""."""
+    # The Celery application imports this module before Django has loaded the models.
+    from dashboard.common.process_checks.presence import announce_processes  # noqa: PLC0415 - as above
+    from dashboard.install.checks.registry import Stage, run_checks  # noqa: PLC0415 - as above
+
+    running = [process for process, at in _last_loop.copy().items() if clock.monotonic() - at < _STALLED_S]
+    # Before the checks, which can block on a frozen server.
+    for process in running:
+        probe_results.write_result(settings.WARREN_DATA_DIR, process, "live")
+    announce_processes(running)
+    failures = {check: finding for check, finding in run_checks(Stage.WORKER_PROBE) if finding.remedy}
+    problem = " ".join(map(str, failures.values()))
+    if not all(check.is_transient for check in failures):
+        logger.critical("Stopping: %s", problem)
+        os.kill(os.getpid(), signal.SIGTERM)
+    for process in _last_loop.copy():
+        stalled = "" if process in running else f"The {process} process is connecting or is stuck. Check its log."
+        probe_results.write_result(settings.WARREN_DATA_DIR, process, "ready", problem or stalled)
+        if any(check.name in {"database", "redis"} for check in failures):
+            probe_results.write_result(settings.WARREN_DATA_DIR, process, "live")
+    return problem

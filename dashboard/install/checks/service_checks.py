@@ -1,0 +1,120 @@
+"""Checks the database, the clock and audit log forwarding."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from django.conf import settings
+from django.db import connection
+from django.db.migrations.executor import MigrationExecutor
+
+from brokers import clock
+from brokers.collect.models import PollState
+from dashboard.accounts.audit_log.forwarding import get_forwarding_status
+from dashboard.common.process_checks.finding import Finding
+from dashboard.config.data_folder import COMMAND
+from dashboard.config.keys.fingerprints import list_own_fingerprints
+from dashboard.config.keys.required import WrongKeysError, load_required_keys, verify_data_is_readable
+from dashboard.config.postgresql import is_behind_connection_pooler
+from dashboard.install.supervisor.start_checks import STORAGE_REMEDY, describe_database_settings
+
+# The maximum clock skew. Each machine computes due times and ages with its own clock.
+_MOST_APART_S = 2.0
+
+
+# New migrations only arrive with a restart, so a positive result can be cached.
+_migrated = False
+
+
+def check_database() -> Finding:
+    """Check that the database responds. Raises DatabaseError."""
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT 1")
+    route = " through a connection pooler" if is_behind_connection_pooler(connection) else ""
+    return Finding("Database", f"Connected to {describe_database_settings(connection.settings_dict)}{route}.")
+
+
+def describe_database_error(error: Exception) -> Finding:
+    lines = str(error).strip().splitlines() or [type(error).__name__]
+    return Finding(
+        "Database",
+        f"Warren cannot use {describe_database_settings(connection.settings_dict)}: {lines[0]}.",
+        STORAGE_REMEDY
+        if connection.vendor == "sqlite"
+        else "Check that the database server is running, and check the host, user and password in WARREN_DATABASE_URL.",
+    )
+
+
+def check_migrations() -> Finding:
+    """Check that the database has this version's migrations. Raises DatabaseError."""
+    global _migrated  # noqa: PLW0603
+    if not _migrated:
+        executor = MigrationExecutor(connection)
+        _migrated = not executor.migration_plan(executor.loader.graph.leaf_nodes())
+    if _migrated:
+        return Finding("Migrations", "All migrations are applied.")
+    named = describe_database_settings(connection.settings_dict)
+    return Finding("Migrations", f"Migrations are missing in {named}.", f"Run `{COMMAND} prepare`.")
+
+
+def check_for_newer_schema() -> Iterator[Finding]:
+    loader = MigrationExecutor(connection).loader
+    if unknown := [key for key in loader.applied_migrations if key not in loader.graph.nodes]:
+        named = describe_database_settings(connection.settings_dict)
+        yield Finding(
+            "Migrations",
+            f"A newer version of Warren has migrated {named} ({'.'.join(unknown[-1])}).",
+            "Upgrade this installation to the same version.",
+        )
+
+
+def check_keys_still_match() -> Finding:
+    """Check that a running process can still read the database's secrets.
+
+    Unlike the startup check, this ignores other processes, so that one with a wrong key can't stop the healthy ones.
+    """
+    try:
+        if not load_required_keys() <= {*list_own_fingerprints()}:
+            verify_data_is_readable()
+    except WrongKeysError as error:
+        return Finding("Keys", error.sentence, error.remedy)
+    return Finding("Keys", "The key list matches the database.")
+
+
+def check_clock() -> Finding:
+    """Check that this machine's clock agrees with the database server's and is not behind the last poll."""
+    if connection.vendor == "postgresql":
+        before = clock.now_s()
+        with connection.cursor() as cursor:
+            cursor.execute("SELECT extract(epoch FROM clock_timestamp())")
+            server_time = float(cursor.fetchone()[0])
+        apart = server_time - (before + clock.now_s()) / 2
+        if abs(apart) > _MOST_APART_S:
+            return Finding(
+                "Clock",
+                f"This machine's clock is {abs(apart):.0f} s {'behind' if apart > 0 else 'ahead of'} the database "
+                "server's clock.",
+                "Synchronize the clocks of all machines with NTP.",
+            )
+    last_ms = PollState.objects.order_by("-last_ok_ms").values_list("last_ok_ms", flat=True)
+    ahead_s = (next((at_ms for at_ms in last_ms if at_ms), 0) / 1000) - clock.now_s()
+    if ahead_s > _MOST_APART_S:
+        return Finding(
+            "Clock",
+            f"The last poll's timestamp is {ahead_s:.0f} s in the future. A clock was set back or is out of sync.",
+            "Synchronize the clocks of all machines with NTP. If this clock is correct, run drop_future_history.",
+        )
+    return Finding("Clock", "Consistent with the stored history.")
+
+
+def check_audit_forwarding() -> list[Finding]:
+    """Report whether audit log forwarding works, if it is configured. Raises DatabaseError."""
+    from dashboard.accounts.audit_log.transports import find_connection_error  # noqa: PLC0415 - probes don't need HTTP clients
+
+    status, destination = get_forwarding_status(), settings.WARREN_AUDIT_FORWARD
+    if status is None or destination is None:
+        return []
+    error = status.error or find_connection_error(destination)
+    pending = f"Pending entries for {status.destination}: {status.pending:,}."
+    remedy = "Check the receiver and WARREN_AUDIT_FORWARD. Warren retries automatically." if error else ""
+    return [Finding("Audit forwarding", f"{error} {pending}".strip(), remedy)]

@@ -1,0 +1,32 @@
+"""The supervisor's entry point, run as `python -m dashboard.install.supervisor FD`.
+
+FD is a file descriptor from which the supervisor reads the processes to run, as written by `warren up`.
+"""
+
+from __future__ import annotations
+
+import sys
+
+from dashboard.install.supervisor.forking import InChild, preload_module, run_module
+from dashboard.install.supervisor.loop import Supervisor
+from dashboard.install.supervisor.plan import read_plan_from_pipe
+
+
+def main() -> int:
+    """Run the supervisor and return its exit code.
+
+    A child process forked by the supervisor also returns to this function, which then runs that child's Python module.
+    """
+    plan = read_plan_from_pipe(int(sys.argv[1]))
+    if plan.preload and any(child.forked for child in plan.children):
+        preload_module(plan.preload)
+    try:
+        return Supervisor(plan).run()
+    except InChild as forked:
+        child = forked.child
+    run_module(child)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

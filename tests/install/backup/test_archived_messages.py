@@ -1,0 +1,116 @@
+"""Replacing a database loses no archived message, and offers none as unsent that may have been sent."""
+
+from __future__ import annotations
+
+import io
+from pathlib import Path
+from typing import Any
+
+import pytest
+from django.core.management import call_command
+
+from brokers.messages.archive_storage import RESTORED, get_stored_messages
+from brokers.messages.models import InboxLetter, Place
+from brokers.registry.models import Broker
+from dashboard.install.backup.backup_writer import write_backup_file
+from dashboard.install.backup.contents import BackupError
+from dashboard.install.backup.restore import move_to_postgresql, restore_backup_from_file
+from tests.install.backup.conftest import use_database
+from tests.support.postgres import Postgres
+
+pytestmark = pytest.mark.slow
+
+
+def archive(broker: Broker, *bodies: str) -> None:
+    InboxLetter.objects.bulk_create(
+        InboxLetter(
+            broker=broker,
+            vhost="shop",
+            queue="dead",
+            taken_ms=1,
+            exchange=b"",
+            routing_key=b"work",
+            properties=b"\0\0",
+            body=body.encode(),
+            size=len(body),
+            digest=body.encode(),
+        )
+        for body in bodies
+    )
+
+
+def list_archived() -> list[tuple[Any, ...]]:
+    """Return each waiting message's broker, body, and whether it is marked."""
+    return [
+        (row.broker.name, bytes(row.body).decode(), RESTORED in row.note)
+        for row in get_stored_messages().order_by("pk")
+    ]
+
+
+def test_restoring_keeps_newer_archived_messages(empty: str, tmp_path: Path) -> None:
+    backup, output = tmp_path / "backup", io.StringIO()
+    with use_database(empty):
+        broker = Broker.objects.create(name="prod", management_url="http://a")
+        archive(broker, "sent", "untouched", "twin", "twin")
+        write_backup_file(backup)
+        InboxLetter.objects.filter(pk__in=[1, 3]).update(place=Place.REPLAYED, body=b"")
+        archive(broker, "newer", "being sent")
+        InboxLetter.objects.filter(pk=6).update(place=Place.LEAVING)
+        Broker.objects.update(name="renamed")
+        archive(Broker.objects.create(name="prod", management_url="http://b"), "of a newer broker")
+        with pytest.raises(BackupError, match=r"Archived messages \(5 now\) are kept"):
+            restore_backup_from_file(backup, replace=False)
+
+        call_command("restore", str(backup), "--replace", stdout=output)
+
+        expected = [
+            ("prod", "sent", True),
+            ("prod", "untouched", False),
+            ("prod", "twin", False),
+            ("prod", "twin", True),
+            ("prod", "newer", False),
+            ("prod", "being sent", True),
+            ("prod (2)", "of a newer broker", False),
+        ]
+        assert list_archived() == expected
+        assert "Kept 3 archived messages" in output.getvalue()
+        assert "Marked 2 archived messages as possibly already sent" in output.getvalue()
+        assert Broker.objects.get(paused=True).management_url == "http://b"
+        # Restoring again neither doubles a message nor clears a mark.
+        restore_backup_from_file(backup, replace=True)
+        assert list_archived() == expected
+
+
+def test_restored_messages_are_marked_as_possibly_sent(filled: str, empty: str, tmp_path: Path) -> None:
+    columns = [field.attname for field in InboxLetter._meta.concrete_fields if field.name != "note"]
+    with use_database(filled):
+        before = list(InboxLetter.objects.order_by("pk").values_list(*columns))
+        notes = list(InboxLetter.objects.order_by("pk").values_list("note", flat=True))
+        write_backup_file(tmp_path / "backup")
+    with use_database(empty):
+        assert restore_backup_from_file(tmp_path / "backup", replace=False).replacement.possibly_sent == 3
+        assert list(InboxLetter.objects.order_by("pk").values_list(*columns)) == before
+        assert [row.note for row in get_stored_messages().order_by("pk")] == [
+            f"{note} {RESTORED}".strip() for note in notes
+        ]
+
+
+def test_moving_the_database_keeps_archived_messages(empty: str, postgres: Postgres) -> None:
+    url = postgres.create_database()
+    with use_database(empty):
+        archive(Broker.objects.create(name="prod"), "both", "sent here")
+        move_to_postgresql(url, replace=False)
+        InboxLetter.objects.filter(pk=2).update(place=Place.REPLAYED, body=b"")
+        archive(Broker.objects.get(), "only here")
+    with use_database(url):
+        archive(Broker.objects.get(), "only there")
+        archive(Broker.objects.create(name="other"), "other broker")
+    with use_database(empty):
+        assert move_to_postgresql(url, replace=True).kept.count == 2
+    with use_database(url):
+        assert list_archived() == [
+            ("prod", "both", False),
+            ("prod", "only here", False),
+            ("prod", "only there", False),
+            ("other", "other broker", False),
+        ]
