@@ -17,7 +17,7 @@ from brokers.series.metrics import Kind
 from brokers.topology.reading import fetch_topology
 from dashboard.accounts.models import Role
 from dashboard.messages.queries.group_list import build_group_rows
-from tests.collect.conftest import Poll, load_detail, read
+from tests.brokers.collect.conftest import Poll, load_detail, read
 from tests.messages.pages.test_queue_page import client_of
 from tests.messages.replays.dialogs import Dialog
 from tests.messages.replays.test_selections import url

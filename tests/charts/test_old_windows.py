@@ -13,7 +13,7 @@ from brokers.series.metrics import Kind
 from brokers.series.retention import Retention, set_retention
 from dashboard.accounts.models import Role
 from dashboard.charts.plots.chart_url import ChartSeries
-from tests.series.histories import BEGIN, HOUR, MINUTE
+from tests.brokers.series.histories import BEGIN, HOUR, MINUTE
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]

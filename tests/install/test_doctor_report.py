@@ -14,7 +14,7 @@ from brokers.collect.models import PollState
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.worker import Worker
 from dashboard.install.checks import broker_check, process_health
-from tests.jobs.conftest import make_worker, worker
+from tests.brokers.jobs.conftest import make_worker, worker
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker
 from tests.support.letters import register_test_broker

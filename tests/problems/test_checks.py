@@ -14,7 +14,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.problems.detection import tasks
 from dashboard.problems.detection.checks import EVERY_MS, LONGEST_REST_MS, CheckResult, list_due_checks, run_check
-from tests.collect.conftest import register
+from tests.brokers.collect.conftest import register
 from tests.problems.support import get_problem_statuses, list_problem_rows, store_poll
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user, snapshot_queue

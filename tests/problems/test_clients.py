@@ -17,7 +17,7 @@ from dashboard.problems.detection import tasks
 from dashboard.problems.detection.tracking import EVERYTHING
 from dashboard.problems.queries.open_problems import list_open_problems
 from dashboard.timeline.models import ObservedChange
-from tests.collect.conftest import read, register, tick
+from tests.brokers.collect.conftest import read, register, tick
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.pages import Page, signed_in
 from tests.support.waiting import wait_until

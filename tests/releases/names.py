@@ -30,9 +30,9 @@ from dashboard.shell.list_registry import LISTS
 from dashboard.shell.live import frames, messages
 from dashboard.shell.live.topics import TOPICS
 from dashboard.web.cells import Cell, ChartPoints, View
+from tests.brokers.series.histories import BEGIN
 from tests.releases.catalog import ROOT
 from tests.releases.schemas import flatten_input, flatten_openapi, flatten_output
-from tests.series.histories import BEGIN
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker
 
 

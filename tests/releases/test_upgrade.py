@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
+from tests.brokers.series.histories import METRICS
 from tests.releases.catalog import ENGINES, RELEASES, read_data
 from tests.releases.installation import Installation
-from tests.series.histories import METRICS
 from tests.support.postgres import MISSING, find_binaries
 
 pytestmark = [pytest.mark.slow, pytest.mark.parametrize("engine", ENGINES)]

@@ -186,7 +186,7 @@ def _set_up_django(environment: dict[str, str]) -> None:
 def _read_stored_polls(ids: list[int]) -> PollTimes:
     from django.db import connection, transaction
 
-    from tests.series.histories import samples_stored
+    from tests.brokers.series.histories import samples_stored
 
     connection.close()  # PostgreSQL may have restarted.
     # Compaction moves polls between tables during the read.

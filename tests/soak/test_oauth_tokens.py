@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from tests.hosted.secured_broker import SecuredBroker, secured_broker
+from tests.brokers.hosted.secured_broker import SecuredBroker, secured_broker
 from tests.soak.size import SOAK_MARKS, choose_size
 from tests.support.dashboard_server import DashboardServer
 

@@ -17,7 +17,7 @@ from dashboard.operations.actions.undo import preview_undo, undo_audit_entry
 from dashboard.timeline.models import ObservedChange
 from dashboard.timeline.queries import TimelineTarget, read_timeline
 from dashboard.timeline.recorder import record_changes
-from tests.collect.conftest import read
+from tests.brokers.collect.conftest import read
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 from tests.support.letters import register_test_broker
 from tests.support.waiting import wait_until

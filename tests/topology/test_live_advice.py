@@ -20,7 +20,7 @@ from dashboard.accounts.models import Role
 from dashboard.problems.detection.advice import collect_configuration_advice
 from dashboard.problems.detection.advice_fixes import build_fix_links
 from dashboard.problems.detection.advice_text import describe_advice
-from tests.collect.conftest import register
+from tests.brokers.collect.conftest import register
 from tests.problems.support import store_poll
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user, snapshot_queue

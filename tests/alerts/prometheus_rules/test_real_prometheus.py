@@ -12,7 +12,7 @@ from brokers.alerts.import_file import prepare_import
 from brokers.alerts.models import Alert
 from brokers.alerts.rule_import import import_rules
 from tests.alerts.prometheus_rules.test_conversion import expand
-from tests.collect.conftest import read, register, tick
+from tests.brokers.collect.conftest import read, register, tick
 from tests.support import debian
 from tests.support.downloads import UnavailableError, install_once, skip_unavailable
 from tests.support.own_broker import run_own_broker

@@ -11,7 +11,7 @@ from django.core.management import call_command
 from brokers.clock import DAY_MS, now_ms
 from brokers.topology import definition_backups, definition_uploads
 from brokers.topology.models import DefinitionsCopy
-from tests.collect.conftest import register
+from tests.brokers.collect.conftest import register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker
 

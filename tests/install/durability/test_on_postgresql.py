@@ -20,13 +20,16 @@ from tests.support.waiting import wait_until
 _ROOT = Path(__file__).resolve().parents[3]
 # Tests that use the database and need no broker.
 _STORED = [
-    *(f"tests/series/test_{name}.py" for name in ("read", "reference", "upkeep", "retention", "latest_snapshot")),
-    "tests/registry/test_slots.py",
+    *(
+        f"tests/brokers/series/test_{name}.py"
+        for name in ("read", "reference", "upkeep", "retention", "latest_snapshot")
+    ),
+    "tests/brokers/registry/test_slots.py",
     *(f"tests/alerts/test_{name}.py" for name in ("composing", "delivery", "failing_channels")),
-    "tests/collect/test_claims.py",
+    "tests/brokers/collect/test_claims.py",
     "tests/charts/dashboards/test_dashboards.py",
-    "tests/jobs/test_leases.py",
-    "tests/jobs/test_lifecycle.py",
+    "tests/brokers/jobs/test_leases.py",
+    "tests/brokers/jobs/test_lifecycle.py",
     "tests/shell/live/test_snapshot_watcher.py",
 ]
 

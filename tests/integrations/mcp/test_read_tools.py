@@ -25,7 +25,7 @@ from dashboard.integrations.mcp import server
 from dashboard.integrations.mcp.tools import _CODES, _describe_metric
 from dashboard.operations.actions import operations
 from tests.alerts.histories import make_rule
-from tests.collect.conftest import Poll, read, register, tick
+from tests.brokers.collect.conftest import Poll, read, register, tick
 from tests.problems.support import queue_without_consumers, store_advice, store_poll
 from tests.support.brokers import TestBroker
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue

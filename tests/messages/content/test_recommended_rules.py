@@ -20,7 +20,7 @@ from brokers.content.models import MaskingRule
 from brokers.messages.content import MASK, Content, load_content_reader
 from brokers.messages.groups.details import extract_failure_details
 from brokers.rabbitmq.amqp.raw_message import message_to_json
-from tests.libraries.samples import SAMPLES, encode_as_ruby, wrap_as_easynetq
+from tests.brokers.libraries.samples import SAMPLES, encode_as_ruby, wrap_as_easynetq
 from tests.messages.content.samples import build_content_reader, build_sample_message, encode_protobuf_order
 from tests.support.cases import all_cases
 

@@ -13,7 +13,7 @@ from brokers.registry.details import QueueDetail
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.common.queues.states import State, determine_queue_state
-from tests.collect.conftest import Poll, load_detail, read, register
+from tests.brokers.collect.conftest import Poll, load_detail, read, register
 from tests.messages.dead_letters.topologies import build_binding, exchange, find_routes, sources
 from tests.messages.pages.test_queue_page import client_of
 from tests.support.brokers import TestBroker

@@ -10,7 +10,7 @@ import pytest
 from brokers.rabbitmq.dead_letters import DeadLetterSettings
 from brokers.rabbitmq.structs import Binding
 from brokers.series.metrics import Kind
-from tests.collect.conftest import Poll, load_detail, read, register, tick
+from tests.brokers.collect.conftest import Poll, load_detail, read, register, tick
 from tests.messages.dead_letters.topologies import (
     BEHIND_RETRY,
     CAUGHT_BY_POLICY,

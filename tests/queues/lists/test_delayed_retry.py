@@ -13,7 +13,7 @@ from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.common.queues.visible_queue import find_queue
 from dashboard.queues.queries.page import build_queue_page
-from tests.collect.conftest import Poll, load_directory, read, tick
+from tests.brokers.collect.conftest import Poll, load_directory, read, tick
 from tests.support.builders import make_broker, make_user
 from tests.support.played_cluster import simulated_cluster
 

@@ -23,7 +23,7 @@ from dashboard.queues.lists.listing import QUEUES
 from dashboard.queues.lists.query import QueuesQuery
 from dashboard.web.formats import format_display_name
 from dashboard.web.time_zone import parse_time_zone
-from tests.collect.conftest import register
+from tests.brokers.collect.conftest import register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.pages import read_html

@@ -17,7 +17,7 @@ from brokers.registry import services
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.queues.queries import read_consumers_and_bindings as queue_asked
-from tests.collect.conftest import register
+from tests.brokers.collect.conftest import register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.pages import read_html

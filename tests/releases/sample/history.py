@@ -11,7 +11,7 @@ from brokers.series.models import Span
 from brokers.series.read import SeriesByObject, read_series, read_series_by_object
 from brokers.series.retention import Retention, set_retention
 from brokers.series.top import find_top_objects
-from tests.series.histories import BEGIN, HOUR, METRICS, MINUTE, Rows, Written, samples_stored, walk
+from tests.brokers.series.histories import BEGIN, HOUR, METRICS, MINUTE, Rows, Written, samples_stored, walk
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 
 DAY = 24 * HOUR

@@ -2,6 +2,6 @@
 
 from __future__ import annotations
 
-from tests.collect.conftest import read, tick
+from tests.brokers.collect.conftest import read, tick
 
 __all__ = ["read", "tick"]

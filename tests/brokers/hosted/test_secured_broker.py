@@ -1,0 +1,129 @@
+"""OAuth 2 and certificate sign-in against a real broker and provider. One test, because a broker starts slowly."""
+
+from __future__ import annotations
+
+import re
+import time
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from brokers.rabbitmq.amqp.address import find_amqp_address
+from brokers.rabbitmq.amqp.connection import connect
+from brokers.rabbitmq.amqp10.session import Session
+from brokers.rabbitmq.connect_check import CheckStatus, ConnectionCheck, run_connection_test
+from brokers.rabbitmq.endpoint import Endpoint
+from brokers.rabbitmq.http import get_bearer_token
+from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.oauth import get_token_expiry
+from brokers.registry.services import BrokerInput, add_broker
+from dashboard.accounts.models import Role
+from dashboard.config.data_folder import BASE_DIR
+from tests.brokers.hosted.secured_broker import MONITOR_SCOPE, SecuredBroker, secured_broker
+from tests.shell.api.conftest import make_api_client
+from tests.support.builders import make_user
+from tests.support.letters import Shop, replay
+from tests.support.pages import read_html
+
+pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
+
+
+def steps(endpoint: Endpoint) -> dict[str, ConnectionCheck]:
+    return {step.name: step for step in run_connection_test(endpoint, total_s=120)}
+
+
+def failure(endpoint: Endpoint) -> str:
+    step = next(step for step in run_connection_test(endpoint, total_s=120) if step.verdict is CheckStatus.CRITICAL)
+    return f"{step.name}: {step.sentence} {step.remedy}"
+
+
+def works(found: dict[str, ConnectionCheck]) -> set[str]:
+    assert [step for step in found.values() if step.verdict is CheckStatus.CRITICAL] == []
+    return {feature.name for feature in found["Features"].features if feature.verdict is CheckStatus.OK}
+
+
+def open_amqp_1_0(endpoint: Endpoint) -> None:
+    session = Session(find_amqp_address(endpoint, Management(endpoint).fetch_overview, "/"), 30)
+    session.open("test")
+    session.close()
+
+
+def check_oauth(secured: SecuredBroker) -> None:
+    endpoint = Endpoint(**secured.oauth())
+    found = steps(endpoint)
+    assert "valid for 10 minutes" in found["Token"].sentence
+    assert {"Replay", "Flow probe"} <= works(found)
+    open_amqp_1_0(endpoint)
+    assert Management(replace(endpoint, oauth_client_id="client_secret_post")).whoami().name == "client_secret_post"
+
+    monitoring = steps(replace(endpoint, oauth_scope="rabbitmq.tag:monitoring rabbitmq.read:*/warren.none"))
+    assert (monitoring["Permissions"].verdict, works(monitoring)) == (CheckStatus.OK, {"Metrics, alerts and topology"})
+    features = monitoring["Features"]
+    assert "rabbitmq.tag:policymaker rabbitmq.configure:*/warren.* rabbitmq.write:*/*" in features.remedy
+    assert not features.commands
+    assert "rabbitmq.tag:monitoring" in failure(replace(endpoint, oauth_scope="rabbitmq.read:*/*"))
+    assert "Check the client ID and the client secret" in failure(replace(endpoint, oauth_client_secret="wrong"))
+    assert "audience (“other”)" in failure(replace(endpoint, oauth_parameters="resource=urn:other"))
+
+
+def check_topic_scopes(secured: SecuredBroker) -> None:
+    documented = re.search(r"\| Manage \| `(.*)`", (BASE_DIR / "docs" / "brokers.md").read_text())[1]
+    features = {"Publish", "Replay", "Queues, exchanges and bindings"}
+    api, shop = make_api_client(make_user("ada", Role.ADMINISTRATOR)), Shop(secured.broker, "/")
+    shop.dead_letter([b"1", b"2"])
+    binding = {"vhost": "/", "source": "orders", "destination_type": "queue", "destination": "work", "routing_key": "x"}
+
+    settings = secured.oauth(documented.replace("*/*/*", "*/*"))
+    found, row = steps(Endpoint(**settings)), add_broker(BrokerInput(name="two segments", **settings))
+    assert not features & works(found)
+    assert "rabbitmq.write:*/*/* rabbitmq.read:*/*/*" in found["Features"].remedy
+    job = replay(row, "/")
+    assert (job.state, job.counts.get("in_doubt", 0), shop.count("work")) == ("failed", 0, 0)
+    assert "rabbitmq.write:*/*/*" in job.sentence
+    refusal = read_html(api.call("POST", f"/brokers/{row.pk}/operations/binding.add", binding))
+    assert "rabbitmq.read:*/*/*" in refusal
+
+    settings = secured.oauth(documented)
+    assert features <= works(steps(Endpoint(**settings)))
+    row = add_broker(BrokerInput(name="documented", **settings))
+    assert api.status(f"/brokers/{row.pk}/operations/binding.add", "POST", binding) == 200
+    assert (replay(row, "/").state, shop.bodies("work")) == ("done", [b"1", b"2"])
+    shop.close()
+
+
+def check_renewal(secured: SecuredBroker) -> None:
+    secured.broker.api("PUT", "queues/%2F/orders", {"durable": True})
+    secured.provider.configure(client_token_s=8)
+    endpoint = Endpoint(**secured.oauth(MONITOR_SCOPE + " renewal"))
+    management = Management(endpoint)
+    with connect(find_amqp_address(endpoint, management.fetch_overview, "/"), "test", 30) as connection:
+        first, channel = get_bearer_token(endpoint), connection.channel()
+        while time.time() < get_token_expiry(first).timestamp() + 1:
+            connection.process_events(0.2)
+        assert channel.get(b"orders") is None
+    assert management.whoami().name == "client_secret_basic"
+    assert "expired on" in failure(Endpoint(secured.broker.management, token=first))
+
+
+def check_certificate(secured: SecuredBroker) -> None:
+    endpoint = Endpoint(**secured.certificate())
+    found = steps(endpoint)
+    assert found["Client certificate"].verdict is CheckStatus.OK
+    assert "Replay" in works(found)
+    # The administrator could declare queues, but the certificate's user can't.
+    assert "Queues, exchanges and bindings" not in works(found)
+    open_amqp_1_0(replace(endpoint, amqp_urls=()))
+
+    anonymous = steps(replace(endpoint, amqp_external=False, client_cert_pem="", client_key_pem=""))["AMQP"]
+    assert "a client certificate" in anonymous.remedy
+    secured.broker.delete_user("client")
+    assert "named after the certificate" in failure(endpoint)
+
+
+def test_warren_signs_in_with_oauth_and_a_client_certificate(tmp_path: Path) -> None:
+    with secured_broker(tmp_path) as secured:
+        check_oauth(secured)
+        check_topic_scopes(secured)
+        check_certificate(secured)
+        check_renewal(secured)
