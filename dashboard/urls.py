@@ -4,12 +4,49 @@ from __future__ import annotations
 
 from django.urls import URLPattern, URLResolver, include, path
 
+from dashboard.access import urls as access
+from dashboard.accounts import urls as accounts
 from dashboard.accounts.views.own_account import sign_in
+from dashboard.alerts import urls as alerts
+from dashboard.charts import urls as charts
+from dashboard.cluster import urls as cluster
 from dashboard.config.base_path import BASE_PATH
+from dashboard.connections import urls as connections
+from dashboard.install import urls as install
+from dashboard.messages import urls as messages
+from dashboard.operations import urls as operations
+from dashboard.overview import urls as overview
+from dashboard.problems import urls as problems
+from dashboard.queues import urls as queues
+from dashboard.shell import urls as shell
+from dashboard.teams import urls as teams
+from dashboard.timeline import urls as timeline
+from dashboard.topology import urls as topology
+from dashboard.web import urls as web
 
+# All features share the URL namespace `pages`.
+_pages = [
+    *access.urlpatterns,
+    *accounts.urlpatterns,
+    *alerts.urlpatterns,
+    *charts.urlpatterns,
+    *cluster.urlpatterns,
+    *connections.urlpatterns,
+    *install.urlpatterns,
+    *messages.urlpatterns,
+    *operations.urlpatterns,
+    *overview.urlpatterns,
+    *problems.urlpatterns,
+    *queues.urlpatterns,
+    *shell.urlpatterns,
+    *teams.urlpatterns,
+    *timeline.urlpatterns,
+    *topology.urlpatterns,
+    *web.urlpatterns,
+]
 _routes: list[URLPattern | URLResolver] = [
-    path("", include("dashboard.pages.urls")),
-    path("account/", include("dashboard.accounts.urls")),
+    path("", include((_pages, "pages"))),
+    path("account/", include((accounts.account_patterns, "accounts"))),
     # allauth reverses this name when a login stage is canceled or times out.
     path("account/sign-in", sign_in, name="account_login"),
     path("account/second-factor/", include("dashboard.accounts.second_factor.urls")),

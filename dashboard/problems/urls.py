@@ -1,0 +1,10 @@
+"""The URL patterns of this package's pages."""
+
+from dashboard.problems.views import actions, group_resolution, problems, silences_and_history
+
+urlpatterns = [
+    *problems.urlpatterns,
+    *actions.urlpatterns,
+    *group_resolution.urlpatterns,
+    *silences_and_history.urlpatterns,
+]

@@ -1,0 +1,13 @@
+"""The URL patterns of this package's pages."""
+
+from dashboard.shell.views import components, legacy_redirects, lists, manual, pins, scope, search
+
+urlpatterns = [
+    *lists.urlpatterns,
+    *search.urlpatterns,
+    *pins.urlpatterns,
+    *components.urlpatterns,
+    *manual.urlpatterns,
+    *scope.urlpatterns,
+    *legacy_redirects.urlpatterns,
+]
