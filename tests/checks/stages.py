@@ -72,19 +72,20 @@ GATE = (
     Stage("sections", "Every section in a browser", _pytest("shell/test_sections_browser.py", workers=0), (NEWEST,)),
 )
 
-# The folders of each stage. The stage `pages` runs all other folders, so a new folder can't be missed.
+# The folders of each stage, without the subfolders that another stage lists. The stage `pages` runs all other folders,
+# so a new folder can't be missed.
 FOLDERS = {
-    "messages": "auto_scans libraries messages scans",
+    "messages": "brokers/libraries brokers/messages messages/auto_scans messages/scans",
     "apps": "apps",
-    "replays": "confirmations content dead_letters jobs message_pages replays",
-    "polling": "collect hosted lag probe rabbitmq readiness series states",
-    "operations": "api definitions operations policies shovels topology",
-    "charts": "charts live",
-    "navigation": "overview problems shell",
-    "access": "access access_editing access_pages accounts gateway reviews second_factor sso usage",
-    "install": "durability install kubernetes packaging running",
+    "replays": "brokers/jobs common/confirmations messages",
+    "polling": "brokers cluster/probe cluster/readiness",
+    "operations": "cluster/definitions operations shell/api topology",
+    "charts": "charts shell/live",
+    "navigation": "overview problems shell web",
+    "access": "access accounts integrations/gateway",
+    "install": "config demo install",
     "tour": "tour",
-    "upgrades": "backup releases",
+    "upgrades": "install/backup releases",
     "soak": "soak",
 }
 # The quick tests that don't depend on the version run again, to see a broker with more plugins and default statistics.
@@ -101,29 +102,40 @@ _ALL_EXAMPLES = {"WARREN_TEST_ALL_EXAMPLES": "1"}
 # The tests that depend most on the broker's behavior.
 _CONTRACT = (
     # Connection test and permissions
-    "rabbitmq/test_connect_management_user.py",
-    "rabbitmq/test_permission_levels.py",
+    "brokers/rabbitmq/test_connect_management_user.py",
+    "brokers/rabbitmq/test_permission_levels.py",
     # Polling
-    "rabbitmq/test_prometheus.py",
-    "collect/test_capabilities.py",
-    "collect/test_definitions.py",
-    "collect/test_streams.py",
-    "collect/test_tiers.py",
+    "brokers/rabbitmq/test_prometheus.py",
+    "brokers/collect/test_capabilities.py",
+    "brokers/collect/test_definitions.py",
+    "brokers/collect/test_streams.py",
+    "brokers/collect/test_tiers.py",
     # Changes and their undo
     "operations/test_every_operation.py",
     # Routing, dead-lettering, peeks and replays
-    "rabbitmq/test_header_bindings.py",
-    "messages/test_message_round_trip.py",
-    "messages/test_peek_planning_real.py",
-    "replays/test_command.py",
+    "brokers/rabbitmq/test_header_bindings.py",
+    "brokers/messages/test_message_round_trip.py",
+    "brokers/messages/test_peek_planning_real.py",
+    "messages/replays/test_command.py",
 )
+
+
+def _ignore_subfolders(folders: str) -> list[str]:
+    """Return the options that skip the subfolders of these folders that belong to other stages."""
+    parents = tuple(f"{folder}/" for folder in folders.split())
+    return [f"--ignore=tests/{name}" for name in " ".join(FOLDERS.values()).split() if name.startswith(parents)]
+
 
 RELEASE = (
     *(
         Stage(
             name,
             f"Slow tests in {', '.join(folders.split())}",
-            (*_pytest(*folders.split(), markers=_REMAINING, workers=_WORKERS.get(name, 3)), *_WITHOUT_OWN_STAGES),
+            (
+                *_pytest(*folders.split(), markers=_REMAINING, workers=_WORKERS.get(name, 3)),
+                *_ignore_subfolders(folders),
+                *_WITHOUT_OWN_STAGES,
+            ),
             (OLDEST, NEWEST),
             _ALL_EXAMPLES,
         )
@@ -172,7 +184,14 @@ RELEASE = (
     Stage(
         "messages-4.0",
         "Reading, moving and deleting messages, under this version's delivery limits",
-        _pytest("confirmations", "message_pages", "messages", "replays", "scans", markers="version"),
+        _pytest(
+            "brokers/messages",
+            "common/confirmations",
+            "messages/pages",
+            "messages/replays",
+            "messages/scans",
+            markers="version",
+        ),
         ("4.0",),
     ),
     Stage(
@@ -192,7 +211,7 @@ RELEASE = (
         Stage(
             f"auto-scans-{version}",
             "200 automatic scans, with the worker killed during some",
-            _pytest("soak/test_auto_scan_kills.py", "auto_scans/test_safety.py", workers=0),
+            _pytest("soak/test_auto_scan_kills.py", "messages/auto_scans/test_safety.py", workers=0),
             (version,),
         )
         for version in VERSIONS
@@ -208,7 +227,7 @@ RELEASE = (
         Stage(
             f"crash-{version}",
             "Replays while the broker is killed",
-            (*_pytest("messages/test_broker_killed.py"), "--dist=load"),
+            (*_pytest("brokers/messages/test_broker_killed.py"), "--dist=load"),
             (version,),
         )
         for version in ("4.0", NEWEST)
@@ -238,7 +257,9 @@ RELEASE = (
         Stage(
             f"requeue-{version}",
             "What a requeue costs, and scans of default quorum queues",
-            _pytest("messages/test_requeue_contract.py", "scans/test_default_quorum_queues.py", workers=2),
+            _pytest(
+                "brokers/messages/test_requeue_contract.py", "messages/scans/test_default_quorum_queues.py", workers=2
+            ),
             (version,),
         )
         for version in VERSIONS
