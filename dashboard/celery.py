@@ -52,6 +52,7 @@ def _build_transport_options() -> dict[str, Any]:
 
 
 # Name → (task, interval in seconds, seconds after which a task that hasn't started expires).
+# A task's name is not always its module path: queued tasks and older processes use it, so it never changes.
 _SCHEDULE = {
     "dispatch": ("brokers.collect.tasks.dispatch", 0.5, 2),
     "take up jobs": ("brokers.jobs.tasks.look", 0.5, 2),

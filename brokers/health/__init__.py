@@ -1,4 +1,4 @@
 """Health checks for brokers, nodes and queues.
 
-Results are codes and numbers. dashboard.queries.attention turns them into text.
+Results are codes and numbers. dashboard.problems.queries.health turns them into text.
 """

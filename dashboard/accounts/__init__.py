@@ -1,0 +1,1 @@
+"""Warren's members: sign-in, single sign-on, second factors, roles, API tokens and the audit log."""

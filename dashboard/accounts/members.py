@@ -1,6 +1,6 @@
 """Adds, changes and removes members and their grants.
 
-These functions don't check permissions or write the audit log. Views and commands should use the `dashboard.actions`
+These functions don't check permissions or write the audit log. Views and commands should use the `actions`
 package, which does both.
 
 The last global administrator with a local password can't be removed, so that someone can still sign in when single

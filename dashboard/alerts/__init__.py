@@ -1,0 +1,1 @@
+"""Alert rules, silences and notification channels."""

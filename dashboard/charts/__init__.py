@@ -1,0 +1,1 @@
+"""The chart component, the Charts page, dashboards and the time series API."""

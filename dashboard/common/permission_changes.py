@@ -8,7 +8,6 @@ from typing import Any
 from brokers.access.records import Change, RecordKind, Value
 
 # Re-exported for the `access` management command.
-from brokers.units.plurals import format_count_with_noun
 
 _NONE = "none"
 _VERBS = {"created": "Add", "deleted": "Delete", "set": "Set", "cleared": "Clear", "new password": "New password for"}

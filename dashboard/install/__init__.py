@@ -1,1 +1,1 @@
-"""Prepares an installation to run, and diagnoses problems with it."""
+"""Runs and maintains an installation: the supervisor, `prepare`, `doctor`, backups and key rotation."""

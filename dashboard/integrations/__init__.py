@@ -1,0 +1,1 @@
+"""Interfaces for other tools: the RabbitMQ API gateway, MCP, the remote commands and the Prometheus exporter."""

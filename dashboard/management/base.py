@@ -31,7 +31,7 @@ class WarrenCommand(BaseCommand):
 
 
 class SharedCommand(WarrenCommand):
-    """A command that can run locally or against a remote Warren. Remote runs are handled by `dashboard.integrations.cli`."""
+    """A command that can run locally or against a remote Warren, through `dashboard.integrations.cli`."""
 
     @property
     def command_name(self) -> str:

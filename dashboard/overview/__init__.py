@@ -1,0 +1,1 @@
+"""The Overview page, for all brokers, one broker or one vhost."""

@@ -1,0 +1,1 @@
+"""Problems: detection, the Problems pages, acknowledgments and notifications."""

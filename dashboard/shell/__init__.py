@@ -1,1 +1,1 @@
-"""The layout around every page: the scope selector in the top bar, the sidebar, and the section tabs."""
+"""Joins the features: the menu, the command palette, the list pages, live updates and the API's routes."""

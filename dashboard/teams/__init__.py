@@ -1,0 +1,1 @@
+"""Teams and queue ownership."""

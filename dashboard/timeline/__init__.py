@@ -1,1 +1,1 @@
-"""Records timeline data: changes detected on brokers, and the objects that Warren's actions affected."""
+"""The timeline: changes detected on brokers, Warren's own actions, and deploy notes."""

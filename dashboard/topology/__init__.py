@@ -1,0 +1,1 @@
+"""Topology: the routing graph, exchanges, retries, shovels and federation."""

@@ -1,4 +1,7 @@
-"""Classifies the errors of a provider's token endpoint. tests/accounts/sso/test_token_errors.py lists them by provider."""
+"""Classifies the errors of a provider's token endpoint.
+
+tests/accounts/sso/test_token_errors.py lists them by provider.
+"""
 
 from __future__ import annotations
 

@@ -1,0 +1,1 @@
+"""Describes charts as data: their URLs, axes, lines and points."""

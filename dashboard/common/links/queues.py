@@ -14,7 +14,7 @@ _UNRESERVED = re.compile(r"[A-Za-z0-9_.~-]*")
 def build_queue_list_url(broker_id: int | None = None, **filters: str) -> str:
     """Return the URL of the queue list for one broker or for all brokers.
 
-    `filters` are URL-encoded into the query string. See dashboard.lists.queues.query for the available filters.
+    `filters` are URL-encoded into the query string. See dashboard.queues.lists.query for the available filters.
     """
     address = reverse("pages:queues") if broker_id is None else reverse("pages:broker_queues", args=[broker_id])
     return f"{address}?{urlencode(filters)}" if filters else address

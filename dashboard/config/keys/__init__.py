@@ -1,1 +1,1 @@
-"""Tracks what is encrypted with which key, and rotates the keys. `dashboard.config.secret_keys` loads them."""
+"""Tracks what is encrypted with which key. `dashboard.config.secret_keys` loads the keys."""

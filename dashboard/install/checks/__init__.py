@@ -1,0 +1,1 @@
+"""The installation checks, for `doctor`, startup and the health probes."""

@@ -1,7 +1,8 @@
 """MCP tools that modify a broker. They require an API token that allows changes.
 
 Each tool is called twice. The first call returns a preview and a single-use confirmation code (see
-`dashboard.common.confirmations`). The second call passes that code, and can't affect more messages than the preview showed.
+`dashboard.common.confirmations`). The second call passes that code, and can't affect more messages than the preview
+showed.
 """
 
 from __future__ import annotations

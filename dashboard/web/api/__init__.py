@@ -1,4 +1,4 @@
-"""REST API v1, with an OpenAPI document, bearer tokens and problem details for errors."""
+"""What all endpoints of the REST API share: schemas, parameters and error responses."""
 
 from ninja import Schema
 from ninja.params.models import ParamModel

@@ -19,7 +19,7 @@ from dashboard.web.ids import LARGEST_ID, parse_id
 # Characters that are valid in a path. Any others that a client sends raw are percent-encoded.
 _AS_SENT = "%!$&'()*+,;=:@/-._~"
 _QUEUE = re.compile(rf"{re.escape(API_ROOT)}/brokers/([^/]+)/queues/(.+)", re.DOTALL)
-# What can follow a queue's name: see dashboard.api.messages.
+# What can follow a queue's name: see dashboard.messages.api.messages.
 _OF_A_QUEUE = re.compile(
     r"(.+?/.+?)(/dead-letter-override|/messages(?:/take|/plan)?|/publish|"
     r"/scan(?:/messages|/values|/export|/cancel)?"

@@ -1,0 +1,1 @@
+"""The time range of a page."""

@@ -1,7 +1,8 @@
 """Carries the time range from page to page.
 
-Each browser tab remembers its range and adds it to links and forms (static/js/web/carried_range.js). A script can't change
-a redirect, so the tab also puts its range in a short-lived cookie whenever the user follows a link or submits a form.
+Each browser tab remembers its range and adds it to links and forms (static/js/web/carried_range.js). A script can't
+change a redirect, so the tab also puts its range in a short-lived cookie whenever the user follows a link or submits a
+form.
 """
 
 from __future__ import annotations

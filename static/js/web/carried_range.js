@@ -1,5 +1,6 @@
 // Remembers this tab's time range, and adds it to the links and forms that lead to a page with the same time picker.
-// See dashboard/web/time_range/carried.py. Links are changed when they are used, so it doesn't matter when they were rendered.
+// See dashboard/web/time_range/carried.py. Links are changed when they are used, so it doesn't matter when they were
+// rendered.
 
 import { setCookie } from "./cookies.js";
 import { readTabValue, saveTabValue } from "./tab_storage.js";

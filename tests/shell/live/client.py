@@ -99,7 +99,7 @@ async def open_socket(user: User, **options: Any) -> Socket:
 
 @dataclass
 class ClientView:
-    """A browser's state for one subscription. It mirrors static/js/shell/live/frames.js, which a browser test checks."""
+    """A browser's state for one subscription. A browser test checks that it mirrors static/js/shell/live/frames.js."""
 
     cells: dict[str, Any] = field(default_factory=dict)
     order: list[str] | None = None

@@ -1,5 +1,5 @@
-// Inserts the server-rendered cells of live frames (dashboard/web/cell_markup.py) into the page, and updates the displayed
-// ages every second.
+// Inserts the server-rendered cells of live frames (dashboard/web/cell_markup.py) into the page, and updates the
+// displayed ages every second.
 
 import { duration } from "../../web/duration.js";
 import { morph } from "../../web/morph.js";

@@ -1,4 +1,5 @@
-// Pure functions that apply frames (dashboard/shell/live/frames.py) to a subscription's client-side state, called its view.
+// Pure functions that apply frames (dashboard/shell/live/frames.py) to a subscription's client-side state, called its
+// view.
 
 /** Return the view before the first frame. */
 export function emptyView() {
