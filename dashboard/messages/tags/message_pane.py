@@ -1,4 +1,4 @@
-"""Template tags for letters/message_pane.html."""
+"""Template tags for messages/message_pane.html."""
 
 from __future__ import annotations
 

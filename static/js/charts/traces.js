@@ -10,7 +10,7 @@ export const BAND = { fill: 0.12, edge: 0.24 };
 
 /**
  * Return a chart's Plotly traces, from back to front. With `bands`, include the min/max bands, for image export. On the
- * page, chart_bands.js paints them instead.
+ * page, charts/bands.js paints them instead.
  */
 export function buildTraces(chart, { bands }) {
   const shown = listShownTraces(chart);
