@@ -34,7 +34,7 @@ from dashboard.accounts.audit_log.models import AuditChange
 from dashboard.accounts.guards import PermissionTarget, RefusedError, describe_missing_permission, describe_missing_role
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.request_info import get_client_ip_address
-from dashboard.accounts.rights import Power, Rights, Role, Scope, get_request_rights
+from dashboard.accounts.rights import Permission, Rights, Role, Scope, get_request_rights
 
 _SENTENCE_MOST = 2000
 _INTENT_TEXT_MOST = 1000
@@ -170,7 +170,7 @@ def act(
     action: str,
     *,
     needs: Role | None,
-    power: Power | None = None,
+    permission: Permission | None = None,
     broker: Broker | None = None,
     vhost: str = "",
     subject: str = "",
@@ -181,7 +181,7 @@ def act(
 
     - `action`: a name such as `broker.add`.
     - `needs`: the role that the actor must have, or None.
-    - `power`: the permission that the actor must have, or None.
+    - `permission`: the permission that the actor must have, or None.
     - `broker`, `vhost`: the scope of the check. If `broker` is None, the actor needs access to all brokers.
     - `also`: a second broker or vhost to check, such as the destination of a replay.
     - `subject`: the name of the affected object.
@@ -200,9 +200,9 @@ def act(
     Exceptions are re-raised. Because their text may contain secrets, a failed entry stores only the exception's
     user-facing message (its `sentence` attribute) or its type.
     """
-    sentence = _get_permission_error(actor.rights, needs, power, broker, vhost)
+    sentence = _get_permission_error(actor.rights, needs, permission, broker, vhost)
     if not sentence and also is not None:
-        sentence = _get_permission_error(actor.rights, needs, power, also.broker, also.vhost)
+        sentence = _get_permission_error(actor.rights, needs, permission, also.broker, also.vhost)
     may = not sentence
     with transaction.atomic(durable=True):
         entry = AuditEntry.objects.create(
@@ -253,13 +253,13 @@ def redact_secrets(value: Any) -> Any:
 
 
 def _get_permission_error(
-    rights: Rights, needs: Role | None, power: Power | None, broker: Broker | None, vhost: str
+    rights: Rights, needs: Role | None, permission: Permission | None, broker: Broker | None, vhost: str
 ) -> str:
     where = broker.pk if broker else None, vhost or None
     if needs is not None and not rights.has_role(needs, *where):
         return describe_missing_role(rights, needs, broker, vhost)
-    if power is not None and not rights.has_permission(power, *where):
-        return describe_missing_permission(rights, power, broker, vhost)
+    if permission is not None and not rights.has_permission(permission, *where):
+        return describe_missing_permission(rights, permission, broker, vhost)
     return ""
 
 

@@ -16,7 +16,7 @@ from django.http.response import HttpResponseBase
 
 from brokers.access.models import Plan
 from brokers.registry.models import Broker
-from dashboard.accounts.rights import Power, Rights, Role, get_request_rights
+from dashboard.accounts.rights import Permission, Rights, Role, get_request_rights
 
 P = ParamSpec("P")
 
@@ -38,11 +38,11 @@ class RefusedError(PermissionDenied):
 
 # The opening words of the error message for each missing permission.
 _DOING = {
-    Power.LOOK: "Peeking at messages",
-    Power.REPLAY: "Replaying messages",
-    Power.PURGE: "Purging messages",
-    Power.CLOSE: "Closing connections",
-    Power.REVEAL: "Revealing masked data",
+    Permission.LOOK: "Peeking at messages",
+    Permission.REPLAY: "Replaying messages",
+    Permission.PURGE: "Purging messages",
+    Permission.CLOSE: "Closing connections",
+    Permission.REVEAL: "Revealing masked data",
 }
 
 
@@ -52,13 +52,15 @@ def describe_missing_role(rights: Rights, role: Role, broker: Broker | None = No
     return f"This requires the {role.value} role {where}. {have} Ask an administrator for access."
 
 
-def describe_missing_permission(rights: Rights, power: Power, broker: Broker | None = None, vhost: str = "") -> str:
+def describe_missing_permission(
+    rights: Rights, permission: Permission, broker: Broker | None = None, vhost: str = ""
+) -> str:
     """Return an error message that names the required permission and explains how to get it."""
     has = rights.get_role(broker.pk if broker else None, vhost or None)
     have = "" if has == Role.OPERATOR else f"{_describe_current_role(rights, broker, vhost)} "
-    doing = f"{_DOING[power]} {_describe_broker_and_vhost(rights, broker, vhost)}"
+    doing = f"{_DOING[permission]} {_describe_broker_and_vhost(rights, broker, vhost)}"
     return (
-        f"{doing} requires the operator role with the “{power.label}” permission. {have}"
+        f"{doing} requires the operator role with the “{permission.label}” permission. {have}"
         "An administrator can grant the permission in Settings › Members."
     )
 
@@ -109,15 +111,15 @@ def require_role(rights: Rights, role: Role, broker: Broker | None = None, vhost
     raise RefusedError(describe_missing_role(rights, role, broker, vhost))
 
 
-def require_permission(rights: Rights, power: Power, broker: Broker | None = None, vhost: str = "") -> None:
+def require_permission(rights: Rights, permission: Permission, broker: Broker | None = None, vhost: str = "") -> None:
     """Raise RefusedError (403) unless the user has the permission on the given broker or vhost.
 
     If the user can't even see the broker or vhost, raise Http404 instead.
     """
-    if rights.has_permission(power, broker.pk if broker else None, vhost or None):
+    if rights.has_permission(permission, broker.pk if broker else None, vhost or None):
         return
     _require_broker_and_vhost_access(rights, broker, vhost)
-    raise RefusedError(describe_missing_permission(rights, power, broker, vhost))
+    raise RefusedError(describe_missing_permission(rights, permission, broker, vhost))
 
 
 def _require_broker_and_vhost_access(rights: Rights, broker: Broker | None, vhost: str) -> None:

@@ -23,7 +23,7 @@ from django.db.models import Exists, OuterRef, QuerySet
 from brokers import clock
 from brokers.registry.models import Broker, BrokerObject
 from dashboard.accounts.audit import ActionRefusedError
-from dashboard.accounts.models import Grant, Invitation, Power, Role, User
+from dashboard.accounts.models import Grant, Invitation, Permission, Role, User
 from dashboard.accounts.passwords import generate_password
 from dashboard.accounts.rights import increment_epoch, matches_vhost_pattern
 from dashboard.accounts.sessions import end_sessions
@@ -85,7 +85,7 @@ def add_member(
     role: Role | None,
     broker: Broker | None = None,
     vhost_pattern: str = "",
-    powers: Iterable[Power] = (),
+    permissions: Iterable[Permission] = (),
 ) -> tuple[User, str]:
     """Create a member with a temporary password, and return the member and the password.
 
@@ -97,7 +97,7 @@ def add_member(
     user.set_password(password)
     user.save()
     if role is not None:
-        grant_role(user, role, broker, vhost_pattern, powers)
+        grant_role(user, role, broker, vhost_pattern, permissions)
     return user, password
 
 
@@ -140,25 +140,25 @@ def remove_password(user: User, kind: User.Kind) -> None:
 
 
 def grant_role(
-    user: User, role: Role, broker: Broker | None, vhost_pattern: str = "", powers: Iterable[Power] = ()
+    user: User, role: Role, broker: Broker | None, vhost_pattern: str = "", permissions: Iterable[Permission] = ()
 ) -> Grant:
     """Give a user a role on a broker or its vhosts, or on all brokers if `broker` is None.
 
     This replaces the user's existing role for the same scope, unless that role comes from a single sign-on group. The
-    optional permissions in `powers` apply only to the operator role. Raises LastAdministratorError if this would demote
-    the last administrator.
+    `permissions` apply only to the operator role. Raises LastAdministratorError if this would demote the last
+    administrator.
     """
     with _protect_last_administrator(f"{user.username} is the last administrator of all brokers."):
         rows = Grant.objects.filter(user=user, broker=broker, vhost_pattern=vhost_pattern, group="")
         row = rows.first() or Grant(user=user, broker=broker, vhost_pattern=vhost_pattern)
         row.role = role.value
-        row.powers = frozenset(powers if role == Role.OPERATOR else ())
+        row.extra_permissions = frozenset(permissions if role == Role.OPERATOR else ())
         row.save()
         rows.exclude(pk=row.pk).delete()
     return row
 
 
-def set_permissions(row: Grant, powers: Iterable[Power]) -> None:
+def set_permissions(row: Grant, permissions: Iterable[Permission]) -> None:
     """Set the optional permissions, such as purging, on a grant of the operator role.
 
     Raises ActionRefusedError if the grant has since been deleted or changed to another role.
@@ -168,7 +168,7 @@ def set_permissions(row: Grant, powers: Iterable[Power]) -> None:
         fresh = Grant.objects.select_for_update().filter(pk=row.pk, role=Role.OPERATOR).first()
         if fresh is None:
             raise ActionRefusedError("Someone else just changed this role. Reload the page and try again.")
-        fresh.powers = frozenset(powers)
+        fresh.extra_permissions = frozenset(permissions)
         fresh.save()
 
 

@@ -43,7 +43,7 @@ class Role(models.TextChoices):
 _LEVELS: dict[str, int] = {"viewer": 1, "operator": 2, "administrator": 3}
 
 
-class Power(models.TextChoices):
+class Permission(models.TextChoices):
     """The optional permissions on messages and connections, such as peeking and purging.
 
     Administrators have all of these permissions. Operators have only the ones enabled on their grant. Viewers have
@@ -126,15 +126,15 @@ class Grant(models.Model):
         ]
 
     @property
-    def powers(self) -> frozenset[Power]:
+    def extra_permissions(self) -> frozenset[Permission]:
         """The optional permissions whose `may_…` field is set, regardless of the grant's role."""
-        return frozenset(power for power in Power if getattr(self, f"may_{power.value}"))
+        return frozenset(permission for permission in Permission if getattr(self, f"may_{permission.value}"))
 
-    @powers.setter
-    def powers(self, powers: Iterable[Power]) -> None:
-        on = frozenset(powers)
-        for power in Power:
-            setattr(self, f"may_{power.value}", power in on)
+    @extra_permissions.setter
+    def extra_permissions(self, permissions: Iterable[Permission]) -> None:
+        on = frozenset(permissions)
+        for permission in Permission:
+            setattr(self, f"may_{permission.value}", permission in on)
 
 
 class ApiToken(models.Model):

@@ -7,22 +7,22 @@ from typing import Final, TypedDict
 
 from brokers.rabbitmq.operations.operation import Operation, RequiredPermission
 from brokers.rabbitmq.operations.table import OPERATIONS
-from dashboard.accounts.rights import Power, Rights, Role
+from dashboard.accounts.rights import Permission, Rights, Role
 
-_POWERS: Final = {RequiredPermission.PURGE: Power.PURGE, RequiredPermission.CLOSE: Power.CLOSE}
+_PERMISSIONS: Final = {RequiredPermission.PURGE: Permission.PURGE, RequiredPermission.CLOSE: Permission.CLOSE}
 
 
 class Requirements(TypedDict):
     """The role or permission that an operation requires, as keyword arguments for `audit.act`."""
 
     needs: Role | None
-    power: Power | None
+    permission: Permission | None
 
 
 def get_requirements(operation: Operation) -> Requirements:
     """Return the permission that an operation requires, or the administrator role if it has no specific permission."""
-    power = _POWERS.get(operation.right)
-    return {"needs": None if power else Role.ADMINISTRATOR, "power": power}
+    permission = _PERMISSIONS.get(operation.right)
+    return {"needs": None if permission else Role.ADMINISTRATOR, "permission": permission}
 
 
 def can_run_operation(rights: Rights, operation: Operation, broker_id: int, vhost: str = "") -> bool:
@@ -30,11 +30,11 @@ def can_run_operation(rights: Rights, operation: Operation, broker_id: int, vhos
 
     If `vhost` is empty, the user must be allowed to run it on the whole broker.
     """
-    power = _POWERS.get(operation.right)
+    permission = _PERMISSIONS.get(operation.right)
     if operation.right is RequiredPermission.MANAGE_BROKER:
         vhost = ""
-    if power is not None:
-        return rights.has_permission(power, broker_id, vhost or None)
+    if permission is not None:
+        return rights.has_permission(permission, broker_id, vhost or None)
     return rights.has_role(Role.ADMINISTRATOR, broker_id, vhost or None)
 
 

@@ -10,8 +10,8 @@ A vhost pattern is a case-sensitive glob that must match the whole name. `*` mat
 and newlines, and `?` matches one character. `[abc]` and `[a-z]` match one character in the set, and `[!abc]` matches
 one character outside the set. To match `[`, `*` or `?` literally, put it in brackets. An unclosed `[` is also literal.
 
-An operator's grant can include extra permissions, such as purging queues or closing connections (see `Power`). These
-apply only in the grant's scope. Administrators always have all of them, and viewers have none.
+An operator's grant can include extra permissions, such as purging queues or closing connections (see `Permission`).
+These apply only in the grant's scope. Administrators always have all of them, and viewers have none.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ from django.contrib.auth.models import AnonymousUser
 from django.db.models import F
 from django.http import HttpRequest
 
-from dashboard.accounts.models import ApiToken, Grant, Power, RightsEpoch, Role, User
+from dashboard.accounts.models import ApiToken, Grant, Permission, RightsEpoch, Role, User
 
 __all__ = [
     "NOBODY",
-    "Power",
+    "Permission",
     "Rights",
     "Role",
     "Scope",
@@ -52,13 +52,13 @@ class Scope:
     """A role and where it applies: all brokers, one broker, or the vhosts that match a pattern.
 
     - `broker_id` is None if the role applies to all brokers.
-    - `powers` holds the extra permissions granted to an operator. Call `has_permission` instead of reading it.
+    - `extra_permissions` holds an operator's optional permissions. Call `has_permission` instead of reading it.
     """
 
     role: Role
     broker_id: int | None = None
     vhost_pattern: str = ""
-    powers: frozenset[Power] = frozenset()
+    extra_permissions: frozenset[Permission] = frozenset()
 
     @property
     def covers_all_brokers(self) -> bool:
@@ -68,8 +68,8 @@ class Scope:
         """
         return self.broker_id is None and not self.vhost_pattern
 
-    def has_permission(self, power: Power) -> bool:
-        return self.role >= Role.ADMINISTRATOR or (self.role >= Role.OPERATOR and power in self.powers)
+    def has_permission(self, permission: Permission) -> bool:
+        return self.role >= Role.ADMINISTRATOR or (self.role >= Role.OPERATOR and permission in self.extra_permissions)
 
     def covers(self, broker_id: int | None, vhost: str | None) -> bool:
         """Return whether this scope includes the given vhost of the given broker.
@@ -110,12 +110,12 @@ class Rights:
         """
         return any(scope.role >= role and scope.covers(broker_id, vhost) for scope in self.scopes)
 
-    def has_permission(self, power: Power, broker_id: int | None = None, vhost: str | None = None) -> bool:
-        """Return whether the user has the permission `power` on the given vhost.
+    def has_permission(self, permission: Permission, broker_id: int | None = None, vhost: str | None = None) -> bool:
+        """Return whether the user has `permission` on the given vhost.
 
         Omit `vhost` to check the whole broker. Omit `broker_id` too to check all brokers.
         """
-        return any(scope.has_permission(power) and scope.covers(broker_id, vhost) for scope in self.scopes)
+        return any(scope.has_permission(permission) and scope.covers(broker_id, vhost) for scope in self.scopes)
 
     def get_role(self, broker_id: int | None = None, vhost: str | None = None) -> Role | None:
         """Return the user's highest role on the given vhost, or None if they have no role there.
@@ -151,9 +151,9 @@ class Rights:
         """
         return self._build_vhost_predicate(broker_id, lambda scope: scope.role >= role)
 
-    def build_vhost_predicate_for_permission(self, broker_id: int, power: Power) -> Callable[[str], bool]:
-        """Return a function that takes a vhost name and checks whether the user has the permission `power` there."""
-        return self._build_vhost_predicate(broker_id, lambda scope: scope.has_permission(power))
+    def build_vhost_predicate_for_permission(self, broker_id: int, permission: Permission) -> Callable[[str], bool]:
+        """Return a function that takes a vhost name and checks whether the user has `permission` there."""
+        return self._build_vhost_predicate(broker_id, lambda scope: scope.has_permission(permission))
 
     def _build_vhost_predicate(self, broker_id: int, counts: Callable[[Scope], bool]) -> Callable[[str], bool]:
         scopes = [scope for scope in self.scopes if counts(scope)]
@@ -181,7 +181,9 @@ class Rights:
                     scope,
                     role=min(scope.role, role),
                     broker_id=broker_id or scope.broker_id,
-                    powers=frozenset(power for power in Power if scope.has_permission(power)),
+                    extra_permissions=frozenset(
+                        permission for permission in Permission if scope.has_permission(permission)
+                    ),
                 )
                 for scope in self.scopes
                 if broker_id is None or scope.broker_id in {None, broker_id}
@@ -221,7 +223,9 @@ def load_rights(user: User | AnonymousUser) -> Rights:
 
 def build_rights(user: User, grants: Iterable[Grant], token: ApiToken | None) -> Rights:
     """Return the permissions that grants give to a user, within the limits of `token`."""
-    scopes = frozenset(Scope(Role(grant.role), grant.broker_id, grant.vhost_pattern, grant.powers) for grant in grants)
+    scopes = frozenset(
+        Scope(Role(grant.role), grant.broker_id, grant.vhost_pattern, grant.extra_permissions) for grant in grants
+    )
     rights = Rights(user_id=user.pk, username=user.username, scopes=scopes)
     return rights if token is None else rights.restrict_to_role(Role(token.role), token.broker_id)
 

@@ -11,7 +11,7 @@ from brokers.registry.connections import get_http_clients, get_management_user_c
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
-from dashboard.accounts.rights import Power
+from dashboard.accounts.rights import Permission
 from dashboard.common import failures
 from dashboard.common.confirmations.contract import NO_CONSENT, Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Preview
@@ -43,7 +43,7 @@ def close_client_connection(actor: Actor, broker: Broker, vhost: str, name: str,
             actor,
             step.operation,
             needs=None,
-            power=Power.CLOSE,
+            permission=Permission.CLOSE,
             broker=broker,
             vhost=vhost,
             subject=name,

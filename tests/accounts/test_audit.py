@@ -25,7 +25,7 @@ from dashboard.accounts.audit import (
     redact_secrets,
 )
 from dashboard.accounts.guards import RefusedError
-from dashboard.accounts.models import AuditEntry, Grant, Power, Role, User
+from dashboard.accounts.models import AuditEntry, Grant, Permission, Role, User
 from tests.support.builders import make_broker, make_user
 from tests.support.cases import all_cases
 
@@ -88,7 +88,7 @@ def test_action_can_require_a_permission_instead_of_role() -> None:
             get_request_actor(_make_request(user)),
             "queue.purge",
             needs=None,
-            power=Power.PURGE,
+            permission=Permission.PURGE,
             broker=broker,
             vhost="tenant-a",
         ),
@@ -99,7 +99,7 @@ def test_action_can_require_a_permission_instead_of_role() -> None:
         get_request_actor(_make_request(user)),
         "queue.purge",
         needs=None,
-        power=Power.PURGE,
+        permission=Permission.PURGE,
         broker=broker,
         vhost="tenant-a",
     ):

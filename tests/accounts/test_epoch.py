@@ -12,7 +12,7 @@ from django.test import Client
 
 from brokers.clock import now
 from dashboard.accounts import members, tokens
-from dashboard.accounts.models import Grant, Power, Role, User
+from dashboard.accounts.models import Grant, Permission, Role, User
 from dashboard.accounts.rights import (
     NOBODY,
     Rights,
@@ -38,7 +38,7 @@ def _delete_broker(user: User) -> None:
     "change",
     [
         lambda user: Grant.objects.create(user=user, role=Role.VIEWER),
-        lambda user: members.set_permissions(user.grants.filter(role=Role.OPERATOR).get(), {Power.LOOK}),
+        lambda user: members.set_permissions(user.grants.filter(role=Role.OPERATOR).get(), {Permission.LOOK}),
         lambda user: user.grants.first().delete(),
         lambda user: user.grants.all().delete(),
         _delete_broker,

@@ -14,7 +14,7 @@ from brokers.registry import slots
 from brokers.registry.slots import ObjectName
 from dashboard.accounts import members, tokens
 from dashboard.accounts.grant_labels import describe_grant
-from dashboard.accounts.models import Grant, Power, Role, User
+from dashboard.accounts.models import Grant, Permission, Role, User
 from tests.support.builders import make_broker, make_user
 
 pytestmark = pytest.mark.django_db
@@ -118,12 +118,16 @@ def test_new_role_replaces_the_existing_one() -> None:
 
 def test_message_permissions_are_stored_for_operators_only() -> None:
     user, _ = make_user("mara"), make_user("noor", Role.ADMINISTRATOR)
-    for role, kept in ((Role.OPERATOR, {Power.REPLAY}), (Role.ADMINISTRATOR, set()), (Role.OPERATOR, {Power.REPLAY})):
-        members.grant_role(user, role, None, powers={Power.REPLAY})
-        assert user.grants.get().powers == kept
+    for role, kept in (
+        (Role.OPERATOR, {Permission.REPLAY}),
+        (Role.ADMINISTRATOR, set()),
+        (Role.OPERATOR, {Permission.REPLAY}),
+    ):
+        members.grant_role(user, role, None, permissions={Permission.REPLAY})
+        assert user.grants.get().extra_permissions == kept
     # Granting a role again replaces its permissions.
     members.grant_role(user, Role.OPERATOR, None)
-    assert user.grants.get().powers == set()
+    assert user.grants.get().extra_permissions == set()
 
 
 def test_vhost_pattern_matches_only_existing_vhosts() -> None:

@@ -10,7 +10,7 @@ from brokers.registry import slots
 from brokers.registry.slots import ObjectName
 from dashboard.accounts import tokens
 from dashboard.accounts.grant_labels import describe_grant
-from dashboard.accounts.models import ApiToken, AuditEntry, Grant, Power, Role, User
+from dashboard.accounts.models import ApiToken, AuditEntry, Grant, Permission, Role, User
 from dashboard.accounts.rights import load_rights
 from dashboard.accounts.views import members as users
 from tests.support.builders import PASSWORD, make_broker, make_user
@@ -181,8 +181,8 @@ def test_operator_message_permissions_can_be_changed(client: Client, admin: User
     refused = client.post(f"{here}/grants/{row.pk}/messages", {"may": "read"})
     assert refused.status_code == 422
     assert "Select a valid choice. read is not" in refused.context["problem"]
-    assert load_rights(noor).has_permission(Power.PURGE)
-    assert not load_rights(noor).has_permission(Power.LOOK)
+    assert load_rights(noor).has_permission(Permission.PURGE)
+    assert not load_rights(noor).has_permission(Permission.LOOK)
     entry = AuditEntry.objects.first()
     assert entry is not None
     assert (entry.action, entry.subject, entry.outcome) == ("user.grant", "noor", "done")
@@ -195,7 +195,7 @@ def test_message_permissions_are_rejected_for_viewers(client: Client, admin: Use
     assert answer.status_code == 409
     assert "Someone else just changed this role." in read_html(answer)
     assert client.get(f"/settings/members/{noor.pk}").context["grants"][0]["switches"] is None
-    assert not noor.grants.get().powers
+    assert not noor.grants.get().extra_permissions
 
 
 def test_grant_of_another_member_returns_404(client: Client, admin: User) -> None:

@@ -16,14 +16,14 @@ from dashboard.accounts.audit import ActionSource, Actor
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.operation_permissions import can_run_operation, list_allowed_operations
-from dashboard.accounts.rights import Power, Rights, Role, Scope
+from dashboard.accounts.rights import Permission, Rights, Role, Scope
 from dashboard.alerts.actions.alerts import SilenceDocument, create_silence
 from dashboard.operations.actions.operations import audit_operation, require_permission
 from tests.alerts.rows import make_rule
 from tests.support.builders import make_broker, make_user
 
 pytestmark = pytest.mark.django_db
-PURGE = frozenset({Power.PURGE})
+PURGE = frozenset({Permission.PURGE})
 NAMES = ["queue.purge", "queue.declare", "federation_upstream.set"]
 
 
@@ -64,7 +64,7 @@ def test_grant_on_every_vhost_does_not_cover_the_whole_broker():
     with pytest.raises(RefusedError):
         require_permission(actor, shop, "connection.close", OPERATIONS["connection.close"], {"name": "worker"})
     with pytest.raises(RefusedError):
-        guards.require_permission(actor.rights, Power.CLOSE, shop)
+        guards.require_permission(actor.rights, Permission.CLOSE, shop)
     with pytest.raises(RefusedError):
         guards.get_broker_and_require_role(actor.rights, shop.pk, Role.VIEWER)
     assert (
@@ -75,13 +75,13 @@ def test_grant_on_every_vhost_does_not_cover_the_whole_broker():
 
 def test_vhost_filter_ignores_other_brokers_and_grants_without_the_permission():
     scopes = Scope(Role.OPERATOR, 1, "a", PURGE), Scope(Role.OPERATOR, 1, "b"), Scope(Role.OPERATOR, 2, "c", PURGE)
-    can_purge = build_actor(*scopes).rights.build_vhost_predicate_for_permission(1, Power.PURGE)
+    can_purge = build_actor(*scopes).rights.build_vhost_predicate_for_permission(1, Permission.PURGE)
     assert list(filter(can_purge, "abc")) == ["a"]
 
 
 def test_token_limited_to_a_broker_and_role_gets_nothing_more():
     rights = build_actor(Scope(Role.ADMINISTRATOR), Scope(Role.VIEWER, 2)).rights.restrict_to_role(Role.OPERATOR, 1)
-    assert rights.scopes == {Scope(Role.OPERATOR, 1, "", frozenset(Power))}
+    assert rights.scopes == {Scope(Role.OPERATOR, 1, "", frozenset(Permission))}
     assert rights.restrict_to_role(Role.VIEWER).only_broker_id == 1
 
 
@@ -90,7 +90,7 @@ def test_refusal_does_not_name_a_hidden_broker_or_vhost():
     rights = build_actor(Scope(Role.VIEWER, shop.pk, "a")).rights
     for target in ((hidden,), (shop, "secret")):
         assert "secret" not in guards.describe_missing_role(rights, Role.OPERATOR, *target)
-        assert "secret" not in guards.describe_missing_permission(rights, Power.PURGE, *target)
+        assert "secret" not in guards.describe_missing_permission(rights, Permission.PURGE, *target)
 
 
 def test_access_plan_is_found_only_through_its_own_broker():
@@ -141,6 +141,6 @@ def test_refusal_names_the_scope_and_the_users_role_there():
     shop = make_broker("shop")
     rights = build_actor(Scope(Role.VIEWER, shop.pk, "a")).rights
     with pytest.raises(RefusedError, match=r"on vhost a of shop .* Your role is viewer"):
-        guards.require_permission(rights, Power.PURGE, shop, "a")
+        guards.require_permission(rights, Permission.PURGE, shop, "a")
     with pytest.raises(RefusedError, match=r"on all brokers .* You don't have this role"):
-        guards.require_permission(rights, Power.PURGE, None)
+        guards.require_permission(rights, Permission.PURGE, None)

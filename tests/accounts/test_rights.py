@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dashboard.accounts.rights import NOBODY, Power, Rights, Role, Scope, matches_vhost_pattern
+from dashboard.accounts.rights import NOBODY, Permission, Rights, Role, Scope, matches_vhost_pattern
 from tests.support.cases import all_cases
 
 ROLES = st.sampled_from(list(Role))
@@ -15,11 +15,11 @@ VHOSTS = st.one_of(
     st.sampled_from(["/", "shop", "Shop", "tenant-1", "tenant-10", "a", "b", "[x]", "\u202eabc", "a\nb"]),
     st.text(max_size=12),
 )
-POWERS = st.sampled_from(list(Power))
-SWITCHED = st.frozensets(POWERS)
+PERMISSIONS = st.sampled_from(list(Permission))
+SWITCHED = st.frozensets(PERMISSIONS)
 SCOPES = st.one_of(
-    st.builds(Scope, ROLES, powers=SWITCHED),
-    st.builds(Scope, ROLES, BROKERS, powers=SWITCHED),
+    st.builds(Scope, ROLES, extra_permissions=SWITCHED),
+    st.builds(Scope, ROLES, BROKERS, extra_permissions=SWITCHED),
     st.builds(Scope, ROLES, BROKERS, PATTERNS, SWITCHED),
 )
 GRANTS = st.frozensets(SCOPES, max_size=5)
@@ -91,25 +91,25 @@ def test_vhost_pattern_without_a_broker_grants_nothing() -> None:
 
 
 def test_operators_have_only_their_enabled_permissions() -> None:
-    some = rights(Scope(Role.OPERATOR, 3, "tenant-*", frozenset({Power.LOOK})), Scope(Role.OPERATOR, 3))
-    assert some.has_permission(Power.LOOK, 3, "tenant-a")
-    assert not some.has_permission(Power.REPLAY, 3, "tenant-a")
+    some = rights(Scope(Role.OPERATOR, 3, "tenant-*", frozenset({Permission.LOOK})), Scope(Role.OPERATOR, 3))
+    assert some.has_permission(Permission.LOOK, 3, "tenant-a")
+    assert not some.has_permission(Permission.REPLAY, 3, "tenant-a")
     # A permission applies only within the scope of its own grant.
-    assert not some.has_permission(Power.LOOK, 3, "shop")
-    assert not some.has_permission(Power.LOOK, 3)
+    assert not some.has_permission(Permission.LOOK, 3, "shop")
+    assert not some.has_permission(Permission.LOOK, 3)
     assert [
-        vhost for vhost in ("shop", "tenant-a") if some.build_vhost_predicate_for_permission(3, Power.LOOK)(vhost)
+        vhost for vhost in ("shop", "tenant-a") if some.build_vhost_predicate_for_permission(3, Permission.LOOK)(vhost)
     ] == ["tenant-a"]
 
 
 def test_administrators_have_every_permission_and_viewers_none() -> None:
     administrator = rights(Scope(Role.ADMINISTRATOR, 3))
-    viewer = rights(Scope(Role.VIEWER, powers=frozenset(Power)))
-    for power in Power:
-        assert administrator.has_permission(power, 3, "shop")
-        assert not administrator.has_permission(power, 4, "shop")
-        assert not viewer.has_permission(power, 3, "shop")
-        assert not NOBODY.has_permission(power, 3, "shop")
+    viewer = rights(Scope(Role.VIEWER, extra_permissions=frozenset(Permission)))
+    for permission in Permission:
+        assert administrator.has_permission(permission, 3, "shop")
+        assert not administrator.has_permission(permission, 4, "shop")
+        assert not viewer.has_permission(permission, 3, "shop")
+        assert not NOBODY.has_permission(permission, 3, "shop")
 
 
 @all_cases(
@@ -132,12 +132,12 @@ def test_vhost_pattern_must_match_the_whole_name(pattern: str, vhost: str, expec
     assert matches_vhost_pattern(pattern, vhost) is expected
 
 
-@given(GRANTS, SCOPES, ROLES, POWERS, BROKERS, VHOSTS)
+@given(GRANTS, SCOPES, ROLES, PERMISSIONS, BROKERS, VHOSTS)
 def test_adding_a_grant_never_reduces_access(
-    grants: frozenset[Scope], more: Scope, role: Role, power: Power, broker: int, vhost: str
+    grants: frozenset[Scope], more: Scope, role: Role, permission: Permission, broker: int, vhost: str
 ) -> None:
     fewer, greater = rights(*grants), rights(*grants, more)
-    assert fewer.has_permission(power, broker, vhost) <= greater.has_permission(power, broker, vhost)
+    assert fewer.has_permission(permission, broker, vhost) <= greater.has_permission(permission, broker, vhost)
     assert fewer.has_role(role, broker, vhost) <= greater.has_role(role, broker, vhost)
     assert fewer.has_role(role, broker) <= greater.has_role(role, broker)
     assert fewer.has_role(role) <= greater.has_role(role)
@@ -145,15 +145,21 @@ def test_adding_a_grant_never_reduces_access(
     assert set(fewer.filter_visible_broker_ids(range(1, 5))) <= set(greater.filter_visible_broker_ids(range(1, 5)))
 
 
-@given(GRANTS, ROLES, POWERS, BROKERS, VHOSTS)
+@given(GRANTS, ROLES, PERMISSIONS, BROKERS, VHOSTS)
 def test_broader_roles_and_scopes_imply_narrower_ones(
-    grants: frozenset[Scope], role: Role, power: Power, broker: int, vhost: str
+    grants: frozenset[Scope], role: Role, permission: Permission, broker: int, vhost: str
 ) -> None:
     some = rights(*grants)
-    assert some.has_permission(power) <= some.has_permission(power, broker) <= some.has_permission(power, broker, vhost)
-    assert some.has_permission(power, broker, vhost) <= some.has_role(Role.OPERATOR, broker, vhost)
-    assert some.has_permission(power, broker, vhost) >= some.has_role(Role.ADMINISTRATOR, broker, vhost)
-    assert some.build_vhost_predicate_for_permission(broker, power)(vhost) is some.has_permission(power, broker, vhost)
+    assert (
+        some.has_permission(permission)
+        <= some.has_permission(permission, broker)
+        <= some.has_permission(permission, broker, vhost)
+    )
+    assert some.has_permission(permission, broker, vhost) <= some.has_role(Role.OPERATOR, broker, vhost)
+    assert some.has_permission(permission, broker, vhost) >= some.has_role(Role.ADMINISTRATOR, broker, vhost)
+    assert some.build_vhost_predicate_for_permission(broker, permission)(vhost) is some.has_permission(
+        permission, broker, vhost
+    )
     # A wider scope implies a narrower one, a higher role a lower one.
     assert some.has_role(role) <= some.has_role(role, broker) <= some.has_role(role, broker, vhost)
     assert all(
@@ -176,15 +182,15 @@ def test_vhost_grant_never_exposes_other_vhosts_or_brokers(
     assert limited.can_see_vhost(elsewhere, vhost) is (elsewhere == broker and matches_vhost_pattern(pattern, vhost))
 
 
-@given(GRANTS, ROLES, st.none() | BROKERS, ROLES, POWERS, BROKERS, VHOSTS)
+@given(GRANTS, ROLES, st.none() | BROKERS, ROLES, PERMISSIONS, BROKERS, VHOSTS)
 def test_restricting_permissions_never_adds_access(
-    scopes: frozenset[Scope], most: Role, only: int | None, role: Role, power: Power, broker: int, vhost: str
+    scopes: frozenset[Scope], most: Role, only: int | None, role: Role, permission: Permission, broker: int, vhost: str
 ) -> None:
     whole = rights(*scopes)
     left = whole.restrict_to_role(most, only)
     inside = only in {None, broker}
     assert left.has_role(role, broker, vhost) == (inside and role <= most and whole.has_role(role, broker, vhost))
-    assert left.has_permission(power, broker, vhost) == (
-        inside and most >= Role.OPERATOR and whole.has_permission(power, broker, vhost)
+    assert left.has_permission(permission, broker, vhost) == (
+        inside and most >= Role.OPERATOR and whole.has_permission(permission, broker, vhost)
     )
     assert left.has_role(role) <= whole.has_role(role)

@@ -11,7 +11,7 @@ from django.utils import timezone
 from pytest_django import DjangoAssertNumQueries
 
 from dashboard.accounts import members, tokens
-from dashboard.accounts.models import ApiToken, Power, Role, User
+from dashboard.accounts.models import ApiToken, Permission, Role, User
 from dashboard.accounts.rights import Rights, load_rights
 from tests.support.builders import make_broker, make_user
 
@@ -86,9 +86,12 @@ def test_token_is_limited_by_its_scope_and_owner() -> None:
 
     assert rights(root).is_global_admin
     reads = rights(root, Role.VIEWER)
-    assert (reads.get_role(), reads.has_permission(Power.LOOK)) == (Role.VIEWER, False)
+    assert (reads.get_role(), reads.has_permission(Permission.LOOK)) == (Role.VIEWER, False)
     operates = rights(root, Role.OPERATOR, shop)
-    assert (operates.get_role(shop.pk), operates.has_permission(Power.PURGE, shop.pk, "any")) == (Role.OPERATOR, True)
+    assert (operates.get_role(shop.pk), operates.has_permission(Permission.PURGE, shop.pk, "any")) == (
+        Role.OPERATOR,
+        True,
+    )
     assert not operates.can_see_broker(mill.pk)
     assert not operates.has_role(Role.VIEWER)
     assert rights(vera, Role.ADMINISTRATOR, shop).scopes == load_rights(vera).scopes

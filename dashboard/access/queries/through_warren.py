@@ -22,7 +22,7 @@ from dashboard.access.queries.visible_permissions import VisibleAccess
 from dashboard.accounts.models import User
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.principals import Principal, load_principals
-from dashboard.accounts.rights import Power, Rights, Role
+from dashboard.accounts.rights import Permission, Rights, Role
 from dashboard.web.wording import join_as_english_list
 
 MEMBERS_HIDDEN: Final = (
@@ -32,11 +32,11 @@ MEMBERS_HIDDEN: Final = (
 EDIT_PERMISSIONS: Final = "permissions.edit"
 KIND_LABELS: Final = {"member": "Warren member", "service_account": "Service account", "token": "API token"}
 # Warren runs these operations over AMQP, for a member who has any of the listed permissions.
-_MESSAGE_POWERS: Final[Mapping[str, tuple[Power, ...]]] = {
-    "connect": (Power.LOOK, Power.REPLAY),
-    "basic.consume": (Power.LOOK, Power.REPLAY),
-    "basic.get": (Power.LOOK, Power.REPLAY),
-    "basic.publish": (Power.REPLAY,),
+_MESSAGE_PERMISSIONS: Final[Mapping[str, tuple[Permission, ...]]] = {
+    "connect": (Permission.LOOK, Permission.REPLAY),
+    "basic.consume": (Permission.LOOK, Permission.REPLAY),
+    "basic.get": (Permission.LOOK, Permission.REPLAY),
+    "basic.publish": (Permission.REPLAY,),
 }
 _BINDING_OPERATIONS: Final = {"bind": "binding.add", "unbind": "binding.delete"}
 Decide = Callable[[PermissionIndex, Question], bool | None]
@@ -106,7 +106,7 @@ def check_access_through_warren(
 
 def find_management_user(broker: Broker, internal_users: Container[str], operation: str) -> str | None:
     """Return the RabbitMQ user as which Warren runs an operation, or None if that user's permissions are unknown."""
-    if broker.amqp_external and operation in _MESSAGE_POWERS:
+    if broker.amqp_external and operation in _MESSAGE_PERMISSIONS:
         return None  # RabbitMQ derives the user from the client certificate.
     user = broker.acting_username or broker.username
     return user if user in internal_users else None
@@ -156,7 +156,7 @@ def _is_allowed(rights: Rights, action: Action, broker_id: int) -> bool:
         return False
     if action.operation == EDIT_PERMISSIONS:
         return rights.has_role(Role.ADMINISTRATOR, broker_id)
-    if powers := _MESSAGE_POWERS.get(action.operation):
-        return any(rights.has_permission(power, broker_id, vhost) for power in powers)
+    if permissions := _MESSAGE_PERMISSIONS.get(action.operation):
+        return any(rights.has_permission(permission, broker_id, vhost) for permission in permissions)
     name = _BINDING_OPERATIONS.get(action.operation.partition(".")[2], action.operation)
     return can_run_operation(rights, OPERATIONS[name], broker_id, vhost)

@@ -18,7 +18,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts import invitations, members, tokens
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.grant_labels import describe_grant, describe_role
-from dashboard.accounts.models import ApiToken, Grant, Power, Role, User
+from dashboard.accounts.models import ApiToken, Grant, Permission, Role, User
 
 
 class Credential(StrEnum):
@@ -35,7 +35,7 @@ def add_member(
     role: Role | None,
     broker: Broker | None,
     vhost_pattern: str = "",
-    powers: Collection[Power] = (),
+    permissions: Collection[Permission] = (),
     *,
     credential: Credential = Credential.PASSWORD,
     audited_on: Broker | None = None,
@@ -45,18 +45,18 @@ def add_member(
     Depending on `credential`, the secret is a temporary password, an invitation token, or "" for a service account. If
     `audited_on` is given, the action is authorized and logged as an action on that broker.
     """
-    words = describe_role(role, broker, vhost_pattern, powers) if role else None
+    words = describe_role(role, broker, vhost_pattern, permissions) if role else None
     intent = {"grant": words} | ({} if credential == Credential.PASSWORD else {"type": credential.value})
     with (
         act(actor, "user.add", needs=Role.ADMINISTRATOR, broker=audited_on, subject=username, intent=intent),
         transaction.atomic(),
     ):
         if credential == Credential.PASSWORD:
-            return members.add_member(username, role, broker, vhost_pattern, powers)
+            return members.add_member(username, role, broker, vhost_pattern, permissions)
         is_service = credential == Credential.SERVICE
         user = members.create_user(username, User.Kind.SERVICE if is_service else User.Kind.LOCAL)
         if role:
-            members.grant_role(user, role, broker, vhost_pattern, powers)
+            members.grant_role(user, role, broker, vhost_pattern, permissions)
         return user, "" if is_service else invitations.create_invitation(user)
 
 
@@ -72,21 +72,23 @@ def grant_role(
     role: Role,
     broker: Broker | None,
     vhost_pattern: str = "",
-    powers: Collection[Power] = (),
+    permissions: Collection[Permission] = (),
 ) -> Grant:
     """Give a member a role on all brokers, on one broker, or on the vhosts that match a pattern.
 
     This replaces any role that the member already has for the same broker and pattern.
     """
-    with _audit_grant_change(actor, "user.grant", member, broker, describe_role(role, broker, vhost_pattern, powers)):
-        return members.grant_role(member, role, broker, vhost_pattern, powers)
+    with _audit_grant_change(
+        actor, "user.grant", member, broker, describe_role(role, broker, vhost_pattern, permissions)
+    ):
+        return members.grant_role(member, role, broker, vhost_pattern, permissions)
 
 
-def set_grant_permissions(actor: Actor, row: Grant, powers: Collection[Power]) -> str:
+def set_grant_permissions(actor: Actor, row: Grant, permissions: Collection[Permission]) -> str:
     """Set the extra permissions that come with a member's operator role. Return a description of the updated role."""
-    words = describe_role(Role(row.role), row.broker, row.vhost_pattern, powers)
+    words = describe_role(Role(row.role), row.broker, row.vhost_pattern, permissions)
     with _audit_grant_change(actor, "user.grant", row.user, row.broker, words):
-        members.set_permissions(row, powers)
+        members.set_permissions(row, permissions)
     return words
 
 

@@ -11,22 +11,22 @@ from pydantic import AfterValidator, Field, WithJsonSchema
 from brokers.registry.models import Broker
 from dashboard.accounts.api.broker_names import SentBrokerId
 from dashboard.accounts.api.tokens import Token
-from dashboard.accounts.models import Grant, Power, Role, User
+from dashboard.accounts.models import Grant, Permission, Role, User
 from dashboard.web.api.errors import ProblemError
 from dashboard.web.api.quantities import Days
 from dashboard.web.api.schemas import Moment, PageQuery, StrictSchema, Text, format_timestamp
 
 
 def _validate_permission_name(name: str) -> str:
-    if name not in Power.values:
-        raise ValueError(f"Choose from: {', '.join(Power.values)}.")
+    if name not in Permission.values:
+        raise ValueError(f"Choose from: {', '.join(Permission.values)}.")
     return name
 
 
 RoleName = Literal["viewer", "operator", "administrator"]
 MemberKind = Literal["local", "oidc", "proxy", "service"]
-Permission = Annotated[
-    str, AfterValidator(_validate_permission_name), WithJsonSchema({"type": "string", "enum": list(Power.values)})
+PermissionName = Annotated[
+    str, AfterValidator(_validate_permission_name), WithJsonSchema({"type": "string", "enum": list(Permission.values)})
 ]
 PERMISSIONS = "An operator's additional permissions. `look` allows peeking. Administrators have all permissions."
 
@@ -36,9 +36,9 @@ class GrantScope(StrictSchema):
 
     broker_id: SentBrokerId | None = Field(None, description="Null for all brokers.")
     vhost_pattern: Text = Field("", max_length=255, description="A glob such as `tenant-*`. Requires `broker_id`.")
-    permissions: list[Permission] = Field([], max_length=20, description=PERMISSIONS)
+    permissions: list[PermissionName] = Field([], max_length=20, description=PERMISSIONS)
 
-    def parse_grant(self, role: str) -> tuple[Role, Broker | None, str, frozenset[Power]]:
+    def parse_grant(self, role: str) -> tuple[Role, Broker | None, str, frozenset[Permission]]:
         """Validate the grant and return its role, broker, vhost pattern and extra permissions.
 
         Raises ProblemError (422).
@@ -47,7 +47,7 @@ class GrantScope(StrictSchema):
             raise ProblemError(422, errors={"vhost_pattern": "A vhost pattern requires `broker_id`."})
         if self.permissions and role == Role.VIEWER:
             raise ProblemError(422, errors={"permissions": "Viewers can't have additional permissions."})
-        return Role(role), find_broker(self.broker_id), self.vhost_pattern, frozenset(map(Power, self.permissions))
+        return Role(role), find_broker(self.broker_id), self.vhost_pattern, frozenset(map(Permission, self.permissions))
 
 
 class NewMemberGrant(GrantScope):
@@ -63,7 +63,7 @@ class MemberGrant(Schema):
     role: RoleName
     broker_id: int | None = Field(description="Null for all brokers.")
     vhost_pattern: str = Field(description="Empty for the whole broker.")
-    permissions: list[Permission] = Field(description=PERMISSIONS)
+    permissions: list[PermissionName] = Field(description=PERMISSIONS)
     group: str | None = Field(description="The single sign-on group that the role comes from, or null.")
 
 
@@ -154,7 +154,7 @@ def serialize_grant(row: Grant) -> dict[str, Any]:
         "role": row.role,
         "broker_id": row.broker_id,
         "vhost_pattern": row.vhost_pattern,
-        "permissions": sorted(power.value for power in row.powers),
+        "permissions": sorted(permission.value for permission in row.extra_permissions),
         "group": row.group or None,
     }
 

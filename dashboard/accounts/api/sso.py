@@ -12,7 +12,7 @@ from pydantic import Field
 from brokers.teams.models import Team
 from dashboard.accounts.actions import sso as acting
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
-from dashboard.accounts.api.member_schemas import PERMISSIONS, GrantScope, Permission, RoleName
+from dashboard.accounts.api.member_schemas import PERMISSIONS, GrantScope, PermissionName, RoleName
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.models import Role
 from dashboard.accounts.sso import mappings
@@ -32,7 +32,7 @@ class SsoMapping(Schema):
     role: RoleName | None
     broker_id: int | None = Field(description="Null for all brokers.")
     vhost_pattern: str
-    permissions: list[Permission] = Field(description=PERMISSIONS)
+    permissions: list[PermissionName] = Field(description=PERMISSIONS)
     team_id: int | None
 
 

@@ -15,7 +15,7 @@ from django.http import HttpRequest
 from brokers import clock
 from brokers.registry.models import Broker
 from dashboard.accounts.members import USERNAME_MAX_LENGTH, clean_username
-from dashboard.accounts.models import ApiToken, Power, Role, User
+from dashboard.accounts.models import ApiToken, Permission, Role, User
 from dashboard.accounts.rights import Rights
 from dashboard.accounts.tokens import MAX_PER_MEMBER
 
@@ -154,32 +154,39 @@ class TokenForm(forms.Form):
 class PermissionsForm(forms.Form):
     """The form for choosing an operator's optional permissions, such as purging messages or closing connections."""
 
-    MEANINGS: ClassVar[dict[Power, str]] = {
-        Power.LOOK: "The member can read, search and export message bodies and headers.",
-        Power.REPLAY: "The member can replay, move and publish messages.",
-        Power.PURGE: "The member can purge queues and delete dead-lettered messages.",
-        Power.CLOSE: "The member can close client connections. Closing a connection requeues its unacked messages.",
-        Power.REVEAL: (
+    MEANINGS: ClassVar[dict[Permission, str]] = {
+        Permission.LOOK: "The member can read, search and export message bodies and headers.",
+        Permission.REPLAY: "The member can replay, move and publish messages.",
+        Permission.PURGE: "The member can purge queues and delete dead-lettered messages.",
+        Permission.CLOSE: (
+            "The member can close client connections. Closing a connection requeues its unacked messages."
+        ),
+        Permission.REVEAL: (
             "The member can reveal masked values, but must enter a reason. The member also needs permission to peek "
             "at messages."
         ),
     }
 
-    may = forms.MultipleChoiceField(choices=Power.choices, required=False, widget=forms.CheckboxSelectMultiple)
+    may = forms.MultipleChoiceField(choices=Permission.choices, required=False, widget=forms.CheckboxSelectMultiple)
 
     @property
     def permission_checkboxes(self) -> list[dict[str, Any]]:
         """The label, description and checked state of each permission."""
         on = self["may"].value() or ()
         return [
-            {"value": power.value, "label": power.label, "meaning": self.MEANINGS[power], "on": power.value in on}
-            for power in Power
+            {
+                "value": permission.value,
+                "label": permission.label,
+                "meaning": self.MEANINGS[permission],
+                "on": permission.value in on,
+            }
+            for permission in Permission
         ]
 
     @property
-    def selected_permissions(self) -> frozenset[Power]:
+    def selected_permissions(self) -> frozenset[Permission]:
         """The selected permissions. The form must be valid."""
-        return frozenset(map(Power, self.cleaned_data["may"]))
+        return frozenset(map(Permission, self.cleaned_data["may"]))
 
 
 class GrantForm(PermissionsForm):
@@ -212,7 +219,7 @@ class GrantForm(PermissionsForm):
         return cleaned
 
     @property
-    def scope(self) -> tuple[Role, Broker | None, str, frozenset[Power]]:
+    def scope(self) -> tuple[Role, Broker | None, str, frozenset[Permission]]:
         """The role, broker (None for all), vhost pattern and permissions. The form must be valid."""
         data = self.cleaned_data
         return Role(data["role"]), data["broker"], data["vhost_pattern"], self.selected_permissions

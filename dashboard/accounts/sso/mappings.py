@@ -10,7 +10,7 @@ from django.db import transaction
 from brokers.registry.models import Broker
 from brokers.teams.models import Team
 from dashboard.accounts.grant_labels import describe_role
-from dashboard.accounts.models import Power, Role
+from dashboard.accounts.models import Permission, Role
 from dashboard.accounts.rights import increment_epoch
 from dashboard.accounts.sso.models import GroupMapping
 
@@ -50,17 +50,17 @@ def describe_mapping(mapping: GroupMapping) -> str:
     """Return a description such as `viewer on all brokers` or `team Payments`."""
     if mapping.team:
         return f"team {mapping.team.name}"
-    return describe_role(Role(mapping.role), mapping.broker, mapping.vhost_pattern, mapping.powers)
+    return describe_role(Role(mapping.role), mapping.broker, mapping.vhost_pattern, mapping.extra_permissions)
 
 
 def build_role_mapping(
-    group: str, role: Role, broker: Broker | None, vhost_pattern: str, powers: Collection[Power]
+    group: str, role: Role, broker: Broker | None, vhost_pattern: str, extra_permissions: Collection[Permission]
 ) -> GroupMapping:
     """Return an unsaved mapping from a group to a role.
 
-    `powers` lists an operator's permissions, and is ignored for other roles.
+    `extra_permissions` lists an operator's permissions, and is ignored for other roles.
     """
-    permissions = sorted(power.value for power in powers) if role == Role.OPERATOR else []
+    permissions = sorted(permission.value for permission in extra_permissions) if role == Role.OPERATOR else []
     return GroupMapping(
         group=group, role=role.value, broker=broker, vhost_pattern=vhost_pattern, permissions=permissions
     )

@@ -8,7 +8,7 @@ from django.db import models
 
 from brokers.registry.models import Broker
 from brokers.teams.models import Membership, Team
-from dashboard.accounts.models import Power, Role, User
+from dashboard.accounts.models import Permission, Role, User
 
 PROXY_ISSUER = "proxy"
 MAX_LENGTH = 255
@@ -62,9 +62,9 @@ class GroupMapping(models.Model):
         ]
 
     @property
-    def powers(self) -> frozenset[Power]:
+    def extra_permissions(self) -> frozenset[Permission]:
         """The permissions that this mapping grants. Empty unless the role is operator."""
-        return frozenset(map(Power, self.permissions))
+        return frozenset(map(Permission, self.permissions))
 
 
 class SyncedMembership(models.Model):

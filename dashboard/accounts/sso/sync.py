@@ -68,7 +68,7 @@ def _compute_access_expiry(identity: Identity, entitlement: ResolvedGroups) -> d
 
 
 def _get_grant_key(row: Grant | GroupMapping) -> tuple[object, ...]:
-    return row.group, row.role, row.broker_id, row.vhost_pattern, row.powers
+    return row.group, row.role, row.broker_id, row.vhost_pattern, row.extra_permissions
 
 
 def _is_member_in_sync(identity: Identity, entitlement: ResolvedGroups) -> bool:
@@ -90,7 +90,7 @@ def _apply_roles_and_teams(identity: Identity, entitlement: ResolvedGroups) -> N
             grant.delete()
     for row in missing.values():
         grant = Grant(user=user, group=row.group, role=row.role, broker=row.broker, vhost_pattern=row.vhost_pattern)
-        grant.powers = row.powers
+        grant.extra_permissions = row.extra_permissions
         grant.save()
 
     teams = {row.team_id for row in entitlement.teams if row.team_id}

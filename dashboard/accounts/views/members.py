@@ -241,8 +241,10 @@ def _render_member_page(
         "grants": [
             {
                 "row": row,
-                "words": describe_role(Role(row.role), row.broker, row.vhost_pattern, row.powers if row.group else ()),
-                "switches": PermissionsForm(initial={"may": row.powers}).permission_checkboxes
+                "words": describe_role(
+                    Role(row.role), row.broker, row.vhost_pattern, row.extra_permissions if row.group else ()
+                ),
+                "switches": PermissionsForm(initial={"may": row.extra_permissions}).permission_checkboxes
                 if row.role == Role.OPERATOR and not row.group
                 else None,
                 "matches": _find_vhosts_matching_pattern(row.broker, row.vhost_pattern)

@@ -12,7 +12,7 @@ from brokers.registry.models import Broker
 from brokers.teams.models import Membership, Team
 from dashboard.accounts.grant_labels import describe_grant
 from dashboard.accounts.invitations import LIFETIME
-from dashboard.accounts.models import ApiToken, Grant, Invitation, Power, User
+from dashboard.accounts.models import ApiToken, Grant, Invitation, Permission, User
 from dashboard.accounts.sso.mappings import describe_mapping
 from dashboard.accounts.sso.models import GroupMapping
 from dashboard.install.backup.sign_in_merge import SignInState, load_sign_in_state
@@ -77,14 +77,14 @@ def _iter_permissions() -> Iterator[AccessItem]:
     for grant in Grant.objects.select_related("user", "broker").order_by("pk"):
         name, scope = grant.user.username, _identify(grant.broker)
         identity = repr((_identify(grant.user), scope, grant.vhost_pattern, grant.group))
-        limits = {"role": grant.role, "permissions": sorted(power.value for power in grant.powers)}
+        limits = {"role": grant.role, "permissions": sorted(permission.value for permission in grant.extra_permissions)}
         label = f"{name} as {describe_grant(grant)}"
         yield AccessItem("grant", identity, grant.pk, label, name, grant.created_at, limits, scope)
     for mapping in GroupMapping.objects.select_related("broker", "team"):
         scope = _identify(mapping.team or mapping.broker)
         identity = repr((mapping.group, scope, mapping.vhost_pattern))
         # A newer version may have stored permissions that this one doesn't have.
-        mapping.permissions = sorted(set(mapping.permissions) & set(Power.values))
+        mapping.permissions = sorted(set(mapping.permissions) & set(Permission.values))
         limits = {"role": mapping.role, "permissions": mapping.permissions} if mapping.role else {}
         label = f"group {mapping.group} as {describe_mapping(mapping)}"
         yield AccessItem("mapping", identity, mapping.pk, label, mapping.group, None, limits, scope)

@@ -15,7 +15,7 @@ import msgspec
 
 from brokers import clock
 from dashboard.accounts import members
-from dashboard.accounts.models import AuditEntry, Power, Role, User
+from dashboard.accounts.models import AuditEntry, Permission, Role, User
 from dashboard.accounts.tokens import hash_token
 from dashboard.common.confirmations.models import Confirmation
 from dashboard.install.backup.access_items import MODELS, AccessItem, load_access_items
@@ -108,7 +108,7 @@ class AccessMerge:
         if limits != item.limits and not (actions and self._history.is_backup_newer(item.subject, actions)):
             if item.kind == "grant":
                 permissions = limits.pop("permissions")
-                limits |= {f"may_{name}": name in permissions for name in Power.values}
+                limits |= {f"may_{name}": name in permissions for name in Permission.values}
             row.update(**limits)
             revoked.append(item.label)
         if known.sign_in:

@@ -16,11 +16,11 @@ from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.http import BrokerResponse
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
-from dashboard.accounts.rights import Power, Role
+from dashboard.accounts.rights import Permission, Role
 from dashboard.config.base_path import API_ROOT
 from dashboard.messages.actions import messages
 
-_POWERS: Final = {"replay": Power.REPLAY, "purge": Power.PURGE, "close": Power.CLOSE}
+_PERMISSIONS: Final = {"replay": Permission.REPLAY, "purge": Permission.PURGE, "close": Permission.CLOSE}
 # A margin over the cost of an unacked message, because the management API also encodes each message as JSON.
 _GET_COST: Final = 3
 _EMPTIES: Final = frozenset({"queue.purge", "queue.delete", "messages.get"})
@@ -52,18 +52,25 @@ def send_and_audit_broker_request(
     If `route` is an administrative route, the user must be an administrator of the whole broker, because such requests
     can affect more than one vhost. Raises RefusedError and ActionRefusedError.
     """
-    power = _POWERS.get(route.needs)
-    if route.action == "messages.get" and not actor.rights.has_permission(Power.LOOK, broker.pk, vhost):
+    permission = _PERMISSIONS.get(route.needs)
+    if route.action == "messages.get" and not actor.rights.has_permission(Permission.LOOK, broker.pk, vhost):
         # Consuming messages also reveals their content.
-        power = Power.LOOK
+        permission = Permission.LOOK
     if route.needs == "administer" and not actor.rights.has_role(Role.ADMINISTRATOR, broker.pk):
         vhost = ""
     subject = "/".join(value for name, value in names.items() if name != "vhost") or vhost
     intent = {"names": dict(names), "body": _summarize_body_for_audit(route.action, body)}
-    needs = None if power else Role.ADMINISTRATOR
+    needs = None if permission else Role.ADMINISTRATOR
     try:
         with act(
-            actor, route.action, needs=needs, power=power, broker=broker, vhost=vhost, subject=subject, intent=intent
+            actor,
+            route.action,
+            needs=needs,
+            permission=permission,
+            broker=broker,
+            vhost=vhost,
+            subject=subject,
+            intent=intent,
         ) as done:
             if route.action in _EMPTIES:
                 messages.check_no_active_replay(broker, vhost, names["name"])

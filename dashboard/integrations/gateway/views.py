@@ -21,7 +21,7 @@ from dashboard.accounts import tokens
 from dashboard.accounts.audit import ActionRefusedError, ActionSource, get_request_actor
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.models import User
-from dashboard.accounts.rights import Power, get_request_rights
+from dashboard.accounts.rights import Permission, get_request_rights
 from dashboard.common.failures import explain_broker_error
 from dashboard.config.base_path import BASE_PATH
 from dashboard.integrations.gateway.broker_reads import BrokerResponseError, ManagementApiReader
@@ -124,7 +124,7 @@ def _dispatch_request(request: HttpRequest, broker: Broker, segments: list[str])
     is_aliveness_test = route.call == PUBLISHING_ALIVENESS_TEST.call
     if (
         is_aliveness_test
-        and rights.has_permission(Power.REPLAY, broker.pk, names["vhost"])
+        and rights.has_permission(Permission.REPLAY, broker.pk, names["vhost"])
         and _fetch_broker_version(reads) < (4, 1)
     ):
         route = PUBLISHING_ALIVENESS_TEST

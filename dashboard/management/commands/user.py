@@ -10,7 +10,7 @@ from django.core.management.base import CommandError, CommandParser
 from dashboard.accounts.actions import members as acting
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.accounts.grant_labels import describe_grant, describe_role
-from dashboard.accounts.models import Power, Role, User
+from dashboard.accounts.models import Permission, Role, User
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import (
     convert_db_errors_to_command_errors,
@@ -42,7 +42,7 @@ class Command(WarrenCommand):
             granting.add_argument(
                 "--may",
                 default="",
-                metavar="POWERS",
+                metavar="PERMISSIONS",
                 help=(
                     "comma-separated operator permissions: look (peek), replay, purge (messages), close (connections), "
                     "reveal (masked data)"
@@ -82,25 +82,34 @@ class Command(WarrenCommand):
         broker = get_broker_by_name(options["broker"]) if options["broker"] else None
         if pattern and broker is None:
             raise CommandError("--vhosts requires --broker: a vhost pattern applies to one broker.")
-        powers = _parse_permissions(options["may"], role)
+        permissions = _parse_permissions(options["may"], role)
         if new and options["service"]:
             _validate_new_username(username)
             service = acting.Credential.SERVICE
             acting.add_member(
-                get_command_line_actor(), username, role, broker, pattern, powers, credential=service, audited_on=broker
+                get_command_line_actor(),
+                username,
+                role,
+                broker,
+                pattern,
+                permissions,
+                credential=service,
+                audited_on=broker,
             )
-            self.stdout.write(f"The service account {username} is {describe_role(role, broker, pattern, powers)}.")
+            self.stdout.write(f"The service account {username} is {describe_role(role, broker, pattern, permissions)}.")
         elif new:
             _validate_new_username(username)
             _, password = acting.add_member(
-                get_command_line_actor(), username, role, broker, pattern, powers, audited_on=broker
+                get_command_line_actor(), username, role, broker, pattern, permissions, audited_on=broker
             )
-            words = describe_role(role, broker, pattern, powers)
+            words = describe_role(role, broker, pattern, permissions)
             self.stderr.write(f"{username} is {words}. The password is temporary. {describe_current_installation()}")
             self.stdout.write(password)
         else:
             words = describe_grant(
-                acting.grant_role(get_command_line_actor(), get_user_by_name(username), role, broker, pattern, powers)
+                acting.grant_role(
+                    get_command_line_actor(), get_user_by_name(username), role, broker, pattern, permissions
+                )
             )
             self.stdout.write(f"{username} is {words}.")
 
@@ -127,12 +136,12 @@ def _validate_new_username(username: str) -> None:
         raise CommandError(f"There is already an account named {username}.")
 
 
-def _parse_permissions(text: str, role: Role) -> frozenset[Power]:
+def _parse_permissions(text: str, role: Role) -> frozenset[Permission]:
     names = {name.strip() for name in text.split(",")} - {""}
-    if unknown := sorted(names - set(Power.values)):
+    if unknown := sorted(names - set(Permission.values)):
         raise CommandError(
-            f"Unknown permission for --may: {unknown[0]}. Use a comma-separated list of {', '.join(Power.values)}."
+            f"Unknown permission for --may: {unknown[0]}. Use a comma-separated list of {', '.join(Permission.values)}."
         )
     if names and role == Role.VIEWER:
         raise CommandError("--may requires --role operator: viewers can't work with messages.")
-    return frozenset(map(Power, names))
+    return frozenset(map(Permission, names))

@@ -11,7 +11,7 @@ from brokers.messages.models import InboxLetter
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.guards import require_permission
-from dashboard.accounts.rights import Power
+from dashboard.accounts.rights import Permission
 from dashboard.common.confirmations.contract import Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview, format_message_count
 
@@ -33,7 +33,7 @@ class ArchiveSelection:
 
 def preview_archived_message_deletion(actor: Actor, broker: Broker, selection: ArchiveSelection) -> Preview:
     """Count the archived messages that would be deleted. Raises RefusedError if the user lacks the purge permission."""
-    require_permission(actor.rights, Power.PURGE, broker, selection.vhost)
+    require_permission(actor.rights, Permission.PURGE, broker, selection.vhost)
     return _build_preview(broker, selection, selection.find_messages(broker).count())
 
 
@@ -42,7 +42,7 @@ def delete_archived_messages(actor: Actor, broker: Broker, selection: ArchiveSel
     vhost, queue = selection.vhost, selection.queue
     rows = selection.find_messages(broker)
     with act(
-        actor, "letters.discard", needs=None, power=Power.PURGE, broker=broker, vhost=vhost, subject=queue
+        actor, "letters.discard", needs=None, permission=Permission.PURGE, broker=broker, vhost=vhost, subject=queue
     ) as done:
         count = rows.count()
         done.add_details(

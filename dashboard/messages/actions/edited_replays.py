@@ -13,7 +13,7 @@ from brokers.rabbitmq.amqp.properties import decode_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
-from dashboard.accounts.rights import Power
+from dashboard.accounts.rights import Permission
 from dashboard.common import failures
 from dashboard.messages.actions import replays
 from dashboard.messages.actions.replay_request import ReplayRequest
@@ -110,7 +110,7 @@ def publish_edited_copy(
             actor,
             "letters.edit",
             needs=None,
-            power=Power.REPLAY,
+            permission=Permission.REPLAY,
             broker=broker,
             vhost=original.vhost,
             subject=original.queue,

@@ -33,7 +33,7 @@ from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.guards import require_permission
-from dashboard.accounts.rights import Power
+from dashboard.accounts.rights import Permission
 from dashboard.common import failures
 from dashboard.common.confirmations.preview import format_message_count
 from dashboard.common.queues.active_replay import check_no_active_replay
@@ -47,7 +47,7 @@ def choose_peek_method(
 
     Requires the peek permission. This reads no messages, so it isn't recorded in the audit log.
     """
-    require_permission(actor.rights, Power.LOOK, broker, vhost)
+    require_permission(actor.rights, Permission.LOOK, broker, vhost)
     with failures.convert_broker_errors(actor.rights, broker):
         return plan_peek(broker, vhost, queue, max_count, raise_limit=raise_limit)
 
@@ -63,7 +63,7 @@ def peek_at_messages(
     raise_limit: bool = False,
 ) -> PeekReport:
     """Peek at a queue's first messages. Raises RefusedError without the peek permission."""
-    with _audit_message_action(actor, "look", Power.LOOK, broker, vhost, queue, letters=max_count) as done:
+    with _audit_message_action(actor, "look", Permission.LOOK, broker, vhost, queue, letters=max_count) as done:
         report = looking(broker, vhost, queue, max_count, offset, by_whom=actor.who, raise_limit=raise_limit)
         done.sentence = _describe_read_and_archived_counts(report.count, report.taken)
     return report
@@ -76,7 +76,7 @@ def scan_messages(
 
     Requires the peek permission.
     """
-    with _audit_message_action(actor, "look", Power.LOOK, broker, vhost, queue, letters=max_count) as done:
+    with _audit_message_action(actor, "look", Permission.LOOK, broker, vhost, queue, letters=max_count) as done:
         # On RabbitMQ 4.3, requeuing a quorum queue's messages safely needs a temporary policy. The page says so next to
         # the button.
         report = scanning.peek_and_group_messages(
@@ -90,7 +90,7 @@ def archive_messages(
     actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, *, at_most_s: float | None = None
 ) -> archiving.ArchiveResult:
     """Move a queue's first messages to the archive. Requires the peek permission."""
-    with _audit_message_action(actor, "take", Power.LOOK, broker, vhost, queue, letters=max_count) as done:
+    with _audit_message_action(actor, "take", Permission.LOOK, broker, vhost, queue, letters=max_count) as done:
         check_no_active_replay(broker, vhost, queue)
         taken = archiving.archive_messages(broker, vhost, queue, max_count, actor.who, at_most_s=at_most_s)
         done.sentence = f"Archived {format_message_count(len(taken.ids))}."
@@ -115,7 +115,7 @@ def export_queue_messages(
     archive instead. If `archive` is true, all of them are.
     """
     with _audit_message_action(
-        actor, "export", Power.LOOK, broker, vhost, queue, take=take or None, archive=archive or None
+        actor, "export", Permission.LOOK, broker, vhost, queue, take=take or None, archive=archive or None
     ) as done:
         if take or archive:
             check_no_active_replay(broker, vhost, queue)
@@ -128,7 +128,7 @@ def restore_archived_messages(
     actor: Actor, broker: Broker, vhost: str, queue: str, messages: QuerySet[InboxLetter]
 ) -> int:
     """Move archived messages back to their queue, and return how many. Requires the replay permission."""
-    with _audit_message_action(actor, "put_back", Power.REPLAY, broker, vhost, queue) as done:
+    with _audit_message_action(actor, "put_back", Permission.REPLAY, broker, vhost, queue) as done:
         messages = archiving.get_archived_messages(broker, vhost, queue) & messages
         chosen = messages.count()
         back = archiving.republish_archived_messages(broker, vhost, queue, messages, actor.who)
@@ -166,7 +166,7 @@ def publish_messages(
         # The default exchange routes to the queue named by the routing key.
         subject = exchange or key or "(default exchange)"
         with _audit_message_action(
-            actor, "publish", Power.REPLAY, broker, vhost, subject, exchange=exchange or None, key=key
+            actor, "publish", Permission.REPLAY, broker, vhost, subject, exchange=exchange or None, key=key
         ) as done:
             loaded = messages() if callable(messages) else messages
             try:
@@ -189,7 +189,7 @@ def publish_messages(
 
 @contextmanager
 def _audit_message_action(
-    actor: Actor, verb: str, power: Power, broker: Broker, vhost: str, subject: str, **details: object
+    actor: Actor, verb: str, permission: Permission, broker: Broker, vhost: str, subject: str, **details: object
 ) -> Iterator[AuditedAction]:
     """Run an audited action on a queue or exchange. Raises RefusedError and ActionRefusedError."""
     action, intent = f"letters.{verb}", {name: value for name, value in details.items() if value is not None}
@@ -197,7 +197,9 @@ def _audit_message_action(
         # Convert errors outside the audited action, so that the audit log records a failure and not a refusal. Some
         # work may already have been done.
         failures.convert_broker_errors(actor.rights, broker),
-        act(actor, action, needs=None, power=power, broker=broker, vhost=vhost, subject=subject, intent=intent) as done,
+        act(
+            actor, action, needs=None, permission=permission, broker=broker, vhost=vhost, subject=subject, intent=intent
+        ) as done,
     ):
         try:
             yield done

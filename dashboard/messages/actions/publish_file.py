@@ -19,7 +19,7 @@ from brokers.registry.models import Broker
 from brokers.text_encoding import FileError
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.accounts.guards import require_permission
-from dashboard.accounts.rights import Power
+from dashboard.accounts.rights import Permission
 from dashboard.common.failures import convert_broker_errors
 from dashboard.messages.actions.messages import publish_messages
 from dashboard.messages.actions.replay_request import LONGEST_NAME, TOO_LONG
@@ -61,7 +61,7 @@ def check_file(
 
     Raises FileError if a message is invalid, and ActionRefusedError if the target is unavailable.
     """
-    require_permission(actor.rights, Power.REPLAY, target.broker, target.vhost)
+    require_permission(actor.rights, Permission.REPLAY, target.broker, target.vhost)
     if any(len(name.encode()) > LONGEST_NAME for name in (target.exchange, target.key or "")):
         raise ActionRefusedError(TOO_LONG)
     with convert_broker_errors(actor.rights, target.broker):

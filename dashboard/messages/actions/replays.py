@@ -33,7 +33,7 @@ from brokers.registry.models import Broker
 from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.guards import PermissionTarget, require_permission
-from dashboard.accounts.rights import Power
+from dashboard.accounts.rights import Permission
 from dashboard.common import failures
 from dashboard.common.confirmations.contract import UNCHECKED, Consent, require_confirmation
 from dashboard.common.confirmations.preview import Preview
@@ -86,7 +86,7 @@ def forecast_replay_from_stored_scan(actor: Actor, broker: Broker, request: Repl
     No messages are read from the queue, so no audit log entry is written. Raises the same errors as starting the
     replay.
     """
-    require_permission(actor.rights, Power.REPLAY, broker, request.vhost)
+    require_permission(actor.rights, Permission.REPLAY, broker, request.vhost)
     request = _validate_request(actor, broker, request)
     with failures.convert_broker_errors(actor.rights, request.to_broker or broker):
         return _perform_dry_run(actor, broker, request, check_source_and_target(actor.rights, broker, request))
@@ -194,7 +194,7 @@ def preview_deleting_unconfirmed_messages(actor: Actor, job: Job, lines: Sequenc
             "Messages in doubt can be resolved only after the replay has ended, and only while its broker is still "
             "in Warren."
         )
-    require_permission(actor.rights, Power.REPLAY, job.broker, str(job.params["vhost"]))
+    require_permission(actor.rights, Permission.REPLAY, job.broker, str(job.params["vhost"]))
     return preview_marking_messages_as_delivered(job, job.broker, lines)
 
 
@@ -265,9 +265,9 @@ def _validate_request(actor: Actor, broker: Broker, request: ReplayRequest) -> R
     if problem:
         raise ActionRefusedError(problem)
     if request.away == "nowhere":
-        require_permission(actor.rights, Power.PURGE, broker, request.vhost)
+        require_permission(actor.rights, Permission.PURGE, broker, request.vhost)
     if request.to_broker is not None or request.to_vhost is not None:
-        require_permission(actor.rights, Power.REPLAY, request.to_broker or broker, request.target_vhost)
+        require_permission(actor.rights, Permission.REPLAY, request.to_broker or broker, request.target_vhost)
     return request
 
 
@@ -294,7 +294,16 @@ def _audit_queue_action(
     actor: Actor, action: str, broker: Broker, request: ReplayRequest, intent: Mapping[str, object]
 ) -> AbstractContextManager[AuditedAction]:
     vhost, queue = request.vhost, request.queue
-    return act(actor, action, needs=None, power=Power.REPLAY, broker=broker, vhost=vhost, subject=queue, intent=intent)
+    return act(
+        actor,
+        action,
+        needs=None,
+        permission=Permission.REPLAY,
+        broker=broker,
+        vhost=vhost,
+        subject=queue,
+        intent=intent,
+    )
 
 
 def _audit_job_action(
@@ -309,7 +318,7 @@ def _audit_job_action(
         actor,
         action,
         needs=None,
-        power=Power.REPLAY,
+        permission=Permission.REPLAY,
         broker=job.broker,
         vhost=str(job.params.get("vhost", "")),
         subject=f"replay {job.pk}",

@@ -8,7 +8,7 @@ from brokers.messages.content import ContentReader, load_content_reader
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.guards import require_permission
-from dashboard.accounts.rights import Power
+from dashboard.accounts.rights import Permission
 
 MAX_REASON: Final = 200
 
@@ -24,7 +24,7 @@ def get_masked_or_unmasked_content_reader(
     reader = load_content_reader(queue)
     if not reason.strip() or not reader.has_masking_rules:
         return reader
-    require_permission(actor.rights, Power.LOOK, broker, vhost)
+    require_permission(actor.rights, Permission.LOOK, broker, vhost)
     if len(reason) > MAX_REASON:
         raise ActionRefusedError(f"The reason is too long. Use at most {MAX_REASON} characters.")
     # A user may paste the very value that they are searching for.
@@ -34,7 +34,7 @@ def get_masked_or_unmasked_content_reader(
         actor,
         "letters.reveal",
         needs=None,
-        power=Power.REVEAL,
+        permission=Permission.REVEAL,
         broker=broker,
         vhost=vhost,
         subject=queue,

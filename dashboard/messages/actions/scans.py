@@ -18,7 +18,7 @@ from brokers.messages.scans import job as scanning
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionOutcome, Actor, AuditedAction, act
 from dashboard.accounts.models import AuditEntry
-from dashboard.accounts.rights import Power
+from dashboard.accounts.rights import Permission
 
 
 def start_scan(actor: Actor, broker: Broker, vhost: str, queue: str, limit: int, *, is_archive: bool = False) -> Job:
@@ -98,4 +98,6 @@ def _begin_audited_scan_action(
     actor: Actor, verb: str, broker: Broker, vhost: str, queue: str, **intent: object
 ) -> AbstractContextManager[AuditedAction]:
     action = f"letters.{verb}"
-    return act(actor, action, needs=None, power=Power.LOOK, broker=broker, vhost=vhost, subject=queue, intent=intent)
+    return act(
+        actor, action, needs=None, permission=Permission.LOOK, broker=broker, vhost=vhost, subject=queue, intent=intent
+    )

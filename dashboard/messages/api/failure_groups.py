@@ -31,7 +31,7 @@ from brokers.registry.models import Broker
 from brokers.teams.ownership import load_owners
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_or_404, require_permission
-from dashboard.accounts.rights import Power
+from dashboard.accounts.rights import Permission
 from dashboard.common.queues.visible_queue import find_queue
 from dashboard.messages.actions import scans as acting
 from dashboard.messages.api import failure_group_schemas as shapes
@@ -262,7 +262,7 @@ def add_failure_group_note(
 
 def _get_broker_vhost_and_queue(request: HttpRequest, broker_id: int, vhost: str, name: str) -> tuple[Broker, str, str]:
     broker, place = get_broker_or_404(get_api_rights(request), broker_id), decode_path_segment(vhost)
-    require_permission(get_api_rights(request), Power.LOOK, broker, place)
+    require_permission(get_api_rights(request), Permission.LOOK, broker, place)
     return broker, place, decode_path_segment(name)
 
 

@@ -22,7 +22,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.api.streaming import BrokenOffError, build_abort_checker, build_download_response
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
-from dashboard.accounts.rights import Power, Rights
+from dashboard.accounts.rights import Permission, Rights
 from dashboard.charts.api.series_rows import encode_csv, escape_spreadsheet_formula
 from dashboard.common.confirmations.api import PreviewOut
 from dashboard.common.confirmations.contract import issue_confirmation_token
@@ -291,7 +291,7 @@ def _limit_replay_to_scanned_messages(
     if spec.first or chosen != MessageSelection(digests=chosen.digests, groups=chosen.groups, text=chosen.text):
         problem = "With a scan, omit `first` and all filters except `groups`, `digests` and `text`."
         raise ProblemError(422, errors={"scan_id": problem})
-    require_permission(person, Power.LOOK, broker, spec.vhost)
+    require_permission(person, Permission.LOOK, broker, spec.vhost)
     scan = find_latest_scan(broker.pk, spec.vhost, spec.queue, is_archive=spec.inbox)
     try:
         if scan is None:

@@ -18,7 +18,7 @@ from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.registry.details import QueueDetail
 from brokers.series.metrics import Kind
 from brokers.series.read import find_history_start_ms
-from dashboard.accounts.rights import Power, Rights
+from dashboard.accounts.rights import Permission, Rights
 from dashboard.common.links.queues import build_dead_letters_url, build_replay_form_url
 from dashboard.common.lists.columns import Indices
 from dashboard.common.lists.listing import Listing, Row
@@ -378,7 +378,7 @@ class DeadLetters(Listing[LettersQuery, QueueRows, QueueRowData]):
         return {
             "lost": groups[:SHOWN],
             "more_lost": max(0, len(groups) - SHOWN),
-            "may_replay": sorted(place for place in places if rights.has_permission(Power.REPLAY, *place)),
+            "may_replay": sorted(place for place in places if rights.has_permission(Permission.REPLAY, *place)),
         }, {}
 
 

@@ -14,7 +14,7 @@ from brokers.messages.models import Scan
 from brokers.messages.scans.job import get_scan_jobs
 from brokers.messages.scans.removals import get_last_replay_ms
 from brokers.messages.scans.store import count_remaining_messages
-from dashboard.accounts.rights import Power, Rights
+from dashboard.accounts.rights import Permission, Rights
 from dashboard.common.links.queues import build_dead_letters_url
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.common.queues.visible_queue import find_queue
@@ -136,10 +136,10 @@ def measure_coverage(rights: Rights, visible: VisibleScans) -> Coverage:
         scanned = count_remaining_messages(scan) if scan else 0
         missing = _count_missing(scan, scanned, depth, broker) if scan else depth.total
         gap = Gap.UPDATING if place in updating else _find_gap(scan, missing, depth)
-        if gap and not rights.has_permission(Power.LOOK, *place[:2]):
+        if gap and not rights.has_permission(Permission.LOOK, *place[:2]):
             gap = Gap.NO_PERMISSION
         if gap or scanned or (scan and not scan.is_archive):
-            may_replay = rights.has_permission(Power.REPLAY, *place[:2])
+            may_replay = rights.has_permission(Permission.REPLAY, *place[:2])
             queues.append(QueueCoverage(broker, *place[1:], scan, scanned, missing, gap, may_replay))
     return Coverage(sorted(queues, key=lambda queue: (-queue.missing, not queue.gap, -queue.scanned, queue.name)))
 

@@ -11,7 +11,7 @@ from django.urls import reverse
 
 from brokers.messages.models import InboxLetter, Place
 from brokers.registry.models import Broker
-from dashboard.accounts.rights import Power, Rights
+from dashboard.accounts.rights import Permission, Rights
 from dashboard.messages.queries.message_view import parse_header_timestamp
 from dashboard.web import formats
 
@@ -55,7 +55,7 @@ def list_queues_with_archived_messages(
             count=count,
             size=formats.format_size(size),
             oldest=parse_header_timestamp(taken_ms // 1000),
-            url=get_archive_url(pk, vhost, name) if rights.has_permission(Power.LOOK, pk, vhost) else "",
+            url=get_archive_url(pk, vhost, name) if rights.has_permission(Permission.LOOK, pk, vhost) else "",
         )
         for pk, vhost, name, count, size, taken_ms in counted
         if rights.can_see_vhost(pk, vhost)

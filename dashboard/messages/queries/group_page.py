@@ -30,7 +30,7 @@ from brokers.messages.scans.segments import iter_messages
 from brokers.messages.scans.selection import SelectedMessages, Selection, select_messages
 from brokers.registry.models import Broker
 from dashboard.accounts.guards import require_permission
-from dashboard.accounts.rights import Power, Rights
+from dashboard.accounts.rights import Permission, Rights
 from dashboard.common.confirmations.preview import format_message_count
 from dashboard.messages.queries.group_history import DEPLOY_WINDOW_MS, HistoryEntry, load_failure_group_events
 from dashboard.messages.queries.histogram import EventMarker, Histogram, build_histogram
@@ -69,7 +69,7 @@ class CommonFieldValues:
 
 def get_failure_group_or_404(rights: Rights, broker: Broker, vhost: str, queue: str, key: str) -> FailureGroup:
     """Return a stored group of dead letters by its key. Raises Http404 or RefusedError."""
-    require_permission(rights, Power.LOOK, broker, vhost)
+    require_permission(rights, Permission.LOOK, broker, vhost)
     group = broker.failure_groups.filter(vhost=vhost, queue=queue, key=key).first()
     if group is None:
         raise Http404("This failure group does not exist. Scan the queue to see its current groups.")

@@ -17,7 +17,7 @@ from brokers.messages.scans.store import StoredMessage
 from brokers.registry.models import BrokerObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.guards import describe_missing_permission
-from dashboard.accounts.rights import Power, Rights
+from dashboard.accounts.rights import Permission, Rights
 from dashboard.common.queues.arrays import decode_queue_detail
 from dashboard.messages.queries.distinguishing_fields import describe_distinguishing_fields, find_distinguishing_fields
 from dashboard.messages.queries.message_view import (
@@ -85,13 +85,13 @@ class SampleMessage:
 def get_allowed_actions(rights: Rights, scan: Scan, selection: Selection) -> AllowedActions:
     """Return the actions that the user may run on the selected messages."""
     query = parse_qsl(urlencode(build_query_params_for_action(scan, selection), doseq=True), keep_blank_values=True)
-    may_purge = rights.has_permission(Power.PURGE, scan.broker_id, scan.vhost)
+    may_purge = rights.has_permission(Permission.PURGE, scan.broker_id, scan.vhost)
     queues = BrokerObject.objects.filter(broker_id=scan.broker_id, kind=Kind.QUEUE.value, vhost=scan.vhost)
     detail = queues.filter(name=scan.queue).values_list("detail", flat=True).first()
     if not scan.is_archive and detail is not None and decode_queue_detail(bytes(detail)).type == "stream":
         unavailable = "Messages can’t be removed from a stream."
-    elif not rights.has_permission(Power.REPLAY, scan.broker_id, scan.vhost):
-        unavailable = describe_missing_permission(rights, Power.REPLAY, scan.broker, scan.vhost)
+    elif not rights.has_permission(Permission.REPLAY, scan.broker_id, scan.vhost):
+        unavailable = describe_missing_permission(rights, Permission.REPLAY, scan.broker, scan.vhost)
     else:
         return AllowedActions(query, scan.is_archive, can_replay=True, can_delete=may_purge)
     return AllowedActions(

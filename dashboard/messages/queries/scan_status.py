@@ -16,7 +16,7 @@ from brokers.messages.scans.job import ScanOutdatedError, get_scan_jobs, refresh
 from brokers.messages.scans.store import ScanUnavailableError, count_remaining_messages, find_latest_scan
 from brokers.registry.models import Broker
 from dashboard.accounts.guards import require_permission
-from dashboard.accounts.rights import Power, Rights
+from dashboard.accounts.rights import Permission, Rights
 from dashboard.messages.queries.recent_replays import RecentReplay, list_unsuccessful_replays
 
 _NO_WORKER_MS: Final = 10_000
@@ -84,7 +84,7 @@ def get_scan_status(rights: Rights, broker: Broker, vhost: str, queue: str, *, i
 
     Raises RefusedError if the user lacks the peek permission.
     """
-    require_permission(rights, Power.LOOK, broker, vhost)
+    require_permission(rights, Permission.LOOK, broker, vhost)
     if is_archive and vhost and queue:
         for archive in list_archives(broker.pk, vhost, queue):
             update_archive_scan(archive)

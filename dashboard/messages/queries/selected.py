@@ -20,7 +20,7 @@ from brokers.messages.scans.variants import count_variants
 from brokers.nul_characters import remove_nul_characters, replace_nul_characters
 from brokers.registry.models import Broker
 from dashboard.accounts.guards import require_permission
-from dashboard.accounts.rights import Power, Rights
+from dashboard.accounts.rights import Permission, Rights
 from dashboard.common.links.queues import build_dead_letters_url
 from dashboard.messages.queries.archive import get_archive_url
 from dashboard.web import formats
@@ -120,7 +120,7 @@ def find_selected_messages(rights: Rights, broker: Broker, query: QueryDict) -> 
     Raises RefusedError or ScanUnavailableError.
     """
     vhost, queue = read_param(query, "vhost"), read_param(query, "name")
-    require_permission(rights, Power.LOOK, broker, vhost)
+    require_permission(rights, Permission.LOOK, broker, vhost)
     scan = find_latest_scan(broker.pk, vhost, queue, is_archive=is_archive_requested(query))
     if scan is None:
         raise ScanUnavailableError

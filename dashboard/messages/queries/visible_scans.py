@@ -10,7 +10,7 @@ from brokers.messages.models import Scan
 from brokers.messages.scans.archive import Archive, list_archives, update_archive_scan
 from brokers.messages.scans.job import ScanOutdatedError, refresh_scan
 from brokers.messages.scans.store import ScanUnavailableError, get_usable_scans
-from dashboard.accounts.rights import Power, Rights
+from dashboard.accounts.rights import Permission, Rights
 
 # How long a request spends on scanning small archives. Workers scan the others.
 _WAIT_S: Final = 1.0
@@ -43,11 +43,11 @@ def load_visible_scans(rights: Rights, scope: ScanScope) -> VisibleScans:
         archives = list_archives(scope.broker_id, scope.vhost, scope.queue)
         found.archives = [one for one in archives if rights.can_see_vhost(one.broker_id, one.vhost)]
     for archive in found.archives:
-        if rights.has_permission(Power.LOOK, archive.broker_id, archive.vhost):
+        if rights.has_permission(Permission.LOOK, archive.broker_id, archive.vhost):
             update_archive_scan(archive, may_wait=clock.monotonic() < end)
     filters = {name: value for name, value in asdict(scope).items() if value not in {None, ""}}
     for scan in get_usable_scans().filter(**filters).select_related("broker").order_by("pk"):
-        if not rights.has_permission(Power.LOOK, scan.broker_id, scan.vhost):
+        if not rights.has_permission(Permission.LOOK, scan.broker_id, scan.vhost):
             continue
         try:
             found.scans.append(_refresh_or_reload(scan))

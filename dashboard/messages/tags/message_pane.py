@@ -5,7 +5,7 @@ from __future__ import annotations
 from django import template
 from django.urls import reverse
 
-from dashboard.accounts.rights import Power, get_request_rights
+from dashboard.accounts.rights import Permission, get_request_rights
 from dashboard.messages.queries.message_view import MessageView
 
 register = template.Library()
@@ -16,7 +16,7 @@ def reveal_url(context: template.RequestContext, letter: MessageView) -> str:
     """Return the URL of the dialog that reveals a message's masked content, or "" if the user may not reveal it."""
     broker_id = context["broker"].pk
     vhost, name = (str(template.Variable(f"queue.{part}").resolve(context)) for part in ("vhost", "name"))
-    if not get_request_rights(context.request).has_permission(Power.REVEAL, broker_id, vhost):
+    if not get_request_rights(context.request).has_permission(Permission.REVEAL, broker_id, vhost):
         return ""
     query: dict[str, str | int] = {"vhost": vhost, "name": name, "position": letter.number, "digest": letter.digest}
     if letter.inbox_id:

@@ -25,7 +25,7 @@ from dashboard.accounts.guards import (
     require_permission,
     require_vhost_access,
 )
-from dashboard.accounts.rights import Power, get_request_rights
+from dashboard.accounts.rights import Permission, get_request_rights
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.preview import format_message_count
 from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
@@ -62,7 +62,7 @@ def download_archived_message(request: HttpRequest, letter_id: int) -> HttpRespo
     """Download an archived message as a line of JSON."""
     rights = get_request_rights(request)
     row = get_object_or_404(InboxLetter.objects.select_related("broker"), pk=letter_id, place=Place.HERE)
-    require_permission(rights, Power.LOOK, row.broker, row.vhost)
+    require_permission(rights, Permission.LOOK, row.broker, row.vhost)
     exported = load_content_reader(row.queue).read(convert_archive_row_to_raw_message(row)).export()
     return build_download_response(encode_message_as_json(exported), "application/json", f"message-{row.pk}.json")
 
@@ -71,7 +71,7 @@ def download_archived_message(request: HttpRequest, letter_id: int) -> HttpRespo
 def move_queue_to_archive(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show a dialog that archives all of a queue's ready messages, without peeking at them first."""
     (queue, broker), actor = get_queue_or_404(request, broker_id), get_request_actor(request)
-    require_permission(actor.rights, Power.REPLAY, broker, queue.vhost)
+    require_permission(actor.rights, Permission.REPLAY, broker, queue.vhost)
     move, back_url = (
         ReplayRequest(queue.vhost, queue.name, away="inbox"),
         build_dead_letters_url(broker.pk, queue.vhost, queue.name),
@@ -100,12 +100,14 @@ def _show_archived_messages(request: HttpRequest, broker: Broker) -> HttpRespons
 
 
 @require_http_methods(["GET", "POST"])
-def act_on_archive(request: HttpRequest, broker_id: int, power: Power) -> HttpResponse:
+def act_on_archive(request: HttpRequest, broker_id: int, permission: Permission) -> HttpResponse:
     """Show a dialog that puts back or deletes the selected archived messages. Deleting works without the broker."""
     rights, query = get_request_rights(request), request.GET.copy()
     broker, vhost = get_broker_or_404(rights, broker_id), read_param(query, "vhost")
-    require_permission(rights, power, broker, vhost)
-    verb, run = ("Delete", _delete_archived_messages) if power is Power.PURGE else ("Put back", _put_messages_back)
+    require_permission(rights, permission, broker, vhost)
+    verb, run = (
+        ("Delete", _delete_archived_messages) if permission is Permission.PURGE else ("Put back", _put_messages_back)
+    )
     query["archived"], back_url = "1", get_archive_url(broker.pk, vhost, read_param(query, "name"))
     try:
         found = find_selected_messages(rights, broker, query)
@@ -154,6 +156,13 @@ urlpatterns: list[URLPattern] = [
     path("archive/messages/<id:letter_id>", download_archived_message, name="inbox_letter"),
     path("brokers/<id:broker_id>/archive", archive_page, name="broker_inbox"),
     path("brokers/<id:broker_id>/dead-letters/move-to-archive", move_queue_to_archive, name="scan_move"),
-    path("brokers/<id:broker_id>/archive/put-back", act_on_archive, {"power": Power.REPLAY}, name="inbox_put_back"),
-    path("brokers/<id:broker_id>/archive/delete", act_on_archive, {"power": Power.PURGE}, name="inbox_delete"),
+    path(
+        "brokers/<id:broker_id>/archive/put-back",
+        act_on_archive,
+        {"permission": Permission.REPLAY},
+        name="inbox_put_back",
+    ),
+    path(
+        "brokers/<id:broker_id>/archive/delete", act_on_archive, {"permission": Permission.PURGE}, name="inbox_delete"
+    ),
 ]

@@ -27,7 +27,7 @@ from brokers.registry.models import Broker
 from brokers.topology.reading import get_possibly_stale_topology
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission
-from dashboard.accounts.rights import Power, get_request_rights
+from dashboard.accounts.rights import Permission, get_request_rights
 from dashboard.common.links.queues import build_dead_letters_url
 from dashboard.common.queues.visible_queue import find_queue
 from dashboard.messages.actions.edited_replays import (
@@ -55,8 +55,8 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
     rights = get_request_rights(request)
     broker = get_broker_or_404(rights, broker_id)
     vhost = remove_nul_characters(request.GET.get("vhost", ""))
-    for power in (Power.LOOK, Power.REPLAY):
-        require_permission(rights, power, broker, vhost)
+    for permission in (Permission.LOOK, Permission.REPLAY):
+        require_permission(rights, permission, broker, vhost)
     back_url = build_dead_letters_url(broker.pk, vhost, request.GET.get("name", ""))
     try:
         original = (

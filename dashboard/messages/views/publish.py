@@ -21,7 +21,7 @@ from brokers.rabbitmq.amqp.raw_message import InvalidMessageError
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import describe_missing_permission, get_broker_or_404, require_vhost_access
-from dashboard.accounts.rights import Power, get_request_rights
+from dashboard.accounts.rights import Permission, get_request_rights
 from dashboard.common.links.queues import build_queue_list_url, build_queue_url
 from dashboard.messages.actions import messages as acting
 from dashboard.messages.forms.publish import PublishForm
@@ -65,7 +65,7 @@ def publish_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 @csrf_protect
 def _handle_post(request: HttpRequest, broker: Broker, vhost: str) -> HttpResponse:
     form = PublishForm(request.POST)
-    if not form.is_valid() and get_request_rights(request).has_permission(Power.REPLAY, broker.pk, vhost):
+    if not form.is_valid() and get_request_rights(request).has_permission(Permission.REPLAY, broker.pk, vhost):
         return _render_publish_form(request, broker, vhost, form)
     done = _publish_message(request, broker, vhost, form)
     if done.tone == "ok" and (behind := get_dialog_parent_url(request)):
@@ -100,7 +100,7 @@ def _render_publish_form(
 ) -> HttpResponse:
     """Render the publish form. Set `unread` if the request body was too large for Django to parse."""
     rights = get_request_rights(request)
-    may = rights.has_permission(Power.REPLAY, broker.pk, vhost)
+    may = rights.has_permission(Permission.REPLAY, broker.pk, vhost)
     queue = form.target_queue
     page_url = f"{reverse('pages:publish', args=[broker.pk])}?{urlencode({'vhost': vhost})}"
     context = {
@@ -109,7 +109,7 @@ def _render_publish_form(
         "page_url": page_url,
         "back_url": get_back_url(request, broker, vhost),
         "action": request.get_full_path(),
-        "missing": "" if may else describe_missing_permission(rights, Power.REPLAY, broker, vhost),
+        "missing": "" if may else describe_missing_permission(rights, Permission.REPLAY, broker, vhost),
         "form": form,
         "queues": list_target_queue_names(broker.pk, vhost) if may else [],
         "receivers": describe_receiving_consumers(rights, broker.pk, vhost, queue, clock.now_ms()) if queue else "",

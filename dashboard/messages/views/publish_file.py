@@ -21,7 +21,7 @@ from brokers.messages.publish import PublishStatus
 from brokers.text_encoding import FileError
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
 from dashboard.accounts.guards import require_permission
-from dashboard.accounts.rights import Power
+from dashboard.accounts.rights import Permission
 from dashboard.common.confirmations.contract import (
     ConfirmationRequiredError,
     Consent,
@@ -49,7 +49,7 @@ def publish_file_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show the form. A POST previews the file, or publishes it if the request has the preview's token."""
     broker, vhost = get_broker_and_vhost(request, broker_id)
     actor = get_request_actor(request)
-    require_permission(actor.rights, Power.REPLAY, broker, vhost)
+    require_permission(actor.rights, Permission.REPLAY, broker, vhost)
     is_post = request.method == "POST"
     form = PublishFileForm(request.POST, request.FILES) if is_post else PublishFileForm(initial=request.GET.dict())
     context = {"broker": broker, "vhost": vhost, "form": form, "back_url": get_back_url(request, broker, vhost)}

@@ -25,7 +25,7 @@ from brokers.messages.groups.titles import find_group_title
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
-from dashboard.accounts.rights import Power, Rights, get_request_rights
+from dashboard.accounts.rights import Permission, Rights, get_request_rights
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import create_confirmation_prompt, parse_posted_confirmation
 from dashboard.common.links.queues import build_queue_url
@@ -117,7 +117,7 @@ def new_replay(request: HttpRequest, broker_id: int) -> HttpResponse:
     broker = get_broker_or_404(rights, broker_id)
     entered = parse_replay_params(request.POST if request.method == "POST" else request.GET)
     require_vhost_access(rights, broker, entered["vhost"])
-    require_permission(rights, Power.REPLAY, broker, entered["vhost"])
+    require_permission(rights, Permission.REPLAY, broker, entered["vhost"])
     if "ticked" in request.GET and not entered["digests"] and not entered["groups"]:
         messages.warning(
             request, "Nothing was selected. Peek at the queue again, then select messages or failure groups."
@@ -200,7 +200,7 @@ def _render_replay_form(
     targets = get_replay_target_choices(rights)
     form.set_target_broker_choices(broker, targets.brokers)
     begins = request.method == "GET" and queue is not None and _should_auto_start_dry_run(entered, queue)
-    may_peek = rights.has_permission(Power.LOOK, broker.pk, entered["vhost"])
+    may_peek = rights.has_permission(Permission.LOOK, broker.pk, entered["vhost"])
     titles = [
         may_peek and find_group_title(broker.pk, entered["vhost"], entered["queue"], key) for key in entered["groups"]
     ]
@@ -211,7 +211,7 @@ def _render_replay_form(
         "dead": dead,
         "verb": {"nowhere": "Delete", "inbox": "Archive"}.get(entered["to"], "Replay" if dead else "Move"),
         "away": entered["to"] in {"inbox", "nowhere"},
-        "may_purge": rights.has_permission(Power.PURGE, broker.pk, entered["vhost"]),
+        "may_purge": rights.has_permission(Permission.PURGE, broker.pk, entered["vhost"]),
         "entered": entered,
         "groups": [title or "Selected failure group" for title in titles],
         "steps": build_progress_steps_for_form(dry_run, entered["to"]),

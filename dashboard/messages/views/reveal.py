@@ -23,7 +23,7 @@ from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
-from dashboard.accounts.rights import Power, get_request_rights
+from dashboard.accounts.rights import Permission, get_request_rights
 from dashboard.messages.actions import messages as acting
 from dashboard.messages.actions.reveal import get_masked_or_unmasked_content_reader
 from dashboard.messages.forms.content import RevealForm
@@ -44,9 +44,9 @@ def reveal_message(request: HttpRequest, broker_id: int) -> HttpResponse:
     broker = get_broker_or_404(rights, broker_id)
     vhost, queue, digest = (remove_nul_characters(request.GET.get(name, "")) for name in ("vhost", "name", "digest"))
     require_vhost_access(rights, broker, vhost)
-    require_permission(rights, Power.LOOK, broker, vhost)
+    require_permission(rights, Permission.LOOK, broker, vhost)
     if request.method == "GET":
-        require_permission(rights, Power.REVEAL, broker, vhost)
+        require_permission(rights, Permission.REVEAL, broker, vhost)
     form = RevealForm(request.POST if request.method == "POST" else None)
     context: dict[str, Any] = {
         "form": form,

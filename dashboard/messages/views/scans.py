@@ -31,7 +31,7 @@ from brokers.messages.scans.variants import count_variants
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import describe_missing_permission, get_broker_or_404, require_permission
-from dashboard.accounts.rights import Power, Rights, get_request_rights
+from dashboard.accounts.rights import Permission, Rights, get_request_rights
 from dashboard.common.links.queues import build_dead_letters_url, build_queue_url
 from dashboard.common.queues.visible_queue import VisibleQueue, find_queue
 from dashboard.messages.actions import scans as acting
@@ -90,15 +90,16 @@ def render_dead_letter_queue_page(request: HttpRequest, broker: Broker, queue: V
     If the queue has not been scanned yet, offer to scan it.
     """
     rights = get_request_rights(request)
-    can_peek = rights.has_permission(Power.LOOK, broker.pk, queue.vhost)
+    can_peek = rights.has_permission(Permission.LOOK, broker.pk, queue.vhost)
     status = get_scan_status(rights, broker, queue.vhost, queue.name) if can_peek else ScanStatus()
     context = build_scan_context(broker, queue.vhost, queue.name, status) | {
         "queue": queue,
         "queue_url": build_queue_url(broker.pk, queue.vhost, queue.name),
         "left": find_leftover_temporary_policy(broker, queue.vhost, queue.name),
         "archived": archiving.get_archived_messages(broker, queue.vhost, queue.name).count() if can_peek else 0,
-        "may_purge": rights.has_permission(Power.PURGE, broker.pk, queue.vhost) and queue.detail.type != "stream",
-        "may_replay": rights.has_permission(Power.REPLAY, broker.pk, queue.vhost) and queue.detail.type != "stream",
+        "may_purge": rights.has_permission(Permission.PURGE, broker.pk, queue.vhost) and queue.detail.type != "stream",
+        "may_replay": rights.has_permission(Permission.REPLAY, broker.pk, queue.vhost)
+        and queue.detail.type != "stream",
     }
     if status.scan is not None:
         context |= _build_groups_context(request, status.scan) | _find_changes_since_scan(queue, status)
@@ -118,7 +119,7 @@ def render_archived_groups_page(request: HttpRequest, broker: Broker, vhost: str
         "queue_url": build_queue_url(broker.pk, vhost, name),
         "unscanned": max(0, rows.count() - status.remaining_count),
         "restored": rows.filter(note__contains=RESTORED).count(),
-        "may_replay": get_request_rights(request).has_permission(Power.REPLAY, broker.pk, vhost),
+        "may_replay": get_request_rights(request).has_permission(Permission.REPLAY, broker.pk, vhost),
         "polled_depth": None,
     }
     if status.scan is not None:
@@ -142,7 +143,7 @@ def _get_place(request: HttpRequest, broker_id: int) -> tuple[Broker, str, str]:
     """Return the broker, vhost and queue name in the URL. Requires the peek permission."""
     rights, vhost = get_request_rights(request), read_param(request.GET, "vhost")
     broker = get_broker_or_404(rights, broker_id)
-    require_permission(rights, Power.LOOK, broker, vhost)
+    require_permission(rights, Permission.LOOK, broker, vhost)
     return broker, vhost, read_param(request.GET, "name")
 
 
@@ -167,7 +168,7 @@ def start_scan(request: HttpRequest, broker_id: int) -> HttpResponse:
         return redirect(_get_back_url(request, *place))
     queue, broker = get_queue_or_404(request, broker_id)
     rights = get_request_rights(request)
-    require_permission(rights, Power.LOOK, broker, queue.vhost)
+    require_permission(rights, Permission.LOOK, broker, queue.vhost)
     back_url = _get_back_url(request, broker, queue.vhost, queue.name)
     if "confirmed" not in request.POST:
         plan = _fetch_peek_notice_for_scan(rights, broker, queue)
@@ -253,8 +254,8 @@ def scanned_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 
 
 def _fetch_peek_notice_for_scan(rights: Rights, broker: Broker, queue: VisibleQueue) -> PeekNotice:
-    can_peek = rights.has_permission(Power.LOOK, broker.pk, queue.vhost)
-    missing = "" if can_peek else describe_missing_permission(rights, Power.LOOK, broker, queue.vhost)
+    can_peek = rights.has_permission(Permission.LOOK, broker.pk, queue.vhost)
+    missing = "" if can_peek else describe_missing_permission(rights, Permission.LOOK, broker, queue.vhost)
     sees_all = queue.facts.sees_all_vhosts
     return fetch_peek_notice(broker, queue.vhost, queue.name, MAX_MESSAGES, missing, sees_all_vhosts=sees_all)
 

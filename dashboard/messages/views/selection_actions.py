@@ -28,7 +28,7 @@ from brokers.registry.models import Broker
 from brokers.topology.reading import get_possibly_stale_topology
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission
-from dashboard.accounts.rights import Power, get_request_rights
+from dashboard.accounts.rights import Permission, get_request_rights
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import create_confirmation_prompt, parse_posted_confirmation
 from dashboard.common.links.queues import build_dead_letters_url
@@ -73,9 +73,9 @@ def replay_archive_or_delete_dialog(request: HttpRequest, broker_id: int, away: 
     rights = get_request_rights(request)
     broker, query = get_broker_or_404(rights, broker_id), _read_selection_params(request)
     vhost, queue = remove_nul_characters(query.get("vhost", "")), query.get("name", "")
-    require_permission(rights, Power.REPLAY, broker, vhost)
+    require_permission(rights, Permission.REPLAY, broker, vhost)
     if away == "nowhere":
-        require_permission(rights, Power.PURGE, broker, vhost)
+        require_permission(rights, Permission.PURGE, broker, vhost)
     try:
         found = find_selected_messages(rights, broker, query)
     except ScanUnavailableError as error:
@@ -175,7 +175,7 @@ def render_redelivery_warning(request: HttpRequest, broker_id: int) -> HttpRespo
     """Render the warning that an action uses up redeliveries in a queue, or nothing if it doesn't."""
     rights = get_request_rights(request)
     broker, vhost = get_broker_or_404(rights, broker_id), read_param(request.GET, "vhost")
-    require_permission(rights, Power.REPLAY, broker, vhost)
+    require_permission(rights, Permission.REPLAY, broker, vhost)
     queue, removed_count = read_param(request.GET, "name"), parse_message_count(request.GET.get("removed", ""))
     warning = fetch_redelivery_warning(broker, vhost, queue, removed_count) if vhost and queue else ""
     return render(request, "common/confirmations/warning.html", {"warning": warning})

@@ -5,7 +5,7 @@ from __future__ import annotations
 from brokers import clock
 from brokers.messages.models import FailureGroup, GroupEvent, GroupState
 from dashboard.accounts.audit import Actor, act
-from dashboard.accounts.rights import Power
+from dashboard.accounts.rights import Permission
 from dashboard.problems.detection.failures.occurrences import sync_failure_problems
 from dashboard.problems.queries.open_problems import clear_problem_count_cache
 
@@ -16,7 +16,7 @@ def set_group_resolved(actor: Actor, group: FailureGroup, *, resolved: bool) -> 
         actor,
         "letters.describe_group",
         needs=None,
-        power=Power.LOOK,
+        permission=Permission.LOOK,
         broker=group.broker,
         vhost=group.vhost,
         subject=group.queue,

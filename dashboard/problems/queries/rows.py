@@ -18,7 +18,7 @@ from brokers.problems.models import Occurrence, Source
 from brokers.series.metrics import Kind
 from brokers.teams.models import Team
 from brokers.teams.ownership import Owners, load_owners
-from dashboard.accounts.rights import Power, Rights, Role
+from dashboard.accounts.rights import Permission, Rights, Role
 from dashboard.alerts.queries.silence_list import can_view_silence
 from dashboard.common.links.problems import get_problem_url
 from dashboard.common.metrics.facts import VisibleBrokerState
@@ -225,7 +225,7 @@ def _build_row(
     )
     links = occurrence.links if occurrence and may_fix and not is_resolved else ()
     if occurrence and fault.is_failure_group:
-        links = occurrence.links if rights.has_permission(Power.LOOK, fault.broker_id, fault.vhost) else ()
+        links = occurrence.links if rights.has_permission(Permission.LOOK, fault.broker_id, fault.vhost) else ()
     return ProblemRow(
         problem=problem,
         key=f"{fault.key}-{occurrence.pk}" if occurrence and occurrence.ended_ms else fault.key,

@@ -12,7 +12,7 @@ from brokers import clock
 from brokers.registry.models import Broker
 from brokers.teams.ownership import load_owners
 from dashboard.accounts.operation_permissions import list_allowed_operations
-from dashboard.accounts.rights import Power, Role, get_request_rights
+from dashboard.accounts.rights import Permission, Role, get_request_rights
 from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.common.queues.work import describe_work, get_queue_work
 from dashboard.queues.queries.page import QueuePage, build_queue_page
@@ -59,7 +59,7 @@ def get_allowed_actions(request: HttpRequest, queue: VisibleQueue) -> dict[str, 
     can = {
         operation.name.replace(".", "_"): True for operation in operations if operation.is_supported_by(facts.version)
     }
-    is_stream, can_publish = detail.type == "stream", rights.has_permission(Power.REPLAY, facts.id, queue.vhost)
+    is_stream, can_publish = detail.type == "stream", rights.has_permission(Permission.REPLAY, facts.id, queue.vhost)
     return can | {
         "see_access": is_operator,
         "peek": is_operator,
@@ -69,7 +69,7 @@ def get_allowed_actions(request: HttpRequest, queue: VisibleQueue) -> dict[str, 
         "move": can_publish and not is_stream,
         "retry": "policy_set" in can and not is_stream,
         "queue_purge": "queue_purge" in can and not is_stream,
-        "close": rights.has_permission(Power.CLOSE, facts.id, queue.vhost),
+        "close": rights.has_permission(Permission.CLOSE, facts.id, queue.vhost),
         "alert": is_operator,
         "edit_owner": is_operator,
     }

@@ -31,7 +31,7 @@ from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
 from dashboard.accounts.guards import describe_missing_permission, require_permission
-from dashboard.accounts.rights import Power, Rights, get_request_rights
+from dashboard.accounts.rights import Permission, Rights, get_request_rights
 from dashboard.common.confirmations.preview import format_message_count
 from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.messages.actions import messages as acting
@@ -73,7 +73,7 @@ def queue_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     do = request.POST.get("do")
     count = parse_peek_count(params.get("count", ""), _get_default_peek_count(queue, one_click=do == "peek_if_safe"))
     text = remove_nul_characters(params.get("text", ""))
-    missing = _get_permission_error(rights, Power.LOOK, broker, queue.vhost)
+    missing = _get_permission_error(rights, Permission.LOOK, broker, queue.vhost)
     callout = partial(
         fetch_peek_notice, broker, queue.vhost, queue.name, count, missing, sees_all_vhosts=queue.facts.sees_all_vhosts
     )
@@ -95,7 +95,7 @@ def peek_progress_view(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Report how many messages have been read so far. Respond with 204 if the queue isn't being read."""
     rights = get_request_rights(request)
     queue, broker = get_queue_or_404(request, broker_id)
-    require_permission(rights, Power.LOOK, broker, queue.vhost)
+    require_permission(rights, Permission.LOOK, broker, queue.vhost)
     count, total = get_read_progress(broker, queue.vhost, queue.name), parse_message_count(request.GET.get("of", ""))
     if count is None:
         return HttpResponse(status=HTTPStatus.NO_CONTENT)
@@ -113,7 +113,7 @@ def download_message(request: HttpRequest, broker_id: int) -> HttpResponse:
     To avoid reading the queue again, the copy stored by the latest scan is used if there is one.
     """
     queue, broker = get_queue_or_404(request, broker_id)
-    require_permission(get_request_rights(request), Power.LOOK, broker, queue.vhost)
+    require_permission(get_request_rights(request), Permission.LOOK, broker, queue.vhost)
     number, _, digest = request.POST.get("letter", "").partition("-")
     count = parse_peek_count(number)
     try:
@@ -161,7 +161,7 @@ def _archive_messages(request: HttpRequest, broker: Broker, queue: VisibleQueue,
             "Archiving takes the first messages, whatever they contain. Clear the text filter first."
         )
     actor = get_request_actor(request)
-    if count > _TAKE_AT_ONCE and actor.rights.has_permission(Power.REPLAY, broker.pk, queue.vhost):
+    if count > _TAKE_AT_ONCE and actor.rights.has_permission(Permission.REPLAY, broker.pk, queue.vhost):
         acting.check_no_active_replay(broker, queue.vhost, queue.name)
         archive = ReplayRequest(queue.vhost, queue.name, away="inbox", first=count)
         return redirect_with_full_page_load(
@@ -199,7 +199,7 @@ def _render_messages_tab(
     letters: MessagesPage | None,
     problem: str,
 ) -> HttpResponse:
-    replay_off = _get_permission_error(get_request_rights(request), Power.REPLAY, broker, queue.vhost)
+    replay_off = _get_permission_error(get_request_rights(request), Permission.REPLAY, broker, queue.vhost)
     new_replay = reverse("pages:new_replay", args=[broker.pk])
     chosen = {"vhost": queue.vhost, "queue": queue.name}
     if not queue.detail.is_dead_letter_queue:
@@ -227,7 +227,7 @@ def _render_messages_tab(
         "whole_url": _build_queue_page_url("pages:whole_letter", broker, queue),
         "new_replay_url": new_replay,
         "replay_url": f"{new_replay}?{urlencode(chosen)}",
-        "may_purge": get_request_rights(request).has_permission(Power.PURGE, broker.pk, queue.vhost),
+        "may_purge": get_request_rights(request).has_permission(Permission.PURGE, broker.pk, queue.vhost),
         "may_replay": not replay_off and queue.detail.type != "stream" and not queue.detail.exclusive,
         "replay_off": replay_off,
     }
@@ -236,12 +236,12 @@ def _render_messages_tab(
     return render(request, "messages/queue.html", context, status=status)
 
 
-def _get_permission_error(rights: Rights, power: Power, broker: Broker, vhost: str) -> str:
+def _get_permission_error(rights: Rights, permission: Permission, broker: Broker, vhost: str) -> str:
     """Return the error message for a missing permission, or "" if the user has it."""
     return (
         ""
-        if rights.has_permission(power, broker.pk, vhost)
-        else describe_missing_permission(rights, power, broker, vhost)
+        if rights.has_permission(permission, broker.pk, vhost)
+        else describe_missing_permission(rights, permission, broker, vhost)
     )
 
 

@@ -16,7 +16,7 @@ from brokers import clock
 from brokers.lag.state import ConsumerState
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import build_broker_not_found_error, get_broker_or_404, require_permission
-from dashboard.accounts.rights import Power, get_request_rights
+from dashboard.accounts.rights import Permission, get_request_rights
 from dashboard.charts.queries.cards import read_chart_points_for_window
 from dashboard.charts.queries.deferred_markers import serialize_markers
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
@@ -165,7 +165,7 @@ def close_consumer_connection(request: HttpRequest, broker_id: int) -> HttpRespo
     broker, back = get_broker_or_404(rights, broker_id), build_queue_url(broker_id, queue.vhost, queue.name)
     handle = (request.POST or request.GET).get("connection", "")
     if request.method == "GET":
-        require_permission(rights, Power.CLOSE, broker, queue.vhost)
+        require_permission(rights, Permission.CLOSE, broker, queue.vhost)
         asked = _fetch_queue_details(queue)
         consumer = next((row for row in asked.consumers or () if handle and row.handle == handle), None)
         context = {

@@ -12,7 +12,7 @@ from brokers.rabbitmq.operations.operation import Operation
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.details import QueueDetail
 from dashboard.accounts.operation_permissions import can_run_operation
-from dashboard.accounts.rights import Power, Rights, Role
+from dashboard.accounts.rights import Permission, Rights, Role
 from dashboard.accounts.rule_access import may_create_rules
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.shell.queries.catalog import EXCHANGES, QUEUES, Category, SearchItem, build_broker_page_url
@@ -68,8 +68,10 @@ def get_queue_definition(item: SearchItem) -> QueueDetail:
     return decode_object_detail(item.polled.detail, QueueDetail) if item.polled else QueueDetail()
 
 
-def _build_has_permission_predicate(power: Power, applies: Callable[[SearchItem], bool] = lambda _: True) -> _Allowed:
-    return lambda rights, item: rights.has_permission(power, item.broker_id, item.vhost) and applies(item)
+def _build_has_permission_predicate(
+    permission: Permission, applies: Callable[[SearchItem], bool] = lambda _: True
+) -> _Allowed:
+    return lambda rights, item: rights.has_permission(permission, item.broker_id, item.vhost) and applies(item)
 
 
 def _build_can_run_operation_predicate(
@@ -87,7 +89,7 @@ OBJECT_ACTIONS = (
         "Peek at messages in {}",
         "eye",
         QUEUES,
-        _build_has_permission_predicate(Power.LOOK),
+        _build_has_permission_predicate(Permission.LOOK),
         ("messages",),
         dialog=False,
         suggested=True,
@@ -97,7 +99,9 @@ OBJECT_ACTIONS = (
         "Replay from {}…",
         "replay",
         QUEUES,
-        _build_has_permission_predicate(Power.REPLAY, lambda item: get_queue_definition(item).is_dead_letter_queue),
+        _build_has_permission_predicate(
+            Permission.REPLAY, lambda item: get_queue_definition(item).is_dead_letter_queue
+        ),
         ("new_replay",),
         "queue",
         dialog=False,
@@ -108,7 +112,7 @@ OBJECT_ACTIONS = (
         "Publish to {}…",
         "right",
         QUEUES,
-        _build_has_permission_predicate(Power.REPLAY),
+        _build_has_permission_predicate(Permission.REPLAY),
         ("publish",),
         "queue",
     ),
@@ -117,7 +121,7 @@ OBJECT_ACTIONS = (
         "Publish to {}…",
         "right",
         EXCHANGES,
-        _build_has_permission_predicate(Power.REPLAY),
+        _build_has_permission_predicate(Permission.REPLAY),
         ("publish",),
         "exchange",
     ),

@@ -15,7 +15,7 @@ from brokers.registry.details import ExchangeDetail
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Pin
 from dashboard.accounts.pins import list_favorites_and_saved_views
-from dashboard.accounts.rights import Power, Rights
+from dashboard.accounts.rights import Permission, Rights
 from dashboard.common.metrics.facts import list_broker_states
 from dashboard.shell.queries.actions import (
     OBJECT_ACTIONS,
@@ -100,7 +100,7 @@ class Palette:
             Group("Actions", self._search_actions(text, best, OTHERS_SHOWN)),
         ]
         groups = sorted((group for group in groups if group.entries), key=lambda group: group.entries[0].nearness)
-        if not any(scope.has_permission(Power.LOOK) for scope in self._rights.scopes):
+        if not any(scope.has_permission(Permission.LOOK) for scope in self._rights.scopes):
             return groups
         url = reverse("pages:message_search", query={"q": text})
         return [*groups, Group("Messages", [PaletteEntry(f"Search failed messages for “{text}”", url, "dead")])]

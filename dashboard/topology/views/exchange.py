@@ -13,7 +13,7 @@ from django.views.decorators.http import require_safe
 from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.operation_permissions import can_run_operation
-from dashboard.accounts.rights import Power, get_request_rights
+from dashboard.accounts.rights import Permission, get_request_rights
 from dashboard.timeline.queries import TimelineTarget
 from dashboard.timeline.views.timeline import build_activity_context
 from dashboard.topology.queries.exchange.page import fetch_exchange_page
@@ -46,7 +46,7 @@ def exchange_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         and not name.startswith("amq.")
         and can_run_operation(rights, OPERATIONS["exchange.delete"], broker.pk, vhost),
         "may_set_policy": bool(name) and can_run_operation(rights, OPERATIONS["policy.set"], broker.pk, vhost),
-        "may_publish": rights.has_permission(Power.REPLAY, broker.pk, vhost),
+        "may_publish": rights.has_permission(Permission.REPLAY, broker.pk, vhost),
     }
     return render(
         request, "topology/exchange.html", context, status=HTTPStatus.NOT_FOUND if page.gone else HTTPStatus.OK

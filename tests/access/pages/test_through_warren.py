@@ -29,7 +29,7 @@ def create_accounts(broker, vhost):
 
     def add(name, grant, tokens, may=(), **fields):
         user = make_user(name, grant)
-        user.grants.update(group="sre", **{f"may_{power}": True for power in may})
+        user.grants.update(group="sre", **{f"may_{permission}": True for permission in may})
         if fields.get("kind") != "service":
             clients[name, None] = signed_in(user)
         for label, limits in tokens.items():

@@ -8,13 +8,15 @@ from brokers.registry.models import Broker
 from dashboard.accounts.actions import sso as acting
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.accounts.grant_labels import describe_grant
-from dashboard.accounts.models import Power, Role, User
+from dashboard.accounts.models import Permission, Role, User
 from dashboard.accounts.sso import mappings
 from dashboard.accounts.sso.models import GroupMapping
 
 
-def map_role(group: str, role: Role, broker: Broker | None = None, pattern: str = "", *powers: Power) -> GroupMapping:
-    mapping = mappings.build_role_mapping(group, role, broker, pattern, powers)
+def map_role(
+    group: str, role: Role, broker: Broker | None = None, pattern: str = "", *permissions: Permission
+) -> GroupMapping:
+    mapping = mappings.build_role_mapping(group, role, broker, pattern, permissions)
     acting.save_mapping(get_command_line_actor(), mapping)
     return mapping
 

@@ -17,7 +17,7 @@ from dashboard.accounts import tokens
 from dashboard.accounts.actions import members as people
 from dashboard.accounts.actions.sso import delete_mapping, save_mapping
 from dashboard.accounts.audit import get_command_line_actor
-from dashboard.accounts.models import AuditEntry, Power, Role, User
+from dashboard.accounts.models import AuditEntry, Permission, Role, User
 from dashboard.accounts.rights import get_rights_epoch
 from dashboard.accounts.sessions import get_session_user
 from dashboard.accounts.sso import mappings, recheck
@@ -130,7 +130,7 @@ def test_last_local_administrator_cannot_switch_to_sso(provider):
 
 def test_roles_are_updated_when_groups_change(provider):
     shop, payments, other = make_broker("shop"), Team.objects.create(name="Payments"), Team.objects.create(name="SRE")
-    map_role("pay", Role.OPERATOR, shop, "pay-*", Power.REPLAY)
+    map_role("pay", Role.OPERATOR, shop, "pay-*", Permission.REPLAY)
     for team in (payments, other):
         save_mapping(get_command_line_actor(), mappings.build_team_mapping("pay", team))
     sign_in()

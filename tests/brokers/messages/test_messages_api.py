@@ -12,7 +12,7 @@ import pytest
 from brokers.messages.models import InboxLetter
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens
-from dashboard.accounts.models import AuditEntry, Grant, Power, Role
+from dashboard.accounts.models import AuditEntry, Grant, Permission, Role
 from tests.brokers.messages.test_archive_interrupted import full_disk
 from tests.shell.api.conftest import assert_matches_openapi, check_problem
 from tests.support.brokers import TestBroker
@@ -124,17 +124,20 @@ def test_purge_requires_the_queue_name(shop: Shop, call: Call) -> None:
 def test_each_action_requires_its_own_permission(shop: Shop, here: Broker, vhost: str, call: Call) -> None:
     shop.dead_letter([b"1"])
     acts = {
-        Power.LOOK: [("GET", "/queues/VHOST/dead/messages", None), ("GET", "/inbox?vhost=VHOST&queue=dead", None)],
-        Power.REPLAY: [("POST", "/queues/VHOST/work/publish", {"messages": [{}]})],
-        Power.PURGE: [("DELETE", "/queues/VHOST/dead/messages?confirm=dead", None)],
+        Permission.LOOK: [("GET", "/queues/VHOST/dead/messages", None), ("GET", "/inbox?vhost=VHOST&queue=dead", None)],
+        Permission.REPLAY: [("POST", "/queues/VHOST/work/publish", {"messages": [{}]})],
+        Permission.PURGE: [("DELETE", "/queues/VHOST/dead/messages?confirm=dead", None)],
     }
-    for power in (None, *Power):
-        user = make_user(f"operator-{power}")
-        switches = {f"may_{one.value}": one == power for one in Power}
+    for permission in (None, *Permission):
+        user = make_user(f"operator-{permission}")
+        switches = {f"may_{one.value}": one == permission for one in Permission}
         Grant.objects.create(user=user, role=Role.OPERATOR, broker=here, vhost_pattern=vhost, **switches)
         for needed, calls in acts.items():
             for method, path, body in calls:
-                assert call(method, path, body, user=user)[0] == (200 if needed == power else 403), (power, path)
+                assert call(method, path, body, user=user)[0] == (200 if needed == permission else 403), (
+                    permission,
+                    path,
+                )
     stranger = make_user("stranger")
     assert call("GET", "/queues/VHOST/dead/messages", user=stranger)[0] == 404
     refused = AuditEntry.objects.filter(outcome="refused").values_list("action", flat=True)

@@ -57,4 +57,4 @@ def test_previous_version_can_insert_brokers_and_users() -> None:
             )
     broker, grant = Broker.objects.get(), Grant.objects.get()
     assert (broker.acting_username, broker.amqp_urls, broker.away) == ("", "", {})
-    assert (grant.user.queue_columns, grant.powers) == ("", frozenset())
+    assert (grant.user.queue_columns, grant.extra_permissions) == ("", frozenset())

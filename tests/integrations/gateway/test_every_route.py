@@ -9,7 +9,7 @@ from django.test import RequestFactory
 
 from brokers.rabbitmq.http import BrokerResponse, Client
 from dashboard.accounts import tokens
-from dashboard.accounts.models import Grant, Power, Role
+from dashboard.accounts.models import Grant, Permission, Role
 from dashboard.integrations.gateway.routes import _ROUTES, RouteRequirement, find_route
 from dashboard.integrations.gateway.views import gateway_view
 from tests.support.builders import make_broker, make_user
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.django_db
 
 NODE, TOTAL = "rabbit@hidden-node", 7_654_321
 PEOPLE = [(role, vhost) for vhost in ("", "mine") for role in Role] + [(None, "")]
-POWERS = {RouteRequirement.REPLAY, RouteRequirement.PURGE, RouteRequirement.CLOSE}
+PERMISSIONS = {RouteRequirement.REPLAY, RouteRequirement.PURGE, RouteRequirement.CLOSE}
 
 
 def item(vhost):
@@ -88,7 +88,9 @@ def is_allowed(role, granted, needs, vhost):
         return False
     if needs in {RouteRequirement.SEE_ITEMS, RouteRequirement.SEE_BROKER}:
         return True
-    least = {RouteRequirement.SEE: Role.VIEWER, **dict.fromkeys(POWERS, Role.OPERATOR)}.get(needs, Role.ADMINISTRATOR)
+    least = {RouteRequirement.SEE: Role.VIEWER, **dict.fromkeys(PERMISSIONS, Role.OPERATOR)}.get(
+        needs, Role.ADMINISTRATOR
+    )
     reaches = not granted or (granted == vhost and needs is not RouteRequirement.ADMINISTER)
     return reaches and role >= least
 
@@ -100,7 +102,7 @@ def test_every_route_enforces_roles_without_leaking_data(played, role, granted):
     user = make_user("ada")
     if role:
         Grant.objects.create(
-            user=user, role=role, broker=row, vhost_pattern=granted, **{f"may_{one.value}": True for one in Power}
+            user=user, role=role, broker=row, vhost_pattern=granted, **{f"may_{one.value}": True for one in Permission}
         )
     token, _ = tokens.create_token(user, "tool")
     sign_in = "Basic " + b64encode(f"ada:{token}".encode()).decode()

@@ -11,7 +11,7 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts import tokens
 from dashboard.accounts.audit import ActionSource, Actor
 from dashboard.accounts.guards import RefusedError
-from dashboard.accounts.models import AuditEntry, Grant, Power, Role
+from dashboard.accounts.models import AuditEntry, Grant, Permission, Role
 from dashboard.accounts.rights import load_rights
 from dashboard.integrations.gateway.routes import _ROUTES, RouteRequirement
 from dashboard.operations.actions import operations
@@ -106,7 +106,7 @@ def test_reading_and_removing_messages_need_separate_permissions(place, vhost):
     tool = GatewayClient(user, row)
     look = '{"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}'
     assert tool.call("POST", f"queues/{vhost}/kept/get", look).status_code == 403
-    grant.powers = [Power.LOOK]
+    grant.extra_permissions = [Permission.LOOK]
     grant.save()
     assert len(tool.call("POST", f"queues/{vhost}/kept/get", look).json()) == 1
     assert tool.call("POST", f"queues/{vhost}/kept/get", look.replace("true", "false")).status_code == 403

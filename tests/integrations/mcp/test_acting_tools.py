@@ -5,7 +5,7 @@ import re
 import pytest
 
 from dashboard.accounts.audit import ActionSource
-from dashboard.accounts.models import AuditEntry, Power, Role
+from dashboard.accounts.models import AuditEntry, Permission, Role
 from dashboard.accounts.rights import Rights, Scope
 from dashboard.integrations.mcp.caller import CALLER, Caller, ToolCallError
 from dashboard.integrations.mcp.write_tools import purge_queue, replay_messages
@@ -14,8 +14,8 @@ from tests.support.letters import Shop, register_test_broker
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.timeout(200)]
 
 
-def set_caller(role, *powers, may_act=True):
-    rights = Rights(username="ada", scopes=frozenset({Scope(role, powers=frozenset(powers))}))
+def set_caller(role, *permissions, may_act=True):
+    rights = Rights(username="ada", scopes=frozenset({Scope(role, extra_permissions=frozenset(permissions))}))
     CALLER.set(Caller(rights, "", "http://warren", "warren", may_act=may_act))
 
 
@@ -35,12 +35,12 @@ def test_purge_tool_requires_a_current_confirmation_code(any_broker, vhost):
         where = (row.name, vhost, "old")
         for asked, sentence in (
             ((Role.ADMINISTRATOR,), "is read-only"),
-            ((Role.OPERATOR, Power.LOOK), "Purge messages|Purging messages"),
+            ((Role.OPERATOR, Permission.LOOK), "Purge messages|Purging messages"),
         ):
             set_caller(*asked, may_act=sentence != "is read-only")
             with pytest.raises(ToolCallError, match=sentence):
                 purge_queue(*where)
-        set_caller(Role.OPERATOR, Power.PURGE)
+        set_caller(Role.OPERATOR, Permission.PURGE)
         said = purge_queue(*where)
         assert "Up to 1 message will be deleted on shop-of-purges." in said
         with pytest.raises(ToolCallError, match="expired or was already used"):

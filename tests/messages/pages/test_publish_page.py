@@ -11,7 +11,7 @@ from django.test import Client
 
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
-from dashboard.accounts.rights import Power
+from dashboard.accounts.rights import Permission
 from dashboard.messages.queries.publish.page import describe_delivery_to_consumers
 from tests.messages.pages.test_queue_page import client_of
 from tests.support.brokers import TestBroker
@@ -128,7 +128,7 @@ def test_page_names_the_missing_permission(here: Broker, vhost: str, empty: Shop
     client = client_of(make_user("o", (Role.OPERATOR, here, vhost)))
     page = client.get(build_url(here, vhost, queue="dead"))
     assert page.status_code == 200
-    assert f"operator role with the “{Power.REPLAY.label}” permission" in read_html(page)
+    assert f"operator role with the “{Permission.REPLAY.label}” permission" in read_html(page)
     assert 'name="body"' not in read_html(page)
     assert client.post(build_url(here, vhost), {"to": "queue", "queue": "dead"}).status_code == 403
     assert empty.count("dead") == 0

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
-from dashboard.accounts.rights import Power, Rights
+from dashboard.accounts.rights import Permission, Rights
 
 # The maximum number of autocomplete suggestions. Other names can still be typed.
 _SUGGESTED = 500
@@ -22,14 +22,14 @@ class ReplayTargetChoices:
 
 def get_replay_target_choices(rights: Rights) -> ReplayTargetChoices:
     """Return the brokers and vhosts that a user may replay to. Runs two queries."""
-    able = {scope.broker_id for scope in rights.scopes if scope.has_permission(Power.REPLAY)}
+    able = {scope.broker_id for scope in rights.scopes if scope.has_permission(Permission.REPLAY)}
     rows = Broker.objects.order_by("name").values_list("id", "name", "production")
     brokers = [
         (pk, f"{name} [Production]" if production else name)
         for pk, name, production in rows
         if None in able or pk in able
     ]
-    tests = {pk: rights.build_vhost_predicate_for_permission(pk, Power.REPLAY) for pk, _ in brokers}
+    tests = {pk: rights.build_vhost_predicate_for_permission(pk, Permission.REPLAY) for pk, _ in brokers}
     vhosts = BrokerObject.objects.filter(kind=Kind.VHOST, gone_ms=None, broker_id__in=tests).order_by("name")
     names = dict.fromkeys(name for pk, name in vhosts.values_list("broker_id", "name").iterator() if tests[pk](name))
     return ReplayTargetChoices(tuple((str(pk), name) for pk, name in brokers), tuple(names)[:_SUGGESTED])

@@ -15,7 +15,7 @@ from brokers.messages.content import ContentReader, load_content_reader
 from brokers.messages.replay.replay_job import describe_target
 from brokers.messages.replay.spec import REPLAY, Spec, Target, parse_replay_spec
 from brokers.registry.models import Broker
-from dashboard.accounts.rights import Power, Rights, Role
+from dashboard.accounts.rights import Permission, Rights, Role
 from dashboard.messages.queries.replay_outcome import ReplayResult, get_replay_result
 from dashboard.messages.queries.replays.dry_run import DryRunSummary, load_stored_dry_run_summary
 
@@ -161,7 +161,7 @@ def get_visible_replay(rights: Rights, job_id: int) -> Replay | None:
 
 def can_pause_replay(rights: Rights, replay: Replay) -> bool:
     """Return whether a user may pause and cancel a replay."""
-    return rights.has_permission(Power.REPLAY, replay.job.broker_id, replay.spec.vhost)
+    return rights.has_permission(Permission.REPLAY, replay.job.broker_id, replay.spec.vhost)
 
 
 def can_resume_replay(rights: Rights, replay: Replay) -> bool:
@@ -170,7 +170,7 @@ def can_resume_replay(rights: Rights, replay: Replay) -> bool:
     This requires the replay permission at both the source and the target.
     """
     target = (None, None) if replay.target is None else (replay.target.pk, replay.target_vhost)
-    return can_pause_replay(rights, replay) and rights.has_permission(Power.REPLAY, *target)
+    return can_pause_replay(rights, replay) and rights.has_permission(Permission.REPLAY, *target)
 
 
 def _can_view_vhost(rights: Rights, broker_id: int | None, vhost: str) -> bool:
@@ -188,6 +188,6 @@ def _build_replays_for_user(rights: Rights, jobs: list[Job]) -> list[Replay]:
         vhost = spec.vhost if target.vhost is None else target.vhost
         hides_target = not _can_view_vhost(rights, broker.pk if broker else None, vhost)
         hides_nodes = not all(rights.can_see_whole_broker(end.pk) for end in (job.broker, broker) if end)
-        may_peek = rights.has_permission(Power.LOOK, job.broker_id, spec.vhost)
+        may_peek = rights.has_permission(Permission.LOOK, job.broker_id, spec.vhost)
         visible.append(Replay(job, spec, broker, hides_target, hides_nodes, reader, may_peek))
     return visible
