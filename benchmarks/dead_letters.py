@@ -12,7 +12,7 @@ from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.amqp.wire import wait_for_io
 from brokers.rabbitmq.errors import BrokerError
 from tests.support.brokers import TestBroker
-from tests.support.looking import build_amqp_address
+from tests.support.peeks import build_amqp_address
 
 PERSISTENT = b"\x10\x00\x02"
 WORK, DEAD = b"work", b"dead"

@@ -135,7 +135,7 @@ def _time_scan(broker: TestBroker, setup: Setup) -> tuple[float, float]:
         found = peek_and_group_messages(
             _get_or_add_broker(broker), vhost, "dead", setup.count, which=PeekFilter(keep=100), raise_limit=True
         )
-        assert sum(group.count for group in found.groups) == setup.count, found.looked.fewer
+        assert sum(group.count for group in found.groups) == setup.count, found.peek.fewer
 
     return _time_on_filled_queue(broker, setup, run_scan)
 

@@ -319,7 +319,7 @@ class QueueHold(models.Model):
     # The first message's delivery count, the queue's length and the time (Unix milliseconds) after that peek, if known.
     head_count = models.PositiveIntegerField(null=True)
     there = models.PositiveIntegerField(null=True)
-    looked_ms = models.BigIntegerField(null=True)
+    peeked_ms = models.BigIntegerField(null=True, db_column="looked_ms")
     # The number of messages read so far, for progress display.
     read = models.PositiveIntegerField(default=0)
 

@@ -259,7 +259,7 @@ def prepare_peek(
     """Fetch a queue's details and return them with a plan for reading it. Raises BrokerError."""
     info = facts.fetch_queue_info(broker, vhost, queue, max_count)
     before = queue_lock.load_queue_hold(broker, vhost, queue)
-    settled = clock.now_ms() - (before.looked_ms or 0) > _COUNTED_AFTER_MS
+    settled = clock.now_ms() - (before.peeked_ms or 0) > _COUNTED_AFTER_MS
     gone = settled and (info.facts.ready or 0) < (before.there or 0)
     if not get_requeue_rules(info.facts.version).carries_count and not gone:
         # Reuse the last peek's delivery count, unless messages have left the queue since.

@@ -85,7 +85,7 @@ class QueueLock:
         messages in the queue.
         """
         self._row.returned, self._row.head_count, self._row.there = count, head_count, ready
-        self._row.looked_ms = clock.now_ms()
+        self._row.peeked_ms = clock.now_ms()
 
     def open_memory_budget(self, info: QueueInfo, share: float) -> SharedMemoryBudget:
         """Return the memory budget for reading the queue. It is released with the lock."""
@@ -209,7 +209,7 @@ class QueueLock:
             "returned": row.returned,
             "head_count": row.head_count,
             "there": row.there,
-            "looked_ms": row.looked_ms,
+            "peeked_ms": row.peeked_ms,
         }
 
 

@@ -46,7 +46,7 @@ class Scan:
     - `ungrouped` is the number of matches left over because of that limit.
     """
 
-    looked: PeekReport
+    peek: PeekReport
     groups: tuple[GroupStats, ...]
     letters: tuple[PeekedMessage, ...]
     ungrouped: int = 0
@@ -124,20 +124,20 @@ def peek_and_group_messages(
         sent_by[dead_lettered_again.read_replay_id(message.letter.properties)] += 1
         scanner.add(message)
 
-    looked = peek_queue(
+    peek = peek_queue(
         broker, vhost, queue, max_count, offset, by_whom=by_whom, raise_limit=raise_limit, each=add_message
     )
     # Tell earlier replays which of their messages have failed again.
     dead_lettered_again.record_repeated_failure_counts(sent_by, broker.pk, vhost, queue)
-    return scanner.build_result(looked)
+    return scanner.build_result(peek)
 
 
-def group_peeked_messages(looked: PeekReport, which: PeekFilter, queue: str = "") -> Scan:
+def group_peeked_messages(peek: PeekReport, which: PeekFilter, queue: str = "") -> Scan:
     """Filter and group the messages of a finished peek."""
     scanner = _Scanner(which, load_content_reader(queue))
-    for message in looked.letters:
+    for message in peek.letters:
         scanner.add(message)
-    return scanner.build_result(looked)
+    return scanner.build_result(peek)
 
 
 class _Scanner:
@@ -163,5 +163,5 @@ class _Scanner:
             # A message that doesn't fit starts the next page.
             self._room -= len(letter.properties) + len(letter.body)
 
-    def build_result(self, looked: PeekReport) -> Scan:
-        return Scan(looked, self._tally.list_groups(), tuple(self._letters), self._tally.ungrouped, self._matching)
+    def build_result(self, peek: PeekReport) -> Scan:
+        return Scan(peek, self._tally.list_groups(), tuple(self._letters), self._tally.ungrouped, self._matching)

@@ -9,7 +9,7 @@ from django.utils.text import get_text_list
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Grant, Permission, Role
 
-_VERBS = {Permission.LOOK: "peek at", Permission.REPLAY: "replay", Permission.PURGE: "purge"}
+_VERBS = {Permission.PEEK: "peek at", Permission.REPLAY: "replay", Permission.PURGE: "purge"}
 
 
 def describe_scope(broker_name: str | None, vhost_pattern: str) -> str:

@@ -38,7 +38,7 @@ class RefusedError(PermissionDenied):
 
 # The opening words of the error message for each missing permission.
 _DOING = {
-    Permission.LOOK: "Peeking at messages",
+    Permission.PEEK: "Peeking at messages",
     Permission.REPLAY: "Replaying messages",
     Permission.PURGE: "Purging messages",
     Permission.CLOSE: "Closing connections",

@@ -50,11 +50,16 @@ class Permission(models.TextChoices):
     none, not even peeking, because a peek briefly takes messages out of the queue.
     """
 
-    LOOK = "look", "Peek at messages"
+    PEEK = "look", "Peek at messages"
     REPLAY = "replay", "Replay messages"
     PURGE = "purge", "Purge messages"
     CLOSE = "close", "Close connections"
     REVEAL = "reveal", "Reveal masked data"
+
+    @property
+    def grant_field(self) -> str:
+        """The name of the `Grant` field that enables this permission."""
+        return f"may_{self.name.lower()}"
 
 
 class User(AbstractUser):
@@ -108,7 +113,7 @@ class Grant(models.Model):
     role = models.CharField(max_length=13, choices=Role.choices)
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, null=True, blank=True, related_name="grants")
     vhost_pattern = models.CharField(max_length=255, blank=True, default="")
-    may_look = models.BooleanField(default=False, db_default=False)
+    may_peek = models.BooleanField(default=False, db_default=False, db_column="may_look")
     may_replay = models.BooleanField(default=False, db_default=False)
     may_purge = models.BooleanField(default=False, db_default=False)
     may_close = models.BooleanField(default=False, db_default=False)
@@ -128,13 +133,13 @@ class Grant(models.Model):
     @property
     def extra_permissions(self) -> frozenset[Permission]:
         """The optional permissions whose `may_…` field is set, regardless of the grant's role."""
-        return frozenset(permission for permission in Permission if getattr(self, f"may_{permission.value}"))
+        return frozenset(permission for permission in Permission if getattr(self, permission.grant_field))
 
     @extra_permissions.setter
     def extra_permissions(self, permissions: Iterable[Permission]) -> None:
         on = frozenset(permissions)
         for permission in Permission:
-            setattr(self, f"may_{permission.value}", permission in on)
+            setattr(self, permission.grant_field, permission in on)
 
 
 class ApiToken(models.Model):

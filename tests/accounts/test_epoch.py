@@ -38,7 +38,7 @@ def _delete_broker(user: User) -> None:
     "change",
     [
         lambda user: Grant.objects.create(user=user, role=Role.VIEWER),
-        lambda user: members.set_permissions(user.grants.filter(role=Role.OPERATOR).get(), {Permission.LOOK}),
+        lambda user: members.set_permissions(user.grants.filter(role=Role.OPERATOR).get(), {Permission.PEEK}),
         lambda user: user.grants.first().delete(),
         lambda user: user.grants.all().delete(),
         _delete_broker,

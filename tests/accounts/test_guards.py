@@ -55,16 +55,16 @@ def test_error_mentions_the_missing_permission() -> None:
     shop = make_broker("shop")
     noor = make_user("noor", (Role.OPERATOR, shop, "tenant-*"))
     with pytest.raises(RefusedError) as caught:
-        require_permission(load_rights(noor), Permission.LOOK, shop, "tenant-a")
+        require_permission(load_rights(noor), Permission.PEEK, shop, "tenant-a")
     assert str(caught.value) == (
         "Peeking at messages on vhost tenant-a of shop requires the operator role with the “Peek at messages” "
         "permission. An administrator can grant the permission in Settings › Members."
     )
     with pytest.raises(Http404):
-        require_permission(load_rights(noor), Permission.LOOK, shop, "payments")
+        require_permission(load_rights(noor), Permission.PEEK, shop, "payments")
     with pytest.raises(Http404):
-        require_permission(load_rights(noor), Permission.LOOK, make_broker("hidden"), "tenant-a")
-    Grant.objects.update(may_look=True)
-    require_permission(load_rights(noor), Permission.LOOK, shop, "tenant-a")
+        require_permission(load_rights(noor), Permission.PEEK, make_broker("hidden"), "tenant-a")
+    Grant.objects.update(may_peek=True)
+    require_permission(load_rights(noor), Permission.PEEK, shop, "tenant-a")
     with pytest.raises(RefusedError, match="Replaying messages on vhost tenant-a of shop"):
         require_permission(load_rights(noor), Permission.REPLAY, shop, "tenant-a")

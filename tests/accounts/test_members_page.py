@@ -182,7 +182,7 @@ def test_operator_message_permissions_can_be_changed(client: Client, admin: User
     assert refused.status_code == 422
     assert "Select a valid choice. read is not" in refused.context["problem"]
     assert load_rights(noor).has_permission(Permission.PURGE)
-    assert not load_rights(noor).has_permission(Permission.LOOK)
+    assert not load_rights(noor).has_permission(Permission.PEEK)
     entry = AuditEntry.objects.first()
     assert entry is not None
     assert (entry.action, entry.subject, entry.outcome) == ("user.grant", "noor", "done")

@@ -91,14 +91,14 @@ def test_vhost_pattern_without_a_broker_grants_nothing() -> None:
 
 
 def test_operators_have_only_their_enabled_permissions() -> None:
-    some = rights(Scope(Role.OPERATOR, 3, "tenant-*", frozenset({Permission.LOOK})), Scope(Role.OPERATOR, 3))
-    assert some.has_permission(Permission.LOOK, 3, "tenant-a")
+    some = rights(Scope(Role.OPERATOR, 3, "tenant-*", frozenset({Permission.PEEK})), Scope(Role.OPERATOR, 3))
+    assert some.has_permission(Permission.PEEK, 3, "tenant-a")
     assert not some.has_permission(Permission.REPLAY, 3, "tenant-a")
     # A permission applies only within the scope of its own grant.
-    assert not some.has_permission(Permission.LOOK, 3, "shop")
-    assert not some.has_permission(Permission.LOOK, 3)
+    assert not some.has_permission(Permission.PEEK, 3, "shop")
+    assert not some.has_permission(Permission.PEEK, 3)
     assert [
-        vhost for vhost in ("shop", "tenant-a") if some.build_vhost_predicate_for_permission(3, Permission.LOOK)(vhost)
+        vhost for vhost in ("shop", "tenant-a") if some.build_vhost_predicate_for_permission(3, Permission.PEEK)(vhost)
     ] == ["tenant-a"]
 
 

@@ -86,7 +86,7 @@ def test_token_is_limited_by_its_scope_and_owner() -> None:
 
     assert rights(root).is_global_admin
     reads = rights(root, Role.VIEWER)
-    assert (reads.get_role(), reads.has_permission(Permission.LOOK)) == (Role.VIEWER, False)
+    assert (reads.get_role(), reads.has_permission(Permission.PEEK)) == (Role.VIEWER, False)
     operates = rights(root, Role.OPERATOR, shop)
     assert (operates.get_role(shop.pk), operates.has_permission(Permission.PURGE, shop.pk, "any")) == (
         Role.OPERATOR,

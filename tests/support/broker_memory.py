@@ -11,7 +11,7 @@ import requests
 
 from brokers.rabbitmq.amqp.connection import connect
 from tests.support.brokers import TestBroker
-from tests.support.looking import build_amqp_address, declare_and_fill, string_field
+from tests.support.peeks import build_amqp_address, declare_and_fill, string_field
 from tests.support.rabbitmq_node import read_node
 from tests.support.rabbitmq_versions import install_rabbitmq
 from tests.support.waiting import wait_until

@@ -19,7 +19,7 @@ from brokers.registry.models import Broker
 from brokers.topology.journey import DeadLetterStep, trace_message
 from brokers.topology.reading import fetch_topology
 from tests.support.brokers import TestBroker
-from tests.support.looking import build_amqp_address, string_field
+from tests.support.peeks import build_amqp_address, string_field
 
 _TYPES = ("direct", "fanout", "topic", "headers", "headers")
 _QUEUES = 6

@@ -33,9 +33,9 @@ EDIT_PERMISSIONS: Final = "permissions.edit"
 KIND_LABELS: Final = {"member": "Warren member", "service_account": "Service account", "token": "API token"}
 # Warren runs these operations over AMQP, for a member who has any of the listed permissions.
 _MESSAGE_PERMISSIONS: Final[Mapping[str, tuple[Permission, ...]]] = {
-    "connect": (Permission.LOOK, Permission.REPLAY),
-    "basic.consume": (Permission.LOOK, Permission.REPLAY),
-    "basic.get": (Permission.LOOK, Permission.REPLAY),
+    "connect": (Permission.PEEK, Permission.REPLAY),
+    "basic.consume": (Permission.PEEK, Permission.REPLAY),
+    "basic.get": (Permission.PEEK, Permission.REPLAY),
     "basic.publish": (Permission.REPLAY,),
 }
 _BINDING_OPERATIONS: Final = {"bind": "binding.add", "unbind": "binding.delete"}

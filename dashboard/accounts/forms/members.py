@@ -155,7 +155,7 @@ class PermissionsForm(forms.Form):
     """The form for choosing an operator's optional permissions, such as purging messages or closing connections."""
 
     MEANINGS: ClassVar[dict[Permission, str]] = {
-        Permission.LOOK: "The member can read, search and export message bodies and headers.",
+        Permission.PEEK: "The member can read, search and export message bodies and headers.",
         Permission.REPLAY: "The member can replay, move and publish messages.",
         Permission.PURGE: "The member can purge queues and delete dead-lettered messages.",
         Permission.CLOSE: (

@@ -108,7 +108,7 @@ class AccessMerge:
         if limits != item.limits and not (actions and self._history.is_backup_newer(item.subject, actions)):
             if item.kind == "grant":
                 permissions = limits.pop("permissions")
-                limits |= {f"may_{name}": name in permissions for name in Permission.values}
+                limits |= {permission.grant_field: permission.value in permissions for permission in Permission}
             row.update(**limits)
             revoked.append(item.label)
         if known.sign_in:

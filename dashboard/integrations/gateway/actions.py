@@ -53,9 +53,9 @@ def send_and_audit_broker_request(
     can affect more than one vhost. Raises RefusedError and ActionRefusedError.
     """
     permission = _PERMISSIONS.get(route.needs)
-    if route.action == "messages.get" and not actor.rights.has_permission(Permission.LOOK, broker.pk, vhost):
+    if route.action == "messages.get" and not actor.rights.has_permission(Permission.PEEK, broker.pk, vhost):
         # Consuming messages also reveals their content.
-        permission = Permission.LOOK
+        permission = Permission.PEEK
     if route.needs == "administer" and not actor.rights.has_role(Role.ADMINISTRATOR, broker.pk):
         vhost = ""
     subject = "/".join(value for name, value in names.items() if name != "vhost") or vhost

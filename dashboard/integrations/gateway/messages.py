@@ -13,14 +13,14 @@ from brokers.rabbitmq.amqp.properties import Properties, decode_properties
 
 
 def serialize_peeked_messages(
-    looked: PeekReport, reader: ContentReader, encoding: str, truncate: int | None
+    peek: PeekReport, reader: ContentReader, encoding: str, truncate: int | None
 ) -> list[dict[str, Any]]:
     """Serialize peeked messages in the format of RabbitMQ's management API.
 
     Sensitive values are masked before each body is truncated to `truncate` bytes. `encoding` is "auto" or "base64".
     """
-    ready = looked.facts.ready or len(looked.letters)
-    exported = (replace(found, letter=reader.read(found.letter).export()) for found in looked.letters)
+    ready = peek.facts.ready or len(peek.letters)
+    exported = (replace(found, letter=reader.read(found.letter).export()) for found in peek.letters)
     return [_serialize_message(found, max(0, ready - found.position), encoding, truncate) for found in exported]
 
 

@@ -215,13 +215,13 @@ def failed_messages(broker: str, vhost: str, queue: str, count: Count = 500) -> 
         raise ToolCallError(str(error)) from error
     reader = load_content_reader(queue)
     examples = {message.position: reader.read(message.letter) for message in scan.letters}
-    lines = [f"Messages read: {scan.looked.count}. {scan.looked.warning}"]
-    if scan.looked.count > scan.looked.taken and _is_delivery_limit_affected_by_peek(scan.looked.plan):
+    lines = [f"Messages read: {scan.peek.count}. {scan.peek.warning}"]
+    if scan.peek.count > scan.peek.taken and _is_delivery_limit_affected_by_peek(scan.peek.plan):
         used = 1 + max((message.delivery_count or 0 for message in scan.letters), default=0)
-        left = max(0, (scan.looked.facts.delivery_limit or 0) - used)
+        left = max(0, (scan.peek.facts.delivery_limit or 0) - used)
         lines.append(f"This peek counted toward the queue's delivery limit. Peeks left: at most {left}.")
-    if scan.looked.taken:
-        lines.append(f"Moved from the queue to Warren's archive, at their delivery limit: {scan.looked.taken}.")
+    if scan.peek.taken:
+        lines.append(f"Moved from the queue to Warren's archive, at their delivery limit: {scan.peek.taken}.")
     if archived := archiving.get_archived_messages(row, vhost, queue).count():
         lines.append(f"Messages of this queue in Warren's archive: {archived}. They can be replayed from there.")
     for group in scan.groups[:_CAUSES]:

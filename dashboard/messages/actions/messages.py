@@ -22,7 +22,7 @@ from brokers.messages.export import export_messages as exporting
 from brokers.messages.models import InboxLetter
 from brokers.messages.peek_planning import PeekPlan, QueueProperties
 from brokers.messages.peeking import PeekRefusedError, PeekReport, plan_peek
-from brokers.messages.peeking import peek_queue as looking
+from brokers.messages.peeking import peek_queue as run_peek
 from brokers.messages.publish import PublishOutcome, PublishStatus
 from brokers.messages.queue_limits import QueueFullError
 from brokers.messages.queue_lock import QueueBusyError
@@ -47,7 +47,7 @@ def choose_peek_method(
 
     Requires the peek permission. This reads no messages, so it isn't recorded in the audit log.
     """
-    require_permission(actor.rights, Permission.LOOK, broker, vhost)
+    require_permission(actor.rights, Permission.PEEK, broker, vhost)
     with failures.convert_broker_errors(actor.rights, broker):
         return plan_peek(broker, vhost, queue, max_count, raise_limit=raise_limit)
 
@@ -63,8 +63,8 @@ def peek_at_messages(
     raise_limit: bool = False,
 ) -> PeekReport:
     """Peek at a queue's first messages. Raises RefusedError without the peek permission."""
-    with _audit_message_action(actor, "look", Permission.LOOK, broker, vhost, queue, letters=max_count) as done:
-        report = looking(broker, vhost, queue, max_count, offset, by_whom=actor.who, raise_limit=raise_limit)
+    with _audit_message_action(actor, "look", Permission.PEEK, broker, vhost, queue, letters=max_count) as done:
+        report = run_peek(broker, vhost, queue, max_count, offset, by_whom=actor.who, raise_limit=raise_limit)
         done.sentence = _describe_read_and_archived_counts(report.count, report.taken)
     return report
 
@@ -76,13 +76,13 @@ def scan_messages(
 
     Requires the peek permission.
     """
-    with _audit_message_action(actor, "look", Permission.LOOK, broker, vhost, queue, letters=max_count) as done:
+    with _audit_message_action(actor, "look", Permission.PEEK, broker, vhost, queue, letters=max_count) as done:
         # On RabbitMQ 4.3, requeuing a quorum queue's messages safely needs a temporary policy. The page says so next to
         # the button.
         report = scanning.peek_and_group_messages(
             broker, vhost, queue, max_count, which=which, by_whom=actor.who, raise_limit=True
         )
-        done.sentence = _describe_read_and_archived_counts(report.looked.count, report.looked.taken)
+        done.sentence = _describe_read_and_archived_counts(report.peek.count, report.peek.taken)
     return report
 
 
@@ -90,7 +90,7 @@ def archive_messages(
     actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, *, at_most_s: float | None = None
 ) -> archiving.ArchiveResult:
     """Move a queue's first messages to the archive. Requires the peek permission."""
-    with _audit_message_action(actor, "take", Permission.LOOK, broker, vhost, queue, letters=max_count) as done:
+    with _audit_message_action(actor, "take", Permission.PEEK, broker, vhost, queue, letters=max_count) as done:
         check_no_active_replay(broker, vhost, queue)
         taken = archiving.archive_messages(broker, vhost, queue, max_count, actor.who, at_most_s=at_most_s)
         done.sentence = f"Archived {format_message_count(len(taken.ids))}."
@@ -115,7 +115,7 @@ def export_queue_messages(
     archive instead. If `archive` is true, all of them are.
     """
     with _audit_message_action(
-        actor, "export", Permission.LOOK, broker, vhost, queue, take=take or None, archive=archive or None
+        actor, "export", Permission.PEEK, broker, vhost, queue, take=take or None, archive=archive or None
     ) as done:
         if take or archive:
             check_no_active_replay(broker, vhost, queue)

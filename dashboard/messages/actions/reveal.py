@@ -24,7 +24,7 @@ def get_masked_or_unmasked_content_reader(
     reader = load_content_reader(queue)
     if not reason.strip() or not reader.has_masking_rules:
         return reader
-    require_permission(actor.rights, Permission.LOOK, broker, vhost)
+    require_permission(actor.rights, Permission.PEEK, broker, vhost)
     if len(reason) > MAX_REASON:
         raise ActionRefusedError(f"The reason is too long. Use at most {MAX_REASON} characters.")
     # A user may paste the very value that they are searching for.

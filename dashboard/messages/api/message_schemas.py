@@ -22,7 +22,7 @@ from dashboard.messages.actions.reveal import MAX_REASON
 from dashboard.web.api.quantities import Count
 from dashboard.web.api.schemas import Moment, PageQuery, SentId, StrictSchema, Text, format_timestamp
 
-MOST_LOOKED_AT = 1000
+MAX_PEEK_COUNT = 1000
 MOST_TAKEN = 10_000
 MOST_PUBLISHED = 1000
 # Archive listings omit bodies larger than this many bytes.
@@ -123,7 +123,7 @@ class Looked(Schema):
 class LookQuery(Schema):
     """Peek parameters."""
 
-    count: Count = Field(10, ge=1, le=MOST_LOOKED_AT, description=f"At most {MOST_LOOKED_AT:,}.")
+    count: Count = Field(10, ge=1, le=MAX_PEEK_COUNT, description=f"At most {MAX_PEEK_COUNT:,}.")
     offset: Text = Field("", max_length=40, description="For streams: first, last, an offset or a time (RFC 3339).")
 
 

@@ -189,7 +189,7 @@ def list_archived_messages(request: HttpRequest, broker_id: int, query: Query[sh
     """List the messages archived from a queue, oldest first. Requires the permission to peek."""
     person = get_api_rights(request)
     broker = get_broker_or_404(person, broker_id)
-    require_permission(person, Permission.LOOK, broker, query.vhost)
+    require_permission(person, Permission.PEEK, broker, query.vhost)
     messages = archiving.search_archive(
         archiving.get_archived_messages(broker, query.vhost, query.queue), query.text, group=query.group
     )
@@ -218,7 +218,7 @@ def get_archived_message(
     row = InboxLetter.objects.filter(broker=broker, pk=letter_id, place=Place.HERE).first()
     if row is None or not person.can_see_vhost(broker.pk, row.vhost):
         raise Http404("Archived message not found, or you don't have access to it.")
-    require_permission(person, Permission.LOOK, broker, row.vhost)
+    require_permission(person, Permission.PEEK, broker, row.vhost)
     reader = get_masked_or_unmasked_content_reader(
         get_api_actor(request), broker, row.vhost, row.queue, query.reveal, digest=bytes(row.digest).hex()
     )

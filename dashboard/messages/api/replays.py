@@ -291,7 +291,7 @@ def _limit_replay_to_scanned_messages(
     if spec.first or chosen != MessageSelection(digests=chosen.digests, groups=chosen.groups, text=chosen.text):
         problem = "With a scan, omit `first` and all filters except `groups`, `digests` and `text`."
         raise ProblemError(422, errors={"scan_id": problem})
-    require_permission(person, Permission.LOOK, broker, spec.vhost)
+    require_permission(person, Permission.PEEK, broker, spec.vhost)
     scan = find_latest_scan(broker.pk, spec.vhost, spec.queue, is_archive=spec.inbox)
     try:
         if scan is None:

@@ -40,11 +40,11 @@ def render_peek_safety_cell(part: BrokerQueues, name: str, detail: QueueDetail, 
         consumers=int(consumers) if consumers > 0 else 0,  # NaN if unknown
         state=detail.state or "",
     )
-    look = build_peek_plan(facts)
-    warning = describe_peek(look, facts, name)
-    if look.method is PeekMethod.TAKE:
+    plan = build_peek_plan(facts)
+    warning = describe_peek(plan, facts, name)
+    if plan.method is PeekMethod.TAKE:
         icon = "critical"
-    elif look.method is PeekMethod.REFUSE or not version:
+    elif plan.method is PeekMethod.REFUSE or not version:
         icon = "unknown"
     else:
         icon = "ok" if warning.label == SAFE else "notice"

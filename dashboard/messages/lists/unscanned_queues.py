@@ -136,7 +136,7 @@ def measure_coverage(rights: Rights, visible: VisibleScans) -> Coverage:
         scanned = count_remaining_messages(scan) if scan else 0
         missing = _count_missing(scan, scanned, depth, broker) if scan else depth.total
         gap = Gap.UPDATING if place in updating else _find_gap(scan, missing, depth)
-        if gap and not rights.has_permission(Permission.LOOK, *place[:2]):
+        if gap and not rights.has_permission(Permission.PEEK, *place[:2]):
             gap = Gap.NO_PERMISSION
         if gap or scanned or (scan and not scan.is_archive):
             may_replay = rights.has_permission(Permission.REPLAY, *place[:2])

@@ -55,7 +55,7 @@ def list_queues_with_archived_messages(
             count=count,
             size=formats.format_size(size),
             oldest=parse_header_timestamp(taken_ms // 1000),
-            url=get_archive_url(pk, vhost, name) if rights.has_permission(Permission.LOOK, pk, vhost) else "",
+            url=get_archive_url(pk, vhost, name) if rights.has_permission(Permission.PEEK, pk, vhost) else "",
         )
         for pk, vhost, name, count, size, taken_ms in counted
         if rights.can_see_vhost(pk, vhost)

@@ -62,15 +62,15 @@ def build_peek_page(scan: Scan, at: dt.datetime, which: PeekFilter, queue: str) 
         )
         for entry, content in zip(scan.letters, contents, strict=True)
     ]
-    looked = scan.looked
+    peek = scan.peek
     return MessagesPage(
         count=scan.matching,
         at=at,
         letters=_add_previews_of_differing_fields(views, contents),
-        taken=looked.taken,
-        fewer=looked.warning,
-        is_memory_limited=looked.memory_limit is not None,
-        read=looked.count,
+        taken=peek.taken,
+        fewer=peek.warning,
+        is_memory_limited=peek.memory_limit is not None,
+        read=peek.count,
         text=which.text,
         skipped=which.skip,
     )

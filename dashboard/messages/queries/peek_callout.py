@@ -24,7 +24,7 @@ _STEPS: Final = (100, USUAL, 2_000, 10_000)
 class PeekNotice:
     """The notice above a queue's messages that explains how peeking would affect the queue.
 
-    - `look_off`: why the Peek button is disabled, or empty if it is enabled.
+    - `why_no_peek`: why the Peek button is disabled, or empty if it is enabled.
     - `take_off`: the same for the Archive button.
     - `ready`: the number of ready messages, or None if the broker didn't report it.
     - `counts`: the (number, label) choices for how many messages to read.
@@ -40,7 +40,7 @@ class PeekNotice:
     detail: str
     wanted: int
     ready: int | None = None
-    look_off: str = ""
+    why_no_peek: str = ""
     take_off: str = ""
     take_first: bool = False
     counts: tuple[tuple[int, str], ...] = ()
@@ -59,12 +59,12 @@ class PeekNotice:
     @property
     def disabled_button_reasons(self) -> tuple[str, ...]:
         """The reasons why the Peek and Archive buttons are disabled, without duplicates."""
-        return tuple(dict.fromkeys(filter(None, (self.look_off, self.take_off))))
+        return tuple(dict.fromkeys(filter(None, (self.why_no_peek, self.take_off))))
 
     @property
     def can_peek(self) -> bool:
         """Whether peeking is enabled and the queue is not known to be empty."""
-        return not self.look_off and self.ready != 0
+        return not self.why_no_peek and self.ready != 0
 
     @property
     def is_safe(self) -> bool:
@@ -91,7 +91,7 @@ def fetch_peek_notice(
         info, plan = prepare_peek(broker, vhost, queue, number, raise_limit=True)
     except BrokerError as error:
         title, detail = (error.sentence, error.remedy) if sees_all_vhosts else (f"Could not query {broker.name}.", "")
-        return PeekNotice("critical", title, detail, number, look_off=title, take_off=title, unasked=True)
+        return PeekNotice("critical", title, detail, number, why_no_peek=title, take_off=title, unasked=True)
     if plan.method in {PeekMethod.REFUSE, PeekMethod.OFFSET}:
         return build_peek_notice(info.facts, plan, queue, missing)
     facts = fetch_live_counts(broker, vhost, queue, info).facts
@@ -102,18 +102,18 @@ def fetch_peek_notice(
 def build_peek_notice(facts: QueueProperties, plan: PeekPlan, queue: str, missing: str = "") -> PeekNotice:
     """Return the notice that explains how peeking would affect the queue."""
     wording = describe_peek(plan, facts, queue)
-    look_off = take_off = missing
+    why_no_peek = take_off = missing
     if not missing and facts.ready == 0:
-        look_off = take_off = "No messages are ready."
+        why_no_peek = take_off = "No messages are ready."
     elif not missing:
-        look_off, take_off = _explain_why_buttons_are_disabled(plan, facts)
+        why_no_peek, take_off = _explain_why_buttons_are_disabled(plan, facts)
     return PeekNotice(
         tone=_get_notice_severity(plan),
         title=wording.title,
         detail=wording.detail,
         wanted=facts.wanted,
         ready=facts.ready,
-        look_off=look_off,
+        why_no_peek=why_no_peek,
         take_off=take_off,
         take_first=plan.method is PeekMethod.TAKE,
         counts=_build_message_count_choices(facts),

@@ -84,7 +84,7 @@ def get_scan_status(rights: Rights, broker: Broker, vhost: str, queue: str, *, i
 
     Raises RefusedError if the user lacks the peek permission.
     """
-    require_permission(rights, Permission.LOOK, broker, vhost)
+    require_permission(rights, Permission.PEEK, broker, vhost)
     if is_archive and vhost and queue:
         for archive in list_archives(broker.pk, vhost, queue):
             update_archive_scan(archive)

@@ -120,7 +120,7 @@ def find_selected_messages(rights: Rights, broker: Broker, query: QueryDict) -> 
     Raises RefusedError or ScanUnavailableError.
     """
     vhost, queue = read_param(query, "vhost"), read_param(query, "name")
-    require_permission(rights, Permission.LOOK, broker, vhost)
+    require_permission(rights, Permission.PEEK, broker, vhost)
     scan = find_latest_scan(broker.pk, vhost, queue, is_archive=is_archive_requested(query))
     if scan is None:
         raise ScanUnavailableError

@@ -43,11 +43,11 @@ def load_visible_scans(rights: Rights, scope: ScanScope) -> VisibleScans:
         archives = list_archives(scope.broker_id, scope.vhost, scope.queue)
         found.archives = [one for one in archives if rights.can_see_vhost(one.broker_id, one.vhost)]
     for archive in found.archives:
-        if rights.has_permission(Permission.LOOK, archive.broker_id, archive.vhost):
+        if rights.has_permission(Permission.PEEK, archive.broker_id, archive.vhost):
             update_archive_scan(archive, may_wait=clock.monotonic() < end)
     filters = {name: value for name, value in asdict(scope).items() if value not in {None, ""}}
     for scan in get_usable_scans().filter(**filters).select_related("broker").order_by("pk"):
-        if not rights.has_permission(Permission.LOOK, scan.broker_id, scan.vhost):
+        if not rights.has_permission(Permission.PEEK, scan.broker_id, scan.vhost):
             continue
         try:
             found.scans.append(_refresh_or_reload(scan))

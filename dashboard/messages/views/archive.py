@@ -62,7 +62,7 @@ def download_archived_message(request: HttpRequest, letter_id: int) -> HttpRespo
     """Download an archived message as a line of JSON."""
     rights = get_request_rights(request)
     row = get_object_or_404(InboxLetter.objects.select_related("broker"), pk=letter_id, place=Place.HERE)
-    require_permission(rights, Permission.LOOK, row.broker, row.vhost)
+    require_permission(rights, Permission.PEEK, row.broker, row.vhost)
     exported = load_content_reader(row.queue).read(convert_archive_row_to_raw_message(row)).export()
     return build_download_response(encode_message_as_json(exported), "application/json", f"message-{row.pk}.json")
 

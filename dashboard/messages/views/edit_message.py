@@ -55,7 +55,7 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
     rights = get_request_rights(request)
     broker = get_broker_or_404(rights, broker_id)
     vhost = remove_nul_characters(request.GET.get("vhost", ""))
-    for permission in (Permission.LOOK, Permission.REPLAY):
+    for permission in (Permission.PEEK, Permission.REPLAY):
         require_permission(rights, permission, broker, vhost)
     back_url = build_dead_letters_url(broker.pk, vhost, request.GET.get("name", ""))
     try:

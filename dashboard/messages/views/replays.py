@@ -200,7 +200,7 @@ def _render_replay_form(
     targets = get_replay_target_choices(rights)
     form.set_target_broker_choices(broker, targets.brokers)
     begins = request.method == "GET" and queue is not None and _should_auto_start_dry_run(entered, queue)
-    may_peek = rights.has_permission(Permission.LOOK, broker.pk, entered["vhost"])
+    may_peek = rights.has_permission(Permission.PEEK, broker.pk, entered["vhost"])
     titles = [
         may_peek and find_group_title(broker.pk, entered["vhost"], entered["queue"], key) for key in entered["groups"]
     ]

@@ -44,7 +44,7 @@ def reveal_message(request: HttpRequest, broker_id: int) -> HttpResponse:
     broker = get_broker_or_404(rights, broker_id)
     vhost, queue, digest = (remove_nul_characters(request.GET.get(name, "")) for name in ("vhost", "name", "digest"))
     require_vhost_access(rights, broker, vhost)
-    require_permission(rights, Permission.LOOK, broker, vhost)
+    require_permission(rights, Permission.PEEK, broker, vhost)
     if request.method == "GET":
         require_permission(rights, Permission.REVEAL, broker, vhost)
     form = RevealForm(request.POST if request.method == "POST" else None)

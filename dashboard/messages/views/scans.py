@@ -90,7 +90,7 @@ def render_dead_letter_queue_page(request: HttpRequest, broker: Broker, queue: V
     If the queue has not been scanned yet, offer to scan it.
     """
     rights = get_request_rights(request)
-    can_peek = rights.has_permission(Permission.LOOK, broker.pk, queue.vhost)
+    can_peek = rights.has_permission(Permission.PEEK, broker.pk, queue.vhost)
     status = get_scan_status(rights, broker, queue.vhost, queue.name) if can_peek else ScanStatus()
     context = build_scan_context(broker, queue.vhost, queue.name, status) | {
         "queue": queue,
@@ -143,7 +143,7 @@ def _get_place(request: HttpRequest, broker_id: int) -> tuple[Broker, str, str]:
     """Return the broker, vhost and queue name in the URL. Requires the peek permission."""
     rights, vhost = get_request_rights(request), read_param(request.GET, "vhost")
     broker = get_broker_or_404(rights, broker_id)
-    require_permission(rights, Permission.LOOK, broker, vhost)
+    require_permission(rights, Permission.PEEK, broker, vhost)
     return broker, vhost, read_param(request.GET, "name")
 
 
@@ -168,7 +168,7 @@ def start_scan(request: HttpRequest, broker_id: int) -> HttpResponse:
         return redirect(_get_back_url(request, *place))
     queue, broker = get_queue_or_404(request, broker_id)
     rights = get_request_rights(request)
-    require_permission(rights, Permission.LOOK, broker, queue.vhost)
+    require_permission(rights, Permission.PEEK, broker, queue.vhost)
     back_url = _get_back_url(request, broker, queue.vhost, queue.name)
     if "confirmed" not in request.POST:
         plan = _fetch_peek_notice_for_scan(rights, broker, queue)
@@ -254,8 +254,8 @@ def scanned_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 
 
 def _fetch_peek_notice_for_scan(rights: Rights, broker: Broker, queue: VisibleQueue) -> PeekNotice:
-    can_peek = rights.has_permission(Permission.LOOK, broker.pk, queue.vhost)
-    missing = "" if can_peek else describe_missing_permission(rights, Permission.LOOK, broker, queue.vhost)
+    can_peek = rights.has_permission(Permission.PEEK, broker.pk, queue.vhost)
+    missing = "" if can_peek else describe_missing_permission(rights, Permission.PEEK, broker, queue.vhost)
     sees_all = queue.facts.sees_all_vhosts
     return fetch_peek_notice(broker, queue.vhost, queue.name, MAX_MESSAGES, missing, sees_all_vhosts=sees_all)
 

@@ -16,7 +16,7 @@ def set_group_resolved(actor: Actor, group: FailureGroup, *, resolved: bool) -> 
         actor,
         "letters.describe_group",
         needs=None,
-        permission=Permission.LOOK,
+        permission=Permission.PEEK,
         broker=group.broker,
         vhost=group.vhost,
         subject=group.queue,

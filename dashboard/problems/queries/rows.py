@@ -225,7 +225,7 @@ def _build_row(
     )
     links = occurrence.links if occurrence and may_fix and not is_resolved else ()
     if occurrence and fault.is_failure_group:
-        links = occurrence.links if rights.has_permission(Permission.LOOK, fault.broker_id, fault.vhost) else ()
+        links = occurrence.links if rights.has_permission(Permission.PEEK, fault.broker_id, fault.vhost) else ()
     return ProblemRow(
         problem=problem,
         key=f"{fault.key}-{occurrence.pk}" if occurrence and occurrence.ended_ms else fault.key,

@@ -73,7 +73,7 @@ def queue_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     do = request.POST.get("do")
     count = parse_peek_count(params.get("count", ""), _get_default_peek_count(queue, one_click=do == "peek_if_safe"))
     text = remove_nul_characters(params.get("text", ""))
-    missing = _get_permission_error(rights, Permission.LOOK, broker, queue.vhost)
+    missing = _get_permission_error(rights, Permission.PEEK, broker, queue.vhost)
     callout = partial(
         fetch_peek_notice, broker, queue.vhost, queue.name, count, missing, sees_all_vhosts=queue.facts.sees_all_vhosts
     )
@@ -95,7 +95,7 @@ def peek_progress_view(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Report how many messages have been read so far. Respond with 204 if the queue isn't being read."""
     rights = get_request_rights(request)
     queue, broker = get_queue_or_404(request, broker_id)
-    require_permission(rights, Permission.LOOK, broker, queue.vhost)
+    require_permission(rights, Permission.PEEK, broker, queue.vhost)
     count, total = get_read_progress(broker, queue.vhost, queue.name), parse_message_count(request.GET.get("of", ""))
     if count is None:
         return HttpResponse(status=HTTPStatus.NO_CONTENT)
@@ -113,7 +113,7 @@ def download_message(request: HttpRequest, broker_id: int) -> HttpResponse:
     To avoid reading the queue again, the copy stored by the latest scan is used if there is one.
     """
     queue, broker = get_queue_or_404(request, broker_id)
-    require_permission(get_request_rights(request), Permission.LOOK, broker, queue.vhost)
+    require_permission(get_request_rights(request), Permission.PEEK, broker, queue.vhost)
     number, _, digest = request.POST.get("letter", "").partition("-")
     count = parse_peek_count(number)
     try:
@@ -139,7 +139,7 @@ def _find_untruncated_message(
     which = PeekFilter(digest=digest, keep=1)
     read = _peek_messages(get_request_actor(request), broker, queue, count, request.POST.get("from", ""), which)
     if not read.letters:
-        raise ActionRefusedError(read.looked.fewer or "This message is no longer in the queue.")
+        raise ActionRefusedError(read.peek.fewer or "This message is no longer in the queue.")
     return read.letters[0].letter
 
 

@@ -89,7 +89,7 @@ OBJECT_ACTIONS = (
         "Peek at messages in {}",
         "eye",
         QUEUES,
-        _build_has_permission_predicate(Permission.LOOK),
+        _build_has_permission_predicate(Permission.PEEK),
         ("messages",),
         dialog=False,
         suggested=True,

@@ -13,7 +13,7 @@ from django.test import Client
 from brokers import clock
 from brokers.rabbitmq.permissions.question import OPERATIONS
 from brokers.registry.models import Broker
-from dashboard.accounts.models import Role, User
+from dashboard.accounts.models import Permission, Role, User
 from dashboard.accounts.tokens import create_token
 from tests.access.edits.conftest import place
 from tests.shell.api.conftest import make_api_client
@@ -29,7 +29,7 @@ def create_accounts(broker, vhost):
 
     def add(name, grant, tokens, may=(), **fields):
         user = make_user(name, grant)
-        user.grants.update(group="sre", **{f"may_{permission}": True for permission in may})
+        user.grants.update(group="sre", **{Permission(name).grant_field: True for name in may})
         if fields.get("kind") != "service":
             clients[name, None] = signed_in(user)
         for label, limits in tokens.items():

@@ -14,6 +14,6 @@ def quick_starts(request, monkeypatch):
 
 
 @pytest.fixture(autouse=True)
-def patient_looks(monkeypatch):
+def patient_peeks(monkeypatch):
     """Allow more time for requeued messages to return, as a quorum queue needs on a busy disk."""
     monkeypatch.setattr(peeking, "_BACK_WITHIN_S", 20.0)

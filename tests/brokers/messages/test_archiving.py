@@ -25,7 +25,7 @@ from tests.brokers.messages.test_peek_planning_real import dead_letter_by_delive
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker
 from tests.support.letters import enqueue_replay, register_test_broker
-from tests.support.looking import build_amqp_address, declare_and_fill, receive_unacked, string_field
+from tests.support.peeks import build_amqp_address, declare_and_fill, receive_unacked, string_field
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

@@ -124,13 +124,13 @@ def test_purge_requires_the_queue_name(shop: Shop, call: Call) -> None:
 def test_each_action_requires_its_own_permission(shop: Shop, here: Broker, vhost: str, call: Call) -> None:
     shop.dead_letter([b"1"])
     acts = {
-        Permission.LOOK: [("GET", "/queues/VHOST/dead/messages", None), ("GET", "/inbox?vhost=VHOST&queue=dead", None)],
+        Permission.PEEK: [("GET", "/queues/VHOST/dead/messages", None), ("GET", "/inbox?vhost=VHOST&queue=dead", None)],
         Permission.REPLAY: [("POST", "/queues/VHOST/work/publish", {"messages": [{}]})],
         Permission.PURGE: [("DELETE", "/queues/VHOST/dead/messages?confirm=dead", None)],
     }
     for permission in (None, *Permission):
         user = make_user(f"operator-{permission}")
-        switches = {f"may_{one.value}": one == permission for one in Permission}
+        switches = {one.grant_field: one == permission for one in Permission}
         Grant.objects.create(user=user, role=Role.OPERATOR, broker=here, vhost_pattern=vhost, **switches)
         for needed, calls in acts.items():
             for method, path, body in calls:

@@ -110,7 +110,7 @@ class DeadLetterQueueMachine(RuleBasedStateMachine):
             self.expired[ready.popleft().body] += 1
 
     @rule(count=st.integers(1, 60), accident=ACCIDENTS)
-    def look(self, count, accident):
+    def peek(self, count, accident):
         self.survive(lambda: peeking.peek_queue(self.row, "/", "dead", count), accident)
 
     @rule(count=st.integers(1, 60), accident=ACCIDENTS)

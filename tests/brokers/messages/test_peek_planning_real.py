@@ -19,10 +19,10 @@ from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.amqp.properties import decode_headers
 from brokers.rabbitmq.deaths import find_message_origin, get_delivery_count
 from tests.support.brokers import TestBroker
-from tests.support.looking import build_amqp_address, declare_and_fill, peek_with_plan, receive_unacked, string_field
+from tests.support.peeks import build_amqp_address, declare_and_fill, peek_with_plan, receive_unacked, string_field
 from tests.support.waiting import wait_until
 
-LOOKS = 25
+PEEKS = 25
 QUEUES = {
     "classic": ("classic", None),
     "quorum by default": ("quorum", None),
@@ -50,7 +50,7 @@ def test_peeking_at_a_real_broker_has_the_predicted_effects(
     in_effect = compute_delivery_limit(broker.version, told, {}) if queue_type == "quorum" else None
     facts = QueueProperties(broker.version, queue_type, 20, len(BODIES), in_effect, sources=())
     taken: list[bytes] = []
-    for number in range(LOOKS):
+    for number in range(PEEKS):
         found = peek_with_plan(address, "dlq", facts)
         if found.taken:
             taken += [one.body for one in found.taken]
@@ -62,7 +62,7 @@ def test_peeking_at_a_real_broker_has_the_predicted_effects(
             assert counts == {number * found.plan.changes.delivery_count}
         assert {one.redelivered for one in found.seen} == {number > 0}
     counted = queue_type == "quorum" and broker.release < (4, 3) and in_effect is not None
-    assert number == (in_effect if counted else LOOKS - 1)  # N requeues, then the next peek archives the messages.
+    assert number == (in_effect if counted else PEEKS - 1)  # N requeues, then the next peek archives the messages.
     with connect(address, "Warren tests") as connection:
         _, left = receive_unacked(connection, "dlq", len(BODIES) - len(taken))
         assert taken + [one.body for one in left] == BODIES

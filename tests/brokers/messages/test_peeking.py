@@ -27,12 +27,12 @@ from brokers.series.metrics import Kind
 from tests.brokers.messages.test_peek_planning_real import dead_letter_by_delivery_limit
 from tests.support.brokers import TestBroker
 from tests.support.letters import Shop, register_test_broker
-from tests.support.looking import build_amqp_address, declare_and_fill, receive_unacked, string_field
+from tests.support.peeks import build_amqp_address, declare_and_fill, receive_unacked, string_field
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
-# Kept low for speed. Set `WARREN_TEST_LOOKS=200` to peek more often.
-LOOKS = int(os.environ.get("WARREN_TEST_LOOKS", "30"))
+# Kept low for speed. Set `WARREN_TEST_PEEKS=200` to peek more often.
+PEEKS = int(os.environ.get("WARREN_TEST_PEEKS", "30"))
 QUEUES = {
     "classic": ("classic", None),
     "quorum by default": ("quorum", None),
@@ -72,7 +72,7 @@ def test_repeated_peeks_have_the_predicted_effects(
     counted = queue_type == "quorum" and (broker.release >= (4, 0) if limit is None else limit > 0)
     returns = (limit or 20) if counted and broker.release < (4, 3) else None
     counts = 0
-    for number in range(LOOKS if returns is None else min(returns, LOOKS)):
+    for number in range(PEEKS if returns is None else min(returns, PEEKS)):
         plan = peeking.plan_peek(here, vhost, "dlq", 12)[1]
         assert plan.returns_left == (None if returns is None else returns - number)
         found = peeking.peek_queue(here, vhost, "dlq", 12)
@@ -82,7 +82,7 @@ def test_repeated_peeks_have_the_predicted_effects(
         assert {one.delivery_count or 0 for one in found.letters} == {counts}
         assert not found.taken
         counts += found.side_effects.delivery_count
-    if returns is not None and returns < LOOKS:
+    if returns is not None and returns < PEEKS:
         with pytest.raises(peeking.PeekRefusedError) as refused:
             peeking.peek_queue(here, vhost, "dlq", 12)
         assert refused.value.plan.why_taken is ArchiveReason.NO_RETURNS_LEFT
@@ -95,7 +95,7 @@ def test_peeking_at_a_stream_changes_nothing(broker: TestBroker, vhost: str) -> 
     with connect(build_amqp_address(broker, vhost), "Warren tests") as connection:
         declare_and_fill(connection, "log", BODIES, ((b"x-queue-type", string_field("stream")),))
     here = register_test_broker(broker)
-    for _ in range(LOOKS // 10):
+    for _ in range(PEEKS // 10):
         found = peeking.peek_queue(here, vhost, "log", 12, 2)
         assert [(one.offset, one.letter.body) for one in found.letters] == list(enumerate(BODIES))[2:14]
         assert not found.side_effects.redelivered

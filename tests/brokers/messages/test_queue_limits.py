@@ -15,7 +15,7 @@ from brokers.rabbitmq.structs import Queue
 from tests.support.brokers import TestBroker
 from tests.support.cases import all_cases
 from tests.support.letters import register_test_broker
-from tests.support.looking import build_amqp_address, declare_and_fill, string_field
+from tests.support.peeks import build_amqp_address, declare_and_fill, string_field
 
 FULL = {"x-max-length": 5}
 REFUSES = {**FULL, "x-overflow": "reject-publish"}

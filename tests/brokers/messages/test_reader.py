@@ -10,7 +10,7 @@ from brokers.messages.memory_budget import MemoryBudget
 from brokers.messages.peeking import wait_for_requeue
 from brokers.messages.reader import ConsumerChannel, Reader
 from brokers.rabbitmq.amqp.connection import connect
-from tests.support.looking import build_amqp_address, declare_and_fill, string_field
+from tests.support.peeks import build_amqp_address, declare_and_fill, string_field
 
 
 @given(st.permutations(range(1, 8)), st.integers(0, 7), st.integers(1, 3))

@@ -14,7 +14,7 @@ from brokers.rabbitmq.amqp.fields import Field
 from brokers.registry.models import Broker
 from tests.support.brokers import TestBroker
 from tests.support.letters import register_test_broker
-from tests.support.looking import build_amqp_address, declare_and_fill, string_field
+from tests.support.peeks import build_amqp_address, declare_and_fill, string_field
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

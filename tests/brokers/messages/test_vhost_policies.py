@@ -18,7 +18,7 @@ from tests.brokers.messages.test_peek_planning_real import dead_letter_by_delive
 from tests.brokers.messages.test_peeking import register_queue
 from tests.support.brokers import TestBroker
 from tests.support.letters import register_test_broker
-from tests.support.looking import build_amqp_address, declare_and_fill, receive_unacked, string_field
+from tests.support.peeks import build_amqp_address, declare_and_fill, receive_unacked, string_field
 from tests.support.waiting import wait_until
 
 

@@ -29,9 +29,9 @@ from brokers.rabbitmq.errors import NotFoundError, UnreachableError
 from dashboard.demo.local_rabbitmq import LocalRabbitMQ, is_broker_responding
 from tests.support.brokers import TestBroker
 from tests.support.local_cluster import LocalCluster
-from tests.support.looking import build_amqp_address, declare_and_fill
 from tests.support.misbehaving import misbehaving_server, route_by_path
 from tests.support.misbehaving import respond_with as responds
+from tests.support.peeks import build_amqp_address, declare_and_fill
 from tests.support.port_forward import port_forward
 from tests.support.waiting import wait_until
 

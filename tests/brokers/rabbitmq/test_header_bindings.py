@@ -12,7 +12,7 @@ from brokers.rabbitmq.amqp.properties import Properties, encode_properties
 from brokers.rabbitmq.routing import Router
 from brokers.rabbitmq.structs import Binding, Exchange
 from tests.support.brokers import TestBroker
-from tests.support.looking import build_amqp_address
+from tests.support.peeks import build_amqp_address
 
 _BIND, _BIND_OK = 0x00320014, 0x00320015
 _DECLARE, _DECLARE_OK = 0x0028000A, 0x0028000B

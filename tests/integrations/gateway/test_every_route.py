@@ -102,7 +102,7 @@ def test_every_route_enforces_roles_without_leaking_data(played, role, granted):
     user = make_user("ada")
     if role:
         Grant.objects.create(
-            user=user, role=role, broker=row, vhost_pattern=granted, **{f"may_{one.value}": True for one in Permission}
+            user=user, role=role, broker=row, vhost_pattern=granted, **{one.grant_field: True for one in Permission}
         )
     token, _ = tokens.create_token(user, "tool")
     sign_in = "Basic " + b64encode(f"ada:{token}".encode()).decode()

@@ -104,12 +104,12 @@ def test_reading_and_removing_messages_need_separate_permissions(place, vhost):
     user = make_user("otto")
     grant = Grant.objects.create(user=user, role=Role.OPERATOR, broker=row, vhost_pattern=vhost)
     tool = GatewayClient(user, row)
-    look = '{"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}'
-    assert tool.call("POST", f"queues/{vhost}/kept/get", look).status_code == 403
-    grant.extra_permissions = [Permission.LOOK]
+    peek = '{"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}'
+    assert tool.call("POST", f"queues/{vhost}/kept/get", peek).status_code == 403
+    grant.extra_permissions = [Permission.PEEK]
     grant.save()
-    assert len(tool.call("POST", f"queues/{vhost}/kept/get", look).json()) == 1
-    assert tool.call("POST", f"queues/{vhost}/kept/get", look.replace("true", "false")).status_code == 403
+    assert len(tool.call("POST", f"queues/{vhost}/kept/get", peek).json()) == 1
+    assert tool.call("POST", f"queues/{vhost}/kept/get", peek.replace("true", "false")).status_code == 403
 
 
 def test_declaring_a_shovel_requires_broker_wide_administrator(place, vhost):

@@ -67,9 +67,9 @@ def test_large_message_is_published_without_logging_its_body(broker, root, vhost
     message = {"routing_key": "mails", "properties": {}, "payload": "iban" * 750_000, "payload_encoding": "string"}
     assert root.call("POST", f"exchanges/{vhost}//publish", json.dumps(message)).json() == {"routed": True}
     assert "iban" not in str(AuditEntry.objects.get(action="messages.publish").intent)
-    look = '{"count": "1", "ackmode": "ack_requeue_true", "encoding": "auto", "truncate": 4}'
-    [looked] = root.call("POST", f"queues/{vhost}/mails/get", look).json()
-    assert (looked["payload"], looked["payload_bytes"]) == ("iban", 3_000_000)
+    peek = '{"count": "1", "ackmode": "ack_requeue_true", "encoding": "auto", "truncate": 4}'
+    [peeked] = root.call("POST", f"queues/{vhost}/mails/get", peek).json()
+    assert (peeked["payload"], peeked["payload_bytes"]) == ("iban", 3_000_000)
     monkeypatch.setattr(views, "LARGEST_BODY", 1 << 20)
     assert root.call("POST", f"exchanges/{vhost}//publish", json.dumps(message)).status_code == 413
 

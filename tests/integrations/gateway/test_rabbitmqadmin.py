@@ -77,11 +77,11 @@ def test_rabbitmqadmin_can_publish_peek_and_purge(admin):
     admin("declare", "queue", "name=orders", "durable=true")
     assert "Message published" in admin("publish", "routing_key=orders", "payload=first")
     asked = ("get", "queue=orders", "ackmode=ack_requeue_true", "count=5")
-    looked = json.loads(admin("-f", "raw_json", *asked))
-    assert [(one["payload"], one["payload_encoding"], one["routing_key"]) for one in looked] == [
+    peeked = json.loads(admin("-f", "raw_json", *asked))
+    assert [(one["payload"], one["payload_encoding"], one["routing_key"]) for one in peeked] == [
         ("first", "string", "orders")
     ]
-    assert looked[0].keys() == json.loads(admin("-f", "raw_json", *asked, direct=True))[0].keys()
+    assert peeked[0].keys() == json.loads(admin("-f", "raw_json", *asked, direct=True))[0].keys()
     admin("purge", "queue", "name=orders")
     assert json.loads(admin("-f", "raw_json", *asked, direct=True)) == []
     admin("delete", "queue", "name=orders")

@@ -35,7 +35,7 @@ def test_purge_tool_requires_a_current_confirmation_code(any_broker, vhost):
         where = (row.name, vhost, "old")
         for asked, sentence in (
             ((Role.ADMINISTRATOR,), "is read-only"),
-            ((Role.OPERATOR, Permission.LOOK), "Purge messages|Purging messages"),
+            ((Role.OPERATOR, Permission.PEEK), "Purge messages|Purging messages"),
         ):
             set_caller(*asked, may_act=sentence != "is read-only")
             with pytest.raises(ToolCallError, match=sentence):

@@ -78,7 +78,7 @@ def contains_secret(text: str) -> bool:
 def make_operator(name: str, broker: Broker, *permissions: Permission) -> User:
     user = make_user(name)
     Grant.objects.create(
-        user=user, role=Role.OPERATOR, broker=broker, **{f"may_{permission}": True for permission in permissions}
+        user=user, role=Role.OPERATOR, broker=broker, **{permission.grant_field: True for permission in permissions}
     )
     return user
 
@@ -132,7 +132,7 @@ def test_secret_appears_nowhere(
 ) -> None:
     caplog.set_level(logging.DEBUG, "brokers")
     caplog.set_level(logging.DEBUG, "dashboard")
-    user = make_operator("omar", here, Permission.LOOK, Permission.REPLAY, Permission.PURGE)
+    user = make_operator("omar", here, Permission.PEEK, Permission.REPLAY, Permission.PURGE)
     client, call, base = signed_in(user), make_api_caller(user), f"/brokers/{here.pk}"
     queue_api = f"{base}/queues/{quote(vhost, safe='')}/dead"
     archive_api = f"{base}/inbox?{urlencode({'vhost': vhost, 'queue': 'dead'})}"
@@ -240,7 +240,7 @@ def test_editing_a_message_does_not_log_its_masked_routing_key(
 ) -> None:
     MaskingRule.objects.create(kind="path", pattern="customer.name")
     user, row = (
-        make_operator("omar", here, Permission.LOOK, Permission.REPLAY),
+        make_operator("omar", here, Permission.PEEK, Permission.REPLAY),
         archiving.get_archived_messages(here, vhost, "dead")[0],
     )
     dialog = Page.open(signed_in(user), f"/brokers/{here.pk}/dead-letters/edit?{planted}&letter={row.pk}")
@@ -261,7 +261,7 @@ def test_error_text_of_messages_requires_the_peek_permission(here: Broker, vhost
     job = replay(here, vhost, select=MessageSelection(groups=(key,)), target=Target("queue", queue="work"))
     outsider = make_user("ada", (Role.ADMINISTRATOR, here, "other"))
     pages = (
-        (make_operator("omar", here, Permission.LOOK), f"/replays/{job.pk}"),
+        (make_operator("omar", here, Permission.PEEK), f"/replays/{job.pk}"),
         (make_user("vera", Role.VIEWER), f"/replays/{job.pk}"),
         (outsider, f"/brokers/{here.pk}/archive?vhost=other&name=dead&group={key}"),
     )
@@ -291,7 +291,7 @@ def test_revealing_requires_the_permission_and_a_reason(here: Broker, vhost: str
         {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"},
         {"Warren-Reveal-Reason": "Case 3"},
     )
-    permissions = (Permission.LOOK, Permission.REPLAY, Permission.PURGE)
+    permissions = (Permission.PEEK, Permission.REPLAY, Permission.PURGE)
     limited, trusted = (
         make_operator("omar", here, *permissions),
         make_operator("ines", here, *permissions, Permission.REVEAL),

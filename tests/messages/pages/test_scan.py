@@ -23,7 +23,7 @@ from brokers.rabbitmq.amqp.properties import Properties, encode_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from tests.support.brokers import TestBroker
 from tests.support.letters import register_test_broker
-from tests.support.looking import build_amqp_address, declare_and_fill
+from tests.support.peeks import build_amqp_address, declare_and_fill
 
 
 def build_rejected_properties(error: str, time_s: int = 1_790_000_000, queue: str = "orders") -> bytes:
@@ -77,9 +77,9 @@ def test_pagination_covers_every_message_regardless_of_size(monkeypatch: pytest.
     sizes = [1, 4, 30, 1, 1, 9, 2, 12, 11, 0]
     messages = [PeekedMessage(place, RawMessage(b"", b"\0\0", b"x" * size)) for place, size in enumerate(sizes, 1)]
     facts = QueueProperties("4.0.5", "classic", 10)
-    looked = PeekReport(facts, build_peek_plan(facts), messages)
+    peeked = PeekReport(facts, build_peek_plan(facts), messages)
     shown: list[int] = []
-    while page := group_peeked_messages(looked, PeekFilter(skip=len(shown), keep=4)).letters:
+    while page := group_peeked_messages(peeked, PeekFilter(skip=len(shown), keep=4)).letters:
         shown += [one.position for one in page]
     assert shown == list(range(1, 11))
 
@@ -94,12 +94,12 @@ def test_scan_leaves_messages_in_the_queue(broker: TestBroker, vhost: str) -> No
     here = register_test_broker(broker)
     found = peek_and_group_messages(here, vhost, "dlq", 1000, which=PeekFilter(keep=20))
     (group,) = found.groups
-    assert (group.count, found.looked.count, len(found.letters)) == (300, 300, 20)
+    assert (group.count, found.peek.count, len(found.letters)) == (300, 300, 20)
     assert [one.letter.body for one in peek_queue(here, vhost, "dlq", 1000).letters] == bodies
     assert group.key == groups.compute_group((first := _delivery(found.letters[0])).properties, first.body).key
     # Filter by text and request the second page.
     found = peek_and_group_messages(here, vhost, "dlq", 1000, which=PeekFilter("29", skip=3, keep=5))
-    assert (found.looked.count, found.matching, found.groups[0].count) == (300, 13, 13)
+    assert (found.peek.count, found.matching, found.groups[0].count) == (300, 13, 13)
     assert [one.position for one in found.letters] == [291, 292, 293, 294, 295]
 
 

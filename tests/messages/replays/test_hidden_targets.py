@@ -32,7 +32,7 @@ def shop() -> Broker:
 def otto(shop: Broker) -> User:
     """An operator with every permission on the source vhost."""
     user = make_user("otto", (Role.OPERATOR, shop, "pr-shop"))
-    Grant.objects.filter(user=user).update(may_look=True, may_replay=True, may_purge=True, may_close=True)
+    Grant.objects.filter(user=user).update(may_peek=True, may_replay=True, may_purge=True, may_close=True)
     return user
 
 

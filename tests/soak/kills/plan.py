@@ -58,7 +58,7 @@ class Plan:
     # How long the messages wait in the dead-letter queue before the replay starts.
     waited_s: float
     kills: tuple[Kill, ...]
-    looks: bool
+    peeks: bool
     takes: bool
     # Replay the remaining messages at the end, even if nothing failed.
     again: bool
@@ -66,7 +66,7 @@ class Plan:
     def __str__(self) -> str:
         age = "old" if self.waited_s else "fresh"
         people = [
-            name for name, there in (("looks", self.looks), ("takes", self.takes), ("again", self.again)) if there
+            name for name, there in (("peeks", self.peeks), ("takes", self.takes), ("again", self.again)) if there
         ]
         return "; ".join([age, *map(str, self.replays), *people])
 
@@ -75,14 +75,14 @@ def make_plan(seed: int) -> Plan:
     chance = random.Random(seed)
     replays = tuple(_generate_replay(chance) for _ in range(2 if chance.random() < 0.25 else 1))
     kills = tuple(_generate_kill(chance) for _ in range(2 if chance.random() < 0.3 else 1))
-    looks = chance.random() < 0.5
+    peeks = chance.random() < 0.5
     return Plan(
         seed=seed,
         replays=tuple(replace(replay, has_consumer=seed % 2 == 1) for replay in replays),
         waited_s=chance.choice([0.0, round(chance.uniform(2.5, 5), 1)]),
         kills=kills,
-        looks=looks,
-        takes=looks and chance.random() < 0.5,
+        peeks=peeks,
+        takes=peeks and chance.random() < 0.5,
         again=chance.random() < 0.3,
     )
 

@@ -190,7 +190,7 @@ class Round:
     def _peek_and_archive(self, over: threading.Event) -> None:
         """Peek at and archive messages at random until `over` is set."""
         chance = random.Random(self.plan.seed)
-        while self.plan.looks and not over.wait(chance.uniform(0.2, 1.5)):
+        while self.plan.peeks and not over.wait(chance.uniform(0.2, 1.5)):
             case = chance.choice(self.cases)
             queue = f"brokers/{self._warren.broker_id}/queues/{self.vhost}/{case.queues.dead}/messages"
             if self.plan.takes and chance.random() < 0.4:
@@ -198,7 +198,7 @@ class Round:
                 self.answers[f"take {status}"] += 1
             else:
                 status = self._warren.try_once("GET", f"{queue}?count={chance.randint(1, 300)}")
-                self.answers[f"look {status}"] += 1
+                self.answers[f"peek {status}"] += 1
 
     def _count_messages(self, case: Case) -> None:
         consumed = case.consumer.stop() if case.consumer else Counter()

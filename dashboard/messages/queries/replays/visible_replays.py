@@ -188,6 +188,6 @@ def _build_replays_for_user(rights: Rights, jobs: list[Job]) -> list[Replay]:
         vhost = spec.vhost if target.vhost is None else target.vhost
         hides_target = not _can_view_vhost(rights, broker.pk if broker else None, vhost)
         hides_nodes = not all(rights.can_see_whole_broker(end.pk) for end in (job.broker, broker) if end)
-        may_peek = rights.has_permission(Permission.LOOK, job.broker_id, spec.vhost)
+        may_peek = rights.has_permission(Permission.PEEK, job.broker_id, spec.vhost)
         visible.append(Replay(job, spec, broker, hides_target, hides_nodes, reader, may_peek))
     return visible

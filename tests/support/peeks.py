@@ -26,7 +26,7 @@ from tests.support.brokers import TestBroker
 
 
 @dataclass
-class Looked:
+class PeekResult:
     """The messages that a peek requeued (`seen`) and those that it removed (`taken`)."""
 
     plan: PeekPlan
@@ -70,10 +70,10 @@ def receive_unacked(connection: Connection, queue: str, count: int) -> tuple[Cha
     return channel, list(channel.deliveries)
 
 
-def peek_with_plan(address: Address, queue: str, facts: QueueProperties) -> Looked:
+def peek_with_plan(address: Address, queue: str, facts: QueueProperties) -> PeekResult:
     """Peek at a queue once. Messages that can't be requeued are acked and returned as `taken`."""
-    found = Looked(build_peek_plan(facts))
-    with connect(address, "Warren tests: look") as connection:
+    found = PeekResult(build_peek_plan(facts))
+    with connect(address, "Warren tests: peek") as connection:
         lanes = []
         for size in _get_batch_sizes(found.plan):
             channel, messages = receive_unacked(connection, queue, size)
@@ -110,7 +110,7 @@ def _get_batch_sizes(chosen: PeekPlan) -> list[int]:
     return [chosen.letters]
 
 
-def _ack_or_requeue(channel: Channel, messages: list[Delivery], facts: QueueProperties, found: Looked) -> None:
+def _ack_or_requeue(channel: Channel, messages: list[Delivery], facts: QueueProperties, found: PeekResult) -> None:
     limit = None if found.plan.guard is CrashProtection.RAISED_LIMIT else facts.delivery_limit
     back = []
     for one in messages:
