@@ -13,7 +13,7 @@ from brokers.jobs.models import Job
 from brokers.messages.content import load_content_reader
 from brokers.messages.durable_commits import durable_commits
 from brokers.messages.identity import compute_digest_ignoring_dead_lettering, hash_message
-from brokers.messages.models import InboxLetter, Place
+from brokers.messages.models import ArchivedMessage, Place
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import decode_headers, edit_properties
@@ -34,26 +34,26 @@ MAY_BE_DOUBLE = (
 RESTORED = "Possibly already sent: a restored backup doesn't show what happened to this message afterward."
 
 
-def get_stored_messages() -> QuerySet[InboxLetter]:
+def get_stored_messages() -> QuerySet[ArchivedMessage]:
     """Return the messages in the archive, including those that are being republished right now."""
-    return InboxLetter.objects.filter(place__in=[Place.HERE, Place.LEAVING])
+    return ArchivedMessage.objects.filter(place__in=[Place.HERE, Place.LEAVING])
 
 
 def store_messages(
     broker: Broker, vhost: str, queue: str, messages: Sequence[Delivery], by_whom: str, notes: Sequence[str] = ()
-) -> list[InboxLetter]:
+) -> list[ArchivedMessage]:
     """Store messages in the archive, and return only after they have been written to disk.
 
     If `notes` is given, it must contain one note per message.
     """
-    taken_ms, reader = clock.now_ms(), load_content_reader(queue)
+    archived_ms, reader = clock.now_ms(), load_content_reader(queue)
     rows = [
-        InboxLetter(
+        ArchivedMessage(
             broker=broker,
             vhost=vhost,
             queue=queue,
-            taken_ms=taken_ms,
-            taken_by=by_whom[:150],
+            archived_ms=archived_ms,
+            archived_by=by_whom[:150],
             exchange=message.exchange,
             routing_key=message.routing_key,
             properties=message.properties,
@@ -71,7 +71,7 @@ def store_messages(
         for place, message in enumerate(messages)
     ]
     with durable_commits(), transaction.atomic():
-        return InboxLetter.objects.bulk_create(rows, batch_size=200)
+        return ArchivedMessage.objects.bulk_create(rows, batch_size=200)
 
 
 def compute_rescue_digest(message: Delivery | RawMessage, queue: str) -> bytes:
@@ -87,7 +87,7 @@ def compute_rescue_digest(message: Delivery | RawMessage, queue: str) -> bytes:
     return compute_digest_ignoring_dead_lettering(properties, content, queue)
 
 
-def load_message_batch(messages: QuerySet[InboxLetter], max_count: int) -> list[InboxLetter]:
+def load_message_batch(messages: QuerySet[ArchivedMessage], max_count: int) -> list[ArchivedMessage]:
     """Load a batch of up to `max_count` archived messages, limited to `_BATCH_BYTES` in total.
 
     The first message is always loaded, even if it exceeds the size limit.
@@ -102,33 +102,33 @@ def load_message_batch(messages: QuerySet[InboxLetter], max_count: int) -> list[
     return list(messages.filter(pk__in=ids))
 
 
-def iter_message_batches(ids: Sequence[int], max_count: int) -> Iterator[list[InboxLetter]]:
+def iter_message_batches(ids: Sequence[int], max_count: int) -> Iterator[list[ArchivedMessage]]:
     """Yield the messages with these ascending IDs that are still in the archive."""
     start = 0
     while wanted := ids[start : start + max_count]:
-        batch = load_message_batch(InboxLetter.objects.filter(pk__in=wanted).order_by("pk"), max_count)
+        batch = load_message_batch(ArchivedMessage.objects.filter(pk__in=wanted).order_by("pk"), max_count)
         start += wanted.index(batch[-1].pk) + 1 if batch else max_count
         if stored := [row for row in batch if row.place in {Place.HERE, Place.LEAVING}]:
             yield stored
 
 
-def claim_messages_for_sending(rows: Sequence[InboxLetter], job: Job | None) -> set[int]:
+def claim_messages_for_sending(rows: Sequence[ArchivedMessage], job: Job | None) -> set[int]:
     """Mark archived messages as being sent, and return the IDs of those successfully claimed."""
-    messages = InboxLetter.objects.filter(pk__in=[row.pk for row in rows])
+    messages = ArchivedMessage.objects.filter(pk__in=[row.pk for row in rows])
     messages.filter(place=Place.HERE).update(place=Place.LEAVING, job=job)
     return set(messages.filter(place=Place.LEAVING, job=job).values_list("pk", flat=True))
 
 
-def get_unacknowledged_messages(broker: Broker, vhost: str, queue: str) -> QuerySet[InboxLetter]:
+def get_unacknowledged_messages(broker: Broker, vhost: str, queue: str) -> QuerySet[ArchivedMessage]:
     """Return the archived messages that the broker may deliver again, because their acks may have been lost."""
-    return InboxLetter.objects.filter(broker=broker, vhost=vhost, queue=queue, acknowledged=False).order_by("id")
+    return ArchivedMessage.objects.filter(broker=broker, vhost=vhost, queue=queue, acknowledged=False).order_by("id")
 
 
-def update_in_batches(messages: QuerySet[InboxLetter], **changes: bool) -> None:
+def update_in_batches(messages: QuerySet[ArchivedMessage], **changes: bool) -> None:
     """Use small transactions, because SQLite rewrites each whole row while other writers wait."""
     ids = list(messages.values_list("pk", flat=True))
     for first in range(0, len(ids), 900):
-        InboxLetter.objects.filter(pk__in=ids[first : first + 900]).update(**changes)
+        ArchivedMessage.objects.filter(pk__in=ids[first : first + 900]).update(**changes)
 
 
 def load_possible_redeliveries(broker: Broker, vhost: str, queue: str) -> set[bytes]:
@@ -145,7 +145,7 @@ def load_possible_redeliveries(broker: Broker, vhost: str, queue: str) -> set[by
 
 def restore_unconfirmed_messages(broker: Broker, vhost: str, queue: str) -> None:
     """Return messages to the archive if their republishing was interrupted before the broker confirmed it."""
-    InboxLetter.objects.filter(broker=broker, vhost=vhost, queue=queue, place=Place.LEAVING, job=None).update(
+    ArchivedMessage.objects.filter(broker=broker, vhost=vhost, queue=queue, place=Place.LEAVING, job=None).update(
         place=Place.HERE, note=IN_DOUBT
     )
 

@@ -27,7 +27,7 @@ from brokers.messages.facts import QueueInfo
 from brokers.messages.groups import compute_group
 from brokers.messages.identity import hash_message
 from brokers.messages.memory_budget import REPLAY_SHARE
-from brokers.messages.models import InboxLetter, Place
+from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.peek_planning import CrashProtection, PeekMethod, PeekPlan, QueueProperties
 from brokers.messages.peek_planning import build_peek_plan as plan_of
 from brokers.messages.publish import PublishStatus, publish_messages
@@ -83,18 +83,20 @@ def archive_messages(
         if plan.method in {PeekMethod.REFUSE, PeekMethod.OFFSET}:
             raise peeking.PeekRefusedError(plan, info.facts, queue)
         info, plan = peeking.apply_temporary_policy(hold, info, plan)
-        taking = _Archiver(broker, vhost, queue, by_whom, info, plan, hold)
+        archiver = _Archiver(broker, vhost, queue, by_whom, info, plan, hold)
         with connect(facts.get_queue_amqp_address(broker, vhost, info), "Warren: archive") as connection:
-            taking.run(connection, at_most_s)
-    return taking.taken
+            archiver.run(connection, at_most_s)
+    return archiver.result
 
 
-def get_archived_messages(broker: Broker, vhost: str, queue: str) -> QuerySet[InboxLetter]:
+def get_archived_messages(broker: Broker, vhost: str, queue: str) -> QuerySet[ArchivedMessage]:
     """Return a queue's archived messages, oldest first."""
-    return InboxLetter.objects.filter(broker=broker, vhost=vhost, queue=queue, place=Place.HERE).order_by("id")
+    return ArchivedMessage.objects.filter(broker=broker, vhost=vhost, queue=queue, place=Place.HERE).order_by("id")
 
 
-def search_archive(messages: QuerySet[InboxLetter], text: str = "", *, group: str = "") -> QuerySet[InboxLetter]:
+def search_archive(
+    messages: QuerySet[ArchivedMessage], text: str = "", *, group: str = ""
+) -> QuerySet[ArchivedMessage]:
     """Filter archived messages by failure group and by text, for the released API, which answers without a scan.
 
     The search runs on the decoded content after personal data has been masked.
@@ -113,14 +115,14 @@ def search_archive(messages: QuerySet[InboxLetter], text: str = "", *, group: st
     return filter_by_ids(messages, ids)
 
 
-def filter_by_ids(messages: QuerySet[InboxLetter], ids: Sequence[int]) -> QuerySet[InboxLetter]:
+def filter_by_ids(messages: QuerySet[ArchivedMessage], ids: Sequence[int]) -> QuerySet[ArchivedMessage]:
     # SQLite limits the number of parameters, so these integers are written into the query.
     listed = ",".join(f"{pk:d}" for pk in ids)
     return messages.filter(pk__in=RawSQL(listed, ())) if ids else messages.none()  # noqa: S611
 
 
 def republish_archived_messages(
-    broker: Broker, vhost: str, queue: str, messages: QuerySet[InboxLetter], by_whom: str = ""
+    broker: Broker, vhost: str, queue: str, messages: QuerySet[ArchivedMessage], by_whom: str = ""
 ) -> int:
     """Republish archived messages to the tail of their queue, and return how many were republished.
 
@@ -162,7 +164,7 @@ class _RepublishProgress:
 
 
 def _republish_in_batches(
-    broker: Broker, vhost: str, queue: str, messages: QuerySet[InboxLetter], count: _RepublishProgress
+    broker: Broker, vhost: str, queue: str, messages: QuerySet[ArchivedMessage], count: _RepublishProgress
 ) -> None:
     with queue_lock.lock_queue(broker, vhost, queue) as hold:
         here = messages.filter(broker=broker, vhost=vhost, queue=queue, place=Place.HERE).order_by("id")
@@ -172,7 +174,7 @@ def _republish_in_batches(
         for batch in archive_storage.iter_message_batches(list(here.values_list("pk", flat=True)), _BACK_AT_ONCE):
             if room is not None:
                 # Publishers may have filled the queue since the last check.
-                room.require_space_for_messages(InboxLetter.objects.filter(pk__in=[row.pk for row in batch]))
+                room.require_space_for_messages(ArchivedMessage.objects.filter(pk__in=[row.pk for row in batch]))
             with durable_commits(), transaction.atomic():
                 # Use one transaction so that no other process puts back the same messages.
                 hold.renew()
@@ -181,11 +183,11 @@ def _republish_in_batches(
 
 
 def _republish_batch(
-    hold: queue_lock.QueueLock, vhost: str, queue: str, rows: list[InboxLetter], count: _RepublishProgress
+    hold: queue_lock.QueueLock, vhost: str, queue: str, rows: list[ArchivedMessage], count: _RepublishProgress
 ) -> None:
     """Publish a batch of archived messages, and save each message's result in the database."""
     # A row can be HERE again if another process assumed that this one had died.
-    out = InboxLetter.objects.filter(job=None, place__in=[Place.LEAVING, Place.HERE])
+    out = ArchivedMessage.objects.filter(job=None, place__in=[Place.LEAVING, Place.HERE])
     sent = [RawMessage(b"", b"", _build_properties_for_republishing(row), bytes(row.body)) for row in rows]
     unreported = {number: row.pk for number, row in enumerate(rows, 1)}
     outcomes = publish_messages(hold.broker, vhost, "", sent, key=queue)
@@ -208,7 +210,7 @@ def _republish_batch(
         raise
 
 
-def _build_properties_for_republishing(row: InboxLetter) -> bytes:
+def _build_properties_for_republishing(row: ArchivedMessage) -> bytes:
     """Return the AMQP properties to use when republishing an archived message.
 
     The message is published directly to its queue, which changes its exchange and routing key. The original values are
@@ -230,7 +232,7 @@ def _describe_departure(by_whom: str) -> dict[str, object]:
     return {"note": "", "body": b"", "left_ms": clock.now_ms(), "left_by": by_whom[:150]}
 
 
-def discard_messages(messages: QuerySet[InboxLetter], by_whom: str = "") -> int:
+def discard_messages(messages: QuerySet[ArchivedMessage], by_whom: str = "") -> int:
     """Permanently discard archived messages, and return how many were discarded.
 
     The bodies are erased immediately, and the database rows are deleted later. Messages that are being republished
@@ -238,7 +240,7 @@ def discard_messages(messages: QuerySet[InboxLetter], by_whom: str = "") -> int:
     """
     ids, gone = list(messages.values_list("pk", flat=True)), 0
     for first in range(0, len(ids), 500):
-        here = InboxLetter.objects.filter(pk__in=ids[first : first + 500], place=Place.HERE)
+        here = ArchivedMessage.objects.filter(pk__in=ids[first : first + 500], place=Place.HERE)
         gone += here.update(place=Place.DISCARDED, **_describe_departure(by_whom))
     return gone
 
@@ -254,7 +256,7 @@ class _Archiver:
         plan: PeekPlan,
         hold: queue_lock.QueueLock,
     ) -> None:
-        self.taken = ArchiveResult(info.facts, plan)
+        self.result = ArchiveResult(info.facts, plan)
         self._broker, self._vhost, self._queue, self._by_whom = broker, vhost, queue, by_whom
         self._info = info
         self._hold = hold
@@ -264,14 +266,14 @@ class _Archiver:
 
     def run(self, connection: Connection, at_most_s: float | None) -> None:
         """Archive messages until the requested number is reached. Raises BrokerError or QueueBusyError."""
-        taken, began = self.taken, clock.monotonic()
-        taken.facts = peeking.refresh_queue_counts(connection, self._queue, self._info).facts
-        ready = taken.facts.ready
-        count = taken.facts.wanted if ready is None else min(taken.facts.wanted, ready)
-        window = peeking.compute_prefetch(taken.plan, self._info)
+        result, began = self.result, clock.monotonic()
+        result.facts = peeking.refresh_queue_counts(connection, self._queue, self._info).facts
+        ready = result.facts.ready
+        count = result.facts.wanted if ready is None else min(result.facts.wanted, ready)
+        window = peeking.compute_prefetch(result.plan, self._info)
         budget, parks = (
             self._hold.open_memory_budget(self._info, REPLAY_SHARE),
-            taken.facts.is_unsafe_to_cancel_consumer,
+            result.facts.is_unsafe_to_cancel_consumer,
         )
         reader = Reader(connection, self._queue.encode(), count, window, parks=parks, budget=budget)
         while not reader.exhausted:
@@ -283,32 +285,32 @@ class _Archiver:
                     self._handle_delivered_message(reader, came[0], message)
             self._store_and_ack_messages(reader)
             if at_most_s is not None and clock.monotonic() - began > at_most_s and reader.left > 0:
-                taken.fewer = (
+                result.fewer = (
                     f"Archiving stopped after {at_most_s:.0f} s. The remaining messages are still in the queue."
                 )
                 reader.stop()
             self._hold.renew_if_due()
         reader.requeue_held_messages()
-        self._hold.record_requeued_messages(max(0, self._hold.requeued_count - len(taken.ids) - taken.again))
-        if ready is not None and len(taken.ids) + taken.again >= ready:
+        self._hold.record_requeued_messages(max(0, self._hold.requeued_count - len(result.ids) - result.again))
+        if ready is not None and len(result.ids) + result.again >= ready:
             rows = archive_storage.get_unacknowledged_messages(self._broker, self._vhost, self._queue)
             archive_storage.update_in_batches(rows.filter(read_since=True), acknowledged=True)
 
     def _handle_delivered_message(self, reader: Reader, consumer: ConsumerChannel, message: Delivery) -> None:
         times = archive_storage.read_delivery_count(message)
-        if self.taken.plan.guard is CrashProtection.HEAD_FIRST:
+        if self.result.plan.guard is CrashProtection.HEAD_FIRST:
             # The first message's delivery count determines how many can safely be read at once.
-            self.taken.plan = plan_of(replace(self._info.facts, highest_count=times or 0))
-            reader.set_prefetch(peeking.compute_prefetch(self.taken.plan, self._info))
+            self.result.plan = plan_of(replace(self._info.facts, highest_count=times or 0))
+            reader.set_prefetch(peeking.compute_prefetch(self.result.plan, self._info))
         verdict = self._departures.classify(message, hash_message(message))
         if verdict.outcome in {MessageOutcome.SENT, MessageOutcome.SENT_BEFORE}:
             # Already sent or stored. Only the acknowledgment was lost.
-            self.taken.again += 1
+            self.result.again += 1
             reader.request_more_messages(1)
             reader.acknowledge(consumer, [message.tag])
             return
         note = MAY_BE_SENT if verdict.outcome is MessageOutcome.HELD else archive_storage.MAY_BE_DOUBLE
-        self.taken.doubtful += verdict.outcome is not None
+        self.result.doubtful += verdict.outcome is not None
         self._ready.append((consumer, message, "" if verdict.outcome is None else note))
 
     def _store_and_ack_messages(self, reader: Reader) -> None:
@@ -322,5 +324,5 @@ class _Archiver:
             rows = archive_storage.store_messages(
                 self._broker, self._vhost, self._queue, messages, self._by_whom, notes
             )
-            self.taken.ids += [row.pk for row in rows]
+            self.result.ids += [row.pk for row in rows]
             reader.acknowledge(consumer, [message.tag for message in messages])

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from brokers.messages import archiving
 from brokers.messages.identity import COUNT_HEADERS
-from brokers.messages.models import InboxLetter
+from brokers.messages.models import ArchivedMessage
 from brokers.messages.peek_planning import PeekMethod
 from brokers.messages.peeking import PeekedMessage, PeekRefusedError, peek_queue
 from brokers.messages.spool import Spool
@@ -28,7 +28,7 @@ class ExportReport:
     """
 
     read: int
-    taken: int = 0
+    archived: int = 0
     fewer: str = ""
     is_memory_limited: bool = False
     order_kept: bool = True
@@ -43,12 +43,12 @@ def export_messages(
     by_whom: str,
     *,
     offset: Start = None,
-    take: bool = False,
+    archive_if_needed: bool = False,
     archive: bool = False,
 ) -> ExportReport:
     """Copy up to `max_count` messages from a queue into the temporary file `spool`.
 
-    Pass `take=True` to archive any messages that can't be requeued safely, or `archive=True` to archive all of them.
+    `archive_if_needed` archives the messages that can't be requeued safely, and `archive` archives all of them.
     Raises the same errors as `peek_queue`, or OSError if the disk is full. An error doesn't lose messages.
     """
     if archive:
@@ -56,29 +56,29 @@ def export_messages(
     try:
         report = peek_queue(broker, vhost, queue, max_count, offset, by_whom=by_whom, each=spool.add)
     except PeekRefusedError as refused:
-        if not take or refused.plan.method is not PeekMethod.TAKE:
+        if not archive_if_needed or refused.plan.method is not PeekMethod.ARCHIVE:
             raise
         return _archive_and_export_messages(broker, vhost, queue, max_count, spool, by_whom)
-    if not take or not report.must_take:
+    if not archive_if_needed or not report.must_archive:
         return ExportReport(
-            report.count, report.taken, report.fewer, report.memory_limit is not None, report.order_kept
+            report.count, report.archived, report.fewer, report.memory_limit is not None, report.order_kept
         )
     rest = _archive_and_export_messages(broker, vhost, queue, max_count - report.count, spool, by_whom)
-    return ExportReport(report.count + rest.read, report.taken + rest.taken, rest.fewer)
+    return ExportReport(report.count + rest.read, report.archived + rest.archived, rest.fewer)
 
 
-def to_peeked_message(position: int, row: InboxLetter) -> PeekedMessage:
+def to_peeked_message(position: int, row: ArchivedMessage) -> PeekedMessage:
     """Convert an archived message to a `PeekedMessage`."""
     properties = edit_properties(bytes(row.properties), drop_headers=COUNT_HEADERS)
     message = RawMessage(bytes(row.exchange), bytes(row.routing_key), properties, bytes(row.body))
-    return PeekedMessage(position, message, row.redelivered, row.delivery_count, inbox_id=row.pk)
+    return PeekedMessage(position, message, row.redelivered, row.delivery_count, archive_id=row.pk)
 
 
 def _archive_and_export_messages(
     broker: Broker, vhost: str, queue: str, max_count: int, spool: Spool, by_whom: str
 ) -> ExportReport:
-    taken = archiving.archive_messages(broker, vhost, queue, max_count, by_whom)
-    for first in range(0, len(taken.ids), 100):
-        for row in InboxLetter.objects.filter(pk__in=taken.ids[first : first + 100]).order_by("pk"):
+    archived = archiving.archive_messages(broker, vhost, queue, max_count, by_whom)
+    for first in range(0, len(archived.ids), 100):
+        for row in ArchivedMessage.objects.filter(pk__in=archived.ids[first : first + 100]).order_by("pk"):
             spool.add(to_peeked_message(spool.count + 1, row))
-    return ExportReport(len(taken.ids), len(taken.ids), taken.fewer)
+    return ExportReport(len(archived.ids), len(archived.ids), archived.fewer)

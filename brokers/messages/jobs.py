@@ -56,7 +56,7 @@ def _clean_up_replay(job: Job, **_: Any) -> None:
             job.pk, job.progress, doubt_log.Cause.WARREN_STOPPED, in_flight
         )
         Job.objects.filter(pk=job.pk).update(counts=job.counts, progress=job.progress)
-    if parse_replay_spec(job.params).target.kind == "inbox" and (
+    if parse_replay_spec(job.params).target.is_archive and (
         archived := ledger.count_messages_archived_by_job(job.pk, job.progress)
     ):
         job.counts = {**job.counts, "to_inbox": archived}

@@ -45,20 +45,20 @@ class Place(models.TextChoices):
     DISCARDED = "discarded", "Deleted"
 
 
-class InboxLetter(models.Model):
+class ArchivedMessage(models.Model):
     """A message that Warren removed from its queue and stored in the archive.
 
     The exchange, routing key, properties and body are stored exactly as received. Once the message is republished or
     discarded, its body is erased. The row itself is deleted later.
     """
 
-    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="inbox")
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="archived_messages")
     vhost = models.CharField(max_length=1020)
     queue = models.CharField(max_length=1020)
-    taken_ms = models.BigIntegerField()
-    taken_by = models.CharField(max_length=150, blank=True, default="")
+    archived_ms = models.BigIntegerField(db_column="taken_ms")
+    archived_by = models.CharField(max_length=150, blank=True, default="", db_column="taken_by")
     # The job that archived the message or last sent it.
-    job = models.ForeignKey(Job, on_delete=models.SET_NULL, null=True, related_name="inbox")
+    job = models.ForeignKey(Job, on_delete=models.SET_NULL, null=True, related_name="archived_messages")
     exchange = models.BinaryField()
     routing_key = models.BinaryField()
     properties = models.BinaryField()
@@ -85,9 +85,10 @@ class InboxLetter(models.Model):
     note = models.TextField(blank=True, default="")
 
     class Meta:
+        db_table = "letters_inboxletter"
         indexes: ClassVar[list[models.Index]] = [
             models.Index(fields=["broker", "vhost", "queue", "place", "id"], name="inbox_queue"),
-            models.Index(fields=["broker", "vhost", "queue", "taken_ms"], name="inbox_taken"),
+            models.Index(fields=["broker", "vhost", "queue", "archived_ms"], name="inbox_taken"),
             # Every read of a queue looks for these rows.
             models.Index(
                 fields=["broker", "vhost", "queue"], condition=models.Q(acknowledged=False), name="inbox_unacked"

@@ -65,7 +65,7 @@ _NOTES: Final = {
     ),
     Note.EXPIRES: "Messages in this queue expire after {expires}, even while Warren is reading them.",
     Note.DELAYED: "The queue uses delayed retry, so returned messages wait for the delay and lose their position.",
-    Note.AT_LIMIT_TAKEN: (
+    Note.AT_LIMIT_ARCHIVED: (
         "If a message has reached its delivery limit, Warren archives the message instead of requeuing it."
     ),
     Note.FEWER: "This method reads at most {count} messages.",
@@ -97,7 +97,7 @@ def is_peek_harmless(plan: PeekPlan) -> bool:
     if plan.method is not PeekMethod.RETURN:
         return plan.method is PeekMethod.OFFSET
     uses_redelivery = plan.changes.delivery_count and plan.returns_left is not None
-    has_risk = plan.guard in _GUARDS or Note.UNTESTED_VERSION in plan.notes or Note.AT_LIMIT_TAKEN in plan.notes
+    has_risk = plan.guard in _GUARDS or Note.UNTESTED_VERSION in plan.notes or Note.AT_LIMIT_ARCHIVED in plan.notes
     return plan.changes.order and not uses_redelivery and not has_risk
 
 
@@ -118,7 +118,7 @@ def describe_peek(plan: PeekPlan, facts: QueueProperties, queue: str) -> PeekDes
         return PeekDescription(
             "Peeking changes nothing.", f"{queue} is a stream, so reading does not remove messages.", SAFE
         )
-    title, details, label = (_describe_archiving if plan.method is PeekMethod.TAKE else _describe_requeue)(
+    title, details, label = (_describe_archiving if plan.method is PeekMethod.ARCHIVE else _describe_requeue)(
         plan, facts, queue
     )
     if plan.guard in _GUARDS:
@@ -131,7 +131,7 @@ def describe_redelivery_cost(plan: PeekPlan, facts: QueueProperties) -> str:
     """Describe how an action affects the messages that it reads but doesn't remove. Return "" if it costs nothing."""
     if plan.returns_left is None:
         return ""
-    if plan.method is PeekMethod.TAKE:
+    if plan.method is PeekMethod.ARCHIVE:
         have = "may have" if facts.highest_count is None or facts.may_be_stale(facts.highest_count) else "have"
         return (
             f"The other messages in this queue {have} no redeliveries left. If Warren reads such a message during "
@@ -174,16 +174,16 @@ def _describe_archiving(plan: PeekPlan, facts: QueueProperties, queue: str) -> t
         f"{queue} is a {facts.queue_type} queue on {_format_broker_version(facts)} with a delivery limit of "
         f"{facts.delivery_limit}."
     )
-    taking = (
+    archiving = (
         f"Archiving reads {_format_message_count(plan, facts)} in queue order, and stores each message before "
         "acknowledging it. "
         "The messages leave the queue, but none is lost: you can replay them from the archive."
     )
     is_count_known = facts.highest_count is not None and not facts.may_be_stale(facts.highest_count)
-    certain = plan.why_taken is not ArchiveReason.OVER_LIMIT or is_count_known
+    certain = plan.archive_reason is not ArchiveReason.OVER_LIMIT or is_count_known
     title = f"Requeuing these messages {'would' if certain else 'could'} destroy them. Archive them to read them."
-    why = _WHY[plan.why_taken] if plan.why_taken else ""
-    return title, [limited, why, taking], "Peek would destroy" if certain else "Peek could destroy"
+    why = _WHY[plan.archive_reason] if plan.archive_reason else ""
+    return title, [limited, why, archiving], "Peek would destroy" if certain else "Peek could destroy"
 
 
 def _format_message_count(plan: PeekPlan, facts: QueueProperties) -> str:

@@ -32,7 +32,7 @@ class PeekMethod(StrEnum):
 
     RETURN = "return"  # hold them unacknowledged, then requeue them in order
     OFFSET = "offset"  # read a stream, which has no side effects
-    TAKE = "take"  # archive them, then acknowledge them
+    ARCHIVE = "take"  # archive them, then acknowledge them
     REFUSE = "refuse"
 
 
@@ -84,7 +84,7 @@ class Note(StrEnum):
     CONSUMERS = "consumers"
     EXPIRES = "expires"
     DELAYED = "delayed"  # requeued messages become ready only after a delay
-    AT_LIMIT_TAKEN = "at_limit_taken"  # a message found at its delivery limit is archived
+    AT_LIMIT_ARCHIVED = "at_limit_taken"  # a message found at its delivery limit is archived
     FEWER = "fewer"  # fewer messages are read than requested
 
 
@@ -185,7 +185,7 @@ class PeekPlan:
     changes: PeekSideEffects = PeekSideEffects()
     returns_left: int | None = None
     returns_known: bool = True
-    why_taken: ArchiveReason | None = None
+    archive_reason: ArchiveReason | None = None
     refusal: Refusal | None = None
     notes: tuple[Note, ...] = ()
 
@@ -281,18 +281,18 @@ def _plan_quorum_peek(facts: QueueProperties, messages: int, notes: tuple[Note, 
         return PeekPlan(PeekMethod.RETURN, messages, give_back, changes=changes, notes=notes)
     returns_left = max(0, limit - (facts.highest_count or 0)) if nack_counts else None
     why = _find_reason_to_archive(facts, limit)
-    guard = _choose_crash_protection(facts, limit, taking=why is not None)
+    guard = _choose_crash_protection(facts, limit, archiving=why is not None)
     if guard is CrashProtection.SAFETY_QUEUE and facts.may_be_stale(facts.highest_count):
         return PeekPlan(PeekMethod.RETURN, messages, give_back, guard, changes, limit, returns_known=False, notes=notes)
     if why is not None and guard is not CrashProtection.RAISED_LIMIT:
-        taken = PeekSideEffects(leave_queue=True)
+        removal = PeekSideEffects(leave_queue=True)
         return PeekPlan(
-            PeekMethod.TAKE, messages, guard=guard, changes=taken, returns_left=0, why_taken=why, notes=notes
+            PeekMethod.ARCHIVE, messages, guard=guard, changes=removal, returns_left=0, archive_reason=why, notes=notes
         )
     if guard is CrashProtection.ONE_AT_A_TIME and messages > ONE_BY_ONE_AT_MOST:
         messages, notes = ONE_BY_ONE_AT_MOST, (*notes, Note.FEWER)
     if guard not in (CrashProtection.NONE, CrashProtection.RAISED_LIMIT):
-        notes = (*notes, Note.AT_LIMIT_TAKEN)
+        notes = (*notes, Note.AT_LIMIT_ARCHIVED)
     is_exact = facts.highest_count is not None or not nack_counts
     return PeekPlan(PeekMethod.RETURN, messages, give_back, guard, changes, returns_left, is_exact, notes=notes)
 
@@ -321,12 +321,12 @@ def _can_arrivals_exceed_delivery_limit(sources: tuple[DeadLetterSourceQueue, ..
     )
 
 
-def _choose_crash_protection(facts: QueueProperties, limit: int, *, taking: bool) -> CrashProtection:
+def _choose_crash_protection(facts: QueueProperties, limit: int, *, archiving: bool) -> CrashProtection:
     rules = get_requeue_rules(facts.version)
     count = facts.highest_count
     if count is not None and can_requeue_safely(facts.version, facts.queue_type, limit, count, RequeueMethod.CLOSE):
         return CrashProtection.NONE
-    if not rules.carries_count and not taking:
+    if not rules.carries_count and not archiving:
         return CrashProtection.HEAD_FIRST
     if facts.may_write_policies and facts.may_raise_limit and not facts.limit_fixed and rules.is_nack_free:
         return CrashProtection.RAISED_LIMIT

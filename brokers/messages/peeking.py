@@ -75,7 +75,7 @@ class PeekedMessage:
     - `position` counts from 1 at the head of the queue.
     - `offset` is set only for messages from a stream.
     - `delivery_count` comes from the broker's delivery count header, which is removed from the message.
-    - `inbox_id` is set if the message had to be archived instead of requeued. It is the ID of the archived copy.
+    - `archive_id` is set if the message had to be archived instead of requeued. It is the ID of the archived copy.
     """
 
     position: int
@@ -83,7 +83,7 @@ class PeekedMessage:
     redelivered: bool = False
     delivery_count: int | None = None
     offset: int | None = None
-    inbox_id: int | None = None
+    archive_id: int | None = None
 
     @cached_property
     def digest(self) -> str:
@@ -95,7 +95,7 @@ class PeekedMessage:
 class PeekReport:
     """The result of a peek, including the messages and any side effects.
 
-    If fewer messages were read than requested, `fewer` holds an explanation for the user. `must_take` is true if the
+    If fewer messages were read than requested, `fewer` holds an explanation for the user. `must_archive` is true if the
     remaining messages can only be read by archiving them. `memory_limit` is set if the broker's memory ended the peek.
     """
 
@@ -103,10 +103,10 @@ class PeekReport:
     plan: PeekPlan
     letters: list[PeekedMessage] = field(default_factory=list)
     count: int = 0
-    taken: int = 0
+    archived: int = 0
     held_s: float = 0.0
     fewer: str = ""
-    must_take: bool = False
+    must_archive: bool = False
     order_kept: bool = True
     memory_limit: MemoryLimit | None = None
 
@@ -203,7 +203,7 @@ def _peek_locked_queue(
 
     Raises PeekRefusedError or BrokerError.
     """
-    if plan.method in {PeekMethod.REFUSE, PeekMethod.TAKE}:
+    if plan.method in {PeekMethod.REFUSE, PeekMethod.ARCHIVE}:
         raise PeekRefusedError(plan, info.facts, queue)
     with connect(facts.get_queue_amqp_address(broker, vhost, info), "Warren: peek") as connection:
         info = refresh_queue_counts(connection, queue, info)
@@ -221,10 +221,10 @@ def _peek_locked_queue(
             broker, vhost, queue, info, connection, report, each or report.letters.append, by_whom, most, hold
         ).run(is_canceled)
         if ready is not None and not consumers:
-            wait_for_requeue(connection, queue, ready - report.taken)
+            wait_for_requeue(connection, queue, ready - report.archived)
     rescued = hold.rescued
     hold.remove_temporary_policy()
-    report.taken += hold.rescued - rescued
+    report.archived += hold.rescued - rescued
     return report
 
 
@@ -273,7 +273,7 @@ def _choose_peek_plan(
     """Plan a peek. The plan may use a temporary policy if `raise_limit` is set or if that is much faster."""
     plan = plan_of(info.facts)
     if plan.guard is CrashProtection.ONE_AT_A_TIME and not info.facts.may_write_policies:
-        many = plan.method is PeekMethod.TAKE or max(plan.letters, returned) > _FEW
+        many = plan.method is PeekMethod.ARCHIVE or max(plan.letters, returned) > _FEW
         if (many or raise_limit) and facts.can_set_policies(broker):
             info = replace(info, facts=replace(info.facts, may_write_policies=True, may_raise_limit=raise_limit))
             plan = plan_of(info.facts)
@@ -328,7 +328,7 @@ class _PeekRun:
         began = clock.monotonic()
         try:
             self._read_messages(reader, began, before, is_canceled)
-            if reader.memory_limit and (unread := before - self.held_count - self.report.taken) > 0:
+            if reader.memory_limit and (unread := before - self.held_count - self.report.archived) > 0:
                 self.budget.extend_to_keep_order()
                 reader.request_more_messages(unread)
                 self._read_messages(reader, began, before, is_canceled)
@@ -338,11 +338,11 @@ class _PeekRun:
                 self.connection.process_events()
             self.report.held_s = clock.monotonic() - began
         if self.info.facts.queue_type == "quorum":
-            self.report.order_kept = self.held_count + self.report.taken >= before
-            head_count, left = self.head_count, None if ready is None else ready - self.report.taken
-            if head_count is not None and not self.report.taken:
+            self.report.order_kept = self.held_count + self.report.archived >= before
+            head_count, left = self.head_count, None if ready is None else ready - self.report.archived
+            if head_count is not None and not self.report.archived:
                 head_count += self.report.plan.changes.delivery_count
-            self.hold.record_requeued_messages(max(self.held_count, before - self.report.taken), head_count, left)
+            self.hold.record_requeued_messages(max(self.held_count, before - self.report.archived), head_count, left)
         self._report_limits(reader.memory_limit)
 
     def _report_limits(self, memory_limit: MemoryLimit | None) -> None:
@@ -383,7 +383,7 @@ class _PeekRun:
                 for message in came[1]:
                     self._handle_delivery(reader, came[0], message)
                 self.hold.report_progress(self.report.count)
-            if is_canceled and is_canceled() and self.held_count + self.report.taken >= requeued:
+            if is_canceled and is_canceled() and self.held_count + self.report.archived >= requeued:
                 reader.stop()
             elif clock.monotonic() - began > read_s:
                 self._stop_reading(reader, f"The peek reached its time limit of {held_s} s.")
@@ -401,7 +401,7 @@ class _PeekRun:
         if self.guard is CrashProtection.HEAD_FIRST:
             self.head_count = times or 0
             self._stop_if_requeuing_is_unsafe(reader, times)
-        inbox_id = None
+        archive_id = None
         if is_protected or self._can_requeue(times):
             reader.keep_unacked(consumer, (message.tag,))
             self.held_count += 1
@@ -411,10 +411,10 @@ class _PeekRun:
             )
             rows = archive_storage.store_messages(self.broker, self.vhost, self.queue, [message], self.by_whom, [note])
             reader.acknowledge(consumer, [message.tag])
-            inbox_id = rows[0].pk
-            report.taken += 1
+            archive_id = rows[0].pk
+            report.archived += 1
         if is_shown:
-            self.add(build_peeked_message(report.count, message, times, inbox_id))
+            self.add(build_peeked_message(report.count, message, times, archive_id))
 
     def _use_safety_queue(self, reader: Reader, times: int | None) -> bool:
         """Set up a safety queue for messages whose delivery count may be stale, and return whether there is one."""
@@ -438,7 +438,7 @@ class _PeekRun:
             self.report.plan = again
             reader.set_prefetch(compute_prefetch(again, self.info))
         else:
-            self.report.must_take = self.report.count < self.to_show
+            self.report.must_archive = self.report.count < self.to_show
             self._stop_reading(
                 reader, "The remaining messages may also be at their delivery limit. Archive them to read them."
             )
@@ -516,7 +516,7 @@ def build_peeked_message(
     position: int,
     message: Delivery,
     times: int | None = None,
-    inbox_id: int | None = None,
+    archive_id: int | None = None,
     offset: int | None = None,
 ) -> PeekedMessage:
     properties = message.properties
@@ -528,5 +528,5 @@ def build_peeked_message(
         message.redelivered,
         times,
         offset,
-        inbox_id,
+        archive_id,
     )

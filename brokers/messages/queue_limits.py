@@ -15,7 +15,7 @@ from django.db.models.functions import Length
 from brokers.messages import facts, peeking
 from brokers.messages.errors import MessagesError
 from brokers.messages.facts import QueueInfo
-from brokers.messages.models import InboxLetter
+from brokers.messages.models import ArchivedMessage
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.rabbitmq.errors import NotFoundError
@@ -98,7 +98,7 @@ class QueueCapacity:
     info: QueueInfo
     limits: Mapping[str, int]
 
-    def require_space_for_messages(self, messages: QuerySet[InboxLetter]) -> None:
+    def require_space_for_messages(self, messages: QuerySet[ArchivedMessage]) -> None:
         """Raise QueueFullError if adding these messages would make the queue drop any.
 
         Raises BrokerError if the queue's current length can't be fetched.
@@ -112,7 +112,7 @@ class QueueCapacity:
         if sentence:
             raise QueueFullError(sentence)
 
-    def _compute_size(self, messages: QuerySet[InboxLetter]) -> int:
+    def _compute_size(self, messages: QuerySet[ArchivedMessage]) -> int:
         """Return the total size of the messages in bytes, as RabbitMQ measures it for max-length-bytes."""
         sizes = messages.aggregate(bodies=Sum("size"), properties=Sum(Length("properties")))
         facts = self.info.facts

@@ -25,7 +25,7 @@ from brokers.messages.errors import MessagesError
 from brokers.messages.facts import QueueInfo
 from brokers.messages.identity import hash_message
 from brokers.messages.memory_budget import SharedMemoryBudget
-from brokers.messages.models import InboxLetter, Place, QueueHold
+from brokers.messages.models import ArchivedMessage, Place, QueueHold
 from brokers.messages.peek_planning import CrashProtection
 from brokers.messages.replay import rescued_messages
 from brokers.messages.replay.replay_job import build_queue_lock_key
@@ -174,7 +174,7 @@ class QueueLock:
         else:
             row.policy = row.safety_queue = row.guard_problem = ""
             # The connection closed cleanly, so the broker has received every ack.
-            InboxLetter.objects.filter(pk__in=stored).update(acknowledged=True)
+            ArchivedMessage.objects.filter(pk__in=stored).update(acknowledged=True)
         self._lease.renew(policy=row.policy, safety_queue=row.safety_queue, guard_problem=row.guard_problem)
 
     def _archive_dead_lettered_messages(self, messages: Sequence[Delivery]) -> list[int]:

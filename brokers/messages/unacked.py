@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from brokers import clock
 from brokers.jobs.models import Job
-from brokers.messages.models import InboxLetter
+from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.rabbitmq.structs import Queue
 from brokers.registry.models import Broker
@@ -42,7 +42,7 @@ def count_messages_held_by_consumers(
         return unacked
     since_ms = clock.now_ms() - STATS_LAG_S * 1000
     replays = Job.objects.filter(source=build_queue_lock_key(broker.pk, vhost, queue), ended_ms__gt=since_ms)
-    archived = InboxLetter.objects.filter(broker=broker, vhost=vhost, queue=queue, taken_ms__gt=since_ms)
+    archived = ArchivedMessage.objects.filter(broker=broker, vhost=vhost, queue=queue, archived_ms__gt=since_ms)
     return 0 if replays.exists() or archived.exists() else unacked
 
 

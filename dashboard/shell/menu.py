@@ -78,7 +78,7 @@ DEAD_LETTERS = Section(
     (
         _build_list_page("Failures", "dead_letters", "letters", "whole_letter", "scan", "scan_*", "failure_group*"),
         _build_list_page("Search", "message_search"),
-        Page("Archive", "inbox", "broker_inbox", ("inbox_*",)),
+        Page("Archive", "archive", "broker_archive", ("archived_*",)),
         REPLAYS,
     ),
     on_phone=True,

@@ -231,15 +231,15 @@ def test_problem_ends_when_the_messages_are_purged_or_after_a_week(scene):
 
 
 @pytest.mark.timeout(180)
-@pytest.mark.parametrize("inbox", [False, True])
-def test_successful_replay_of_the_last_message_resolves(scene, inbox):
+@pytest.mark.parametrize("from_archive", [False, True])
+def test_successful_replay_of_the_last_message_resolves(scene, from_archive):
     scene.scan()
     scene.scan(NEW, NEW)
-    if inbox:
+    if from_archive:
         replay(scene.broker, scene.vhost, target=Target("inbox"))
     with Application(scene.shop):
         for state in ("new", "resolved"):
-            job = scene.replay(first=1, inbox=inbox)
+            job = scene.replay(first=1, from_archive=from_archive)
             wait_for_headline(job, "1 sent, none failed")
             assert scene.group.state == state
     assert Occurrence.objects.get().detail == f"Replay {job.pk} succeeded."

@@ -55,7 +55,7 @@ def test_sidebar_marks_the_current_section():
         "alert_channel_new": "Settings",
         "alert_rule": "Alert rules",
         "recommendations": "Problems",
-        "inbox": "Dead letters",
+        "archive": "Dead letters",
         "new_replay": "Dead letters",
         "shovels": "Topology",
         "access_plan": "Access",

@@ -16,7 +16,7 @@ from brokers.auto_scans.models import AutoScanQueue
 from brokers.auto_scans.scheduler import RETRY_MS
 from brokers.by_broker import clear_broker_caches
 from brokers.jobs.models import Job
-from brokers.messages.models import InboxLetter, QueueHold
+from brokers.messages.models import ArchivedMessage, QueueHold
 from tests.messages.auto_scans.site import Site
 from tests.support.letters import run_job_inline
 
@@ -78,6 +78,6 @@ def test_killed_automatic_scans_lose_and_reorder_nothing(broker, vhost, transact
         site.assert_intact(queue)
     print(f"RabbitMQ {broker.version}: {scans.total()} complete scans, killed while holding: {dict(kills)}")
     assert min(kills["classic"], kills["quorum"], *(scans[queue] for queue in site.published)) >= 10
-    assert not InboxLetter.objects.exists()
+    assert not ArchivedMessage.objects.exists()
     assert broker.api("GET", f"policies/{vhost}") == []
     site.connection.close()

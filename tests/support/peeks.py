@@ -31,7 +31,7 @@ class PeekResult:
 
     plan: PeekPlan
     seen: list[Delivery] = field(default_factory=list)
-    taken: list[Delivery] = field(default_factory=list)
+    archived: list[Delivery] = field(default_factory=list)
 
 
 def build_amqp_address(broker: TestBroker, vhost: str) -> Address:
@@ -115,11 +115,11 @@ def _ack_or_requeue(channel: Channel, messages: list[Delivery], facts: QueueProp
     back = []
     for one in messages:
         returns = get_delivery_count(decode_headers(one.properties))
-        if found.plan.method is PeekMethod.TAKE or not can_requeue_safely(
+        if found.plan.method is PeekMethod.ARCHIVE or not can_requeue_safely(
             facts.version, facts.queue_type, limit, returns
         ):
             channel.ack(one.tag)
-            found.taken.append(one)
+            found.archived.append(one)
         else:
             back.append(one)
     found.seen += back

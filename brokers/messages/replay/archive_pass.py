@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from django.db.models import Count, Max
 
-from brokers.messages.models import InboxLetter, Place
+from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay import dead_lettered_again, ledger
 from brokers.messages.replay.archive_source import ArchiveSource
 from brokers.messages.replay.departures import RedeliveryTracker, load_possibly_sent_messages
@@ -22,7 +22,7 @@ class ArchiveReplayAttempt(ReplayAttempt):
         running, spec = self.running, self.spec
         require_no_resource_alarm(self.target)
         self._load_routes()
-        here = InboxLetter.objects.filter(broker=self.source, vhost=spec.vhost, queue=spec.queue, place=Place.HERE)
+        here = ArchivedMessage.objects.filter(broker=self.source, vhost=spec.vhost, queue=spec.queue, place=Place.HERE)
         if "total" not in running.progress:
             summary = here.aggregate(count=Count("pk"), last=Max("pk"))
             # Messages archived after this point are not included.

@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 from brokers import clock
 from brokers.jobs.running_job import RunningJob
 from brokers.messages import archive_storage
-from brokers.messages.models import InboxLetter, Place
+from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.page import Page, ReplayMessage, SourceMessage
 from brokers.messages.replay.rescued_messages import MAY_BE_SENT
@@ -30,7 +30,7 @@ def return_unconfirmed_messages_to_archive(job_id: int) -> None:
 
     Each message gets a note that it may already have been sent.
     """
-    InboxLetter.objects.filter(job_id=job_id, place=Place.LEAVING).update(place=Place.HERE, note=IN_DOUBT)
+    ArchivedMessage.objects.filter(job_id=job_id, place=Place.LEAVING).update(place=Place.HERE, note=IN_DOUBT)
 
 
 class ArchiveSource:
@@ -53,7 +53,7 @@ class ArchiveSource:
     ) -> None:
         self.exhausted = False
         self._job = running.job
-        here = InboxLetter.objects.filter(broker=running.job.broker, vhost=vhost, queue=queue, place=Place.HERE)
+        here = ArchivedMessage.objects.filter(broker=running.job.broker, vhost=vhost, queue=queue, place=Place.HERE)
         # Don't retry messages that this replay has already failed to send.
         here = here.exclude(job_id=running.job.pk).order_by("pk")
         # A replay started by Warren 0.1.0 may have no upper bound.
@@ -102,8 +102,8 @@ class ArchiveSource:
                 row.note = "" if left else message.entry.note or message.outcome.description
             row.body = b"" if left else row.body
             rows.append(row)
-        InboxLetter.objects.bulk_update(rows, ["place", "job", "note", "body"], batch_size=200)
-        departed = InboxLetter.objects.filter(pk__in=[row.pk for row in rows if row.place != Place.HERE])
+        ArchivedMessage.objects.bulk_update(rows, ["place", "job", "note", "body"], batch_size=200)
+        departed = ArchivedMessage.objects.filter(pk__in=[row.pk for row in rows if row.place != Place.HERE])
         departed.update(left_ms=clock.now_ms(), left_by=self._job.by_whom)
 
     def remove_messages(self, messages: Sequence[SourceMessage]) -> None:
@@ -124,7 +124,7 @@ class ArchiveSource:
     def finish(self) -> None:
         """Do nothing. Archived messages don't need to be requeued."""
 
-    def _get_duplicate_warning(self, row: InboxLetter) -> str:
+    def _get_duplicate_warning(self, row: ArchivedMessage) -> str:
         return "" if self._settles else extract_duplicate_warning(row.note)
 
 
@@ -133,7 +133,7 @@ def extract_duplicate_warning(note: str) -> str:
     return note if any(doubt in note for doubt in _DOUBTS) else ""
 
 
-def row_to_delivery(row: InboxLetter) -> Delivery:
+def row_to_delivery(row: ArchivedMessage) -> Delivery:
     """Rebuild the original delivery from an archived message."""
     return Delivery(
         0, row.redelivered, bytes(row.exchange), bytes(row.routing_key), bytes(row.properties), bytes(row.body)

@@ -20,7 +20,7 @@ from django.db.models import Q
 from brokers import clock
 from brokers.jobs.models import Job
 from brokers.messages.identity import has_message_id
-from brokers.messages.models import InboxLetter, Place
+from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay import ledger
 from brokers.messages.replay.ledger import LoggedMessage, MessageOutcome
 from brokers.messages.replay.replay_job import build_queue_lock_key
@@ -33,10 +33,10 @@ from brokers.registry.models import Broker
 
 # The note on a message that this replay may already have sent. Ledgers store it and match it by text: don't reword it.
 CAME_AGAIN: Final = "It may have been sent before: its queue gave it back after a connection or a broker had failed."
-_IN_INBOX: Final = "This message is already in the archive."
-_SENT_FROM_INBOX: Final = "This message, or an identical one, was already sent from the archive."
-_MAY_BE_IN_INBOX: Final = "This message may already be in the archive."
-_WAS_IN_INBOX: Final = "This message may have been archived before."
+_IN_ARCHIVE: Final = "This message is already in the archive."
+_SENT_FROM_ARCHIVE: Final = "This message, or an identical one, was already sent from the archive."
+_MAY_BE_IN_ARCHIVE: Final = "This message may already be in the archive."
+_WAS_IN_ARCHIVE: Final = "This message may have been archived before."
 # In these states, the archive no longer has the content and no replay has sent it.
 _CONTENT_LOST: Final = (Place.PUT_BACK, Place.DISCARDED)
 
@@ -85,7 +85,7 @@ class RedeliveryTracker:
             if before[0].outcome is not MessageOutcome.DOUBT and has_message_id(message):
                 return before[0]
             note = before.pop(0).note
-            return RedeliveryCheckResult(MessageOutcome.DOUBT, _MAY_BE_IN_INBOX if note == _IN_INBOX else note)
+            return RedeliveryCheckResult(MessageOutcome.DOUBT, _MAY_BE_IN_ARCHIVE if note == _IN_ARCHIVE else note)
         return _NEW
 
     @property
@@ -178,17 +178,17 @@ def _classify_archived_messages(
 
     Pass `later=True` if the broker may have restarted since the current replay began.
     """
-    rows = InboxLetter.objects.filter(broker=broker, vhost=vhost, queue=queue)
+    rows = ArchivedMessage.objects.filter(broker=broker, vhost=vhost, queue=queue)
     if restarted_ms is not None:
-        rows = rows.filter(Q(acknowledged=False) | Q(taken_ms__lte=restarted_ms))
+        rows = rows.filter(Q(acknowledged=False) | Q(archived_ms__lte=restarted_ms))
     for digest, place in rows.values_list("digest", "place").iterator():
         if place in _CONTENT_LOST:
-            verdict = RedeliveryCheckResult(MessageOutcome.DOUBT, CAME_AGAIN if later else _WAS_IN_INBOX)
+            verdict = RedeliveryCheckResult(MessageOutcome.DOUBT, CAME_AGAIN if later else _WAS_IN_ARCHIVE)
         elif later:
             verdict = _COMES_AGAIN
         else:
             verdict = RedeliveryCheckResult(
-                MessageOutcome.SENT_BEFORE, _SENT_FROM_INBOX if place == Place.REPLAYED else _IN_INBOX
+                MessageOutcome.SENT_BEFORE, _SENT_FROM_ARCHIVE if place == Place.REPLAYED else _IN_ARCHIVE
             )
         yield bytes(digest), verdict
 

@@ -47,7 +47,7 @@ from brokers.topology.reading import Topology, fetch_topology
 EXAMINED_AT_MOST = 5000
 # With a filter, this many messages are read to count the matches.
 SEARCHED_AT_MOST = 50_000
-_IN_INBOX = "Archived: the message had reached its delivery limit, so requeuing would have destroyed it."
+_IN_ARCHIVE = "Archived: the message had reached its delivery limit, so requeuing would have destroyed it."
 
 # The maximum number of queues whose length limit is checked.
 ASKED_AT_MOST = 20
@@ -144,12 +144,12 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
         # Reading a classic queue is harmless at any length.
         max_count = SEARCHED_AT_MOST
     forecast = _Forecast(spec, broker, where, load_redelivery_tracker(broker, spec.vhost, spec.queue))
-    taken = 0
+    archived = 0
 
     def add_to_forecast(message: peeking.PeekedMessage) -> None:
-        nonlocal taken
-        if message.inbox_id is not None:
-            taken += 1
+        nonlocal archived
+        if message.archive_id is not None:
+            archived += 1
             return
         letter = message.letter
         forecast.add_message(
@@ -165,9 +165,11 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
         broker, spec.vhost, spec.queue, info.record, counted.ready, counted.consumers
     )
     report = replace(forecast.build_report(total, *where), held_by_consumers=held, stopped_early=why)
-    if not taken:
+    if not archived:
         return report
-    return replace(report, examined=report.examined + taken, stay=(*report.stay, HeldBackCount(_IN_INBOX, taken)))
+    return replace(
+        report, examined=report.examined + archived, stay=(*report.stay, HeldBackCount(_IN_ARCHIVE, archived))
+    )
 
 
 def forecast_replay_of_messages(

@@ -8,7 +8,7 @@ from typing import Protocol
 
 import msgspec
 
-from brokers.messages.models import InboxLetter
+from brokers.messages.models import ArchivedMessage
 from brokers.messages.reader import ConsumerChannel
 from brokers.messages.replay.ledger import Entry, MessageOutcome
 from brokers.messages.replay.outgoing import Outgoing
@@ -32,7 +32,7 @@ class SourceMessage(msgspec.Struct, frozen=True, gc=False):
     letter: Delivery
     digest: bytes
     consumer: ConsumerChannel | None = None
-    row: InboxLetter | None = None
+    row: ArchivedMessage | None = None
     doubt: str = ""
 
 

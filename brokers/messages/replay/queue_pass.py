@@ -89,7 +89,7 @@ class QueueReplayAttempt(ReplayAttempt):
                     by_whom=job.by_whom,
                     # Every earlier pass may have requeued the messages once, even if its worker was killed.
                     highest_count=None if highest_count is None else highest_count + passes,
-                    archives=spec.target.kind == "inbox",
+                    archives=spec.target.is_archive,
                 ) as source,
                 connect(
                     get_amqp_address(self.source, spec.vhost, source.info.node), f"{self._name}, reading"
@@ -119,7 +119,7 @@ class QueueReplayAttempt(ReplayAttempt):
         `at_limit` is the number of messages that the attempt had to archive because they reached their delivery limit.
         """
         running = self.running
-        if self.spec.target.kind == "inbox":
+        if self.spec.target.is_archive:
             running.save_progress(progress={"at_limit": running.progress.get("at_limit", 0) + at_limit})
             count = ledger.count_messages_archived_by_job(running.job.pk, running.progress)
         else:
@@ -320,10 +320,10 @@ class QueueReplayAttempt(ReplayAttempt):
         if missing <= 0:
             return True
         self._missing, self._reasons = missing, []
-        taken = self.count_messages_archived_since_start()
+        archived = self.count_messages_archived_since_start()
         restarted_ms = fetch_last_restart_ms(broker)
-        if taken:
-            self._reasons.append(f"{taken:,} {'was' if taken == 1 else 'were'} archived in the meantime.")
+        if archived:
+            self._reasons.append(f"{archived:,} {'was' if archived == 1 else 'were'} archived in the meantime.")
         if restarted_ms is not None and restarted_ms >= (job.started_ms or 0):
             self._reasons.append(
                 "RabbitMQ restarted in the meantime, which loses messages that were not yet written to disk."

@@ -11,7 +11,7 @@ from brokers.messages import archive_storage, facts, peeking, queue_lock
 from brokers.messages.errors import ReplayError
 from brokers.messages.identity import compute_digest_ignoring_dead_lettering, has_message_id, hash_message
 from brokers.messages.memory_budget import REORDERED, REPLAY_SHARE, MemoryLimit
-from brokers.messages.models import InboxLetter
+from brokers.messages.models import ArchivedMessage
 from brokers.messages.peek_descriptions import describe_peek
 from brokers.messages.peek_planning import (
     CrashProtection,
@@ -69,7 +69,7 @@ class QueueSource:
         self._publishing: Connection | None = None
         # Whether removed messages are archived, and their archive rows keyed by `id()`.
         self._archives = archives
-        self._archived: dict[int, InboxLetter] = {}
+        self._archived: dict[int, ArchivedMessage] = {}
 
     def open(
         self,
@@ -193,7 +193,7 @@ class QueueSource:
         rows = [self._archived.pop(id(message.source), None) for message in page.letters]
         ids = [row.pk for row in rows if row is not None and not page.published]
         if ids:
-            InboxLetter.objects.filter(pk__in=ids).delete()
+            ArchivedMessage.objects.filter(pk__in=ids).delete()
 
     def remove_messages(self, messages: Sequence[SourceMessage]) -> None:
         """Acknowledge the messages."""

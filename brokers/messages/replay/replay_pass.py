@@ -9,7 +9,7 @@ from brokers.jobs.running_job import RunningJob
 from brokers.messages.content import load_content_reader
 from brokers.messages.errors import ReplayError
 from brokers.messages.facts import get_api_as_management_user
-from brokers.messages.models import InboxLetter
+from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay import attachment, doubt_log, ledger
 from brokers.messages.replay.departures import CAME_AGAIN, RedeliveryTracker
 from brokers.messages.replay.doubt_log import Cause
@@ -90,7 +90,7 @@ class ReplayAttempt:
 
     def count_messages_archived_since_start(self) -> int:
         """Count the messages that have been archived from the source queue since the replay began."""
-        since = InboxLetter.objects.filter(broker=self.source, taken_ms__gte=self.running.job.started_ms or 0)
+        since = ArchivedMessage.objects.filter(broker=self.source, archived_ms__gte=self.running.job.started_ms or 0)
         return since.filter(vhost=self.spec.vhost, queue=self.spec.queue).count()
 
     def _move_messages(
@@ -206,7 +206,7 @@ class ReplayAttempt:
         if self.spec.stop_after is not None and mover.failed_count >= self.spec.stop_after:
             raise ReplayError(
                 f"The replay stopped after {mover.failed_count} undeliverable messages. "
-                f"Unsent messages are still in the {'archive' if self.spec.inbox else 'queue'}."
+                f"Unsent messages are still in the {'archive' if self.spec.from_archive else 'queue'}."
             )
 
 

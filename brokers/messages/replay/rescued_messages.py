@@ -13,7 +13,7 @@ from django.db import transaction
 
 from brokers.jobs.models import Job
 from brokers.messages.identity import compute_digest_ignoring_dead_lettering
-from brokers.messages.models import InboxLetter, Place
+from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay import ledger
 from brokers.messages.replay.ledger import LoggedMessage, MessageOutcome
 from brokers.messages.replay.replay_job import build_queue_lock_key
@@ -32,7 +32,7 @@ _BECOMES = {
 _ORDER = list(_BECOMES)
 
 
-def mark_already_replayed_messages(broker_id: int, vhost: str, queue: str, rows: Sequence[InboxLetter]) -> None:
+def mark_already_replayed_messages(broker_id: int, vhost: str, queue: str, rows: Sequence[ArchivedMessage]) -> None:
     """Update newly archived messages to show which ones a crashed replay had already sent.
 
     Messages that were found at the replay's target are marked as replayed. Others that may have been sent are marked as
@@ -60,5 +60,5 @@ def mark_already_replayed_messages(broker_id: int, vhost: str, queue: str, rows:
                 row.note = ""
             elif line.outcome in {MessageOutcome.DOUBT, MessageOutcome.SENT}:
                 row.note = MAY_BE_SENT
-        InboxLetter.objects.bulk_update(rows, ["place", "job", "body", "note"], batch_size=200)
+        ArchivedMessage.objects.bulk_update(rows, ["place", "job", "body", "note"], batch_size=200)
         ledger.update_message_outcomes(job.pk, outcomes)

@@ -44,7 +44,7 @@ def run_replay(running: RunningJob) -> None:
     if source is None or target is None:
         raise ReplayError(BROKER_REMOVED)
     with durable_commits():
-        kind = ArchiveReplayAttempt if spec.inbox else QueueReplayAttempt
+        kind = ArchiveReplayAttempt if spec.from_archive else QueueReplayAttempt
         _replay_with_retries(running, kind(running, spec, source, target, ReplayRateLimiter(running.job.pk, spec.rate)))
 
 
@@ -136,7 +136,7 @@ def _describe_messages_not_found(running: RunningJob, spec: Spec) -> str:
     missing = selected - sum(line.entry.note != CAME_AGAIN for line in ledger.iter_logged_messages(running.job.pk))
     if missing <= 0:
         return ""
-    place = "archive" if spec.inbox else "queue"
+    place = "archive" if spec.from_archive else "queue"
     return f"{missing:,} selected message{' was' if missing == 1 else 's were'} no longer in the {place}."
 
 
@@ -145,7 +145,7 @@ def _describe_messages_that_cannot_be_resent(
 ) -> str:
     """Return a warning if some unconfirmed messages have left the source queue and so can't be resent."""
     spec, counts = one_pass.spec, running.counts
-    if spec.inbox or not spec.target.requires_publishing or not counts.get("in_doubt") or "left" not in counts:
+    if spec.from_archive or not spec.target.requires_publishing or not counts.get("in_doubt") or "left" not in counts:
         return ""
     gone = counts["in_doubt"] - counts["left"] - one_pass.count_messages_archived_since_start()
     if gone <= 0:
@@ -175,7 +175,7 @@ def _search_for_unconfirmed_messages(running: RunningJob, one_pass: ArchiveRepla
         return
     running.raise_if_stop_requested()
     doubt_log.record_broker_restart(running, fetch_last_restart_ms(one_pass.target))
-    if spec.inbox:
+    if spec.from_archive:
         return
     if first.page < running.progress.get("heard", 0):
         # Messages that are found will only be acknowledged now.
@@ -191,7 +191,7 @@ def _save_remaining_count(running: RunningJob, one_pass: ArchiveReplayAttempt | 
     Nothing is saved if the broker is unreachable.
     """
     spec = one_pass.spec
-    if spec.inbox:
+    if spec.from_archive:
         return
     try:
         name = f"Warren: replay {running.job.pk}, counting"

@@ -47,6 +47,11 @@ class Target(msgspec.Struct, frozen=True, omit_defaults=True):
         return self.masked_key or self.key
 
     @property
+    def is_archive(self) -> bool:
+        """Whether the messages are moved to the archive."""
+        return self.kind == "inbox"
+
+    @property
     def requires_publishing(self) -> bool:
         """Whether messages are published, as opposed to archived or deleted."""
         return self.kind not in {"inbox", "nowhere"}
@@ -125,7 +130,7 @@ class Spec(msgspec.Struct, frozen=True, omit_defaults=True):
     - `canary` is the number of messages to send as a test before asking the user whether to continue.
     - `stop_after` is the number of undeliverable messages at which the replay stops.
     - `token` is a random ID for the replay. It is also the prefix of the messages' deduplication keys.
-    - `inbox` is true to replay from the archive instead of the queue.
+    - `from_archive` is true to replay from the archive instead of the queue.
     - `keys` maps the hex digests of resent messages to the deduplication keys they had before.
     - `settles` is set if this job resends or deletes an earlier replay's unconfirmed messages, and identifies them.
     """
@@ -140,7 +145,7 @@ class Spec(msgspec.Struct, frozen=True, omit_defaults=True):
     canary: int = 0
     stop_after: int | None = None
     hold_after: int = HOLD_AFTER
-    inbox: bool = False
+    from_archive: bool = msgspec.field(default=False, name="inbox")
     keys: Mapping[str, tuple[str, ...]] = {}
     settles: UnconfirmedMessages | None = None
     # The job's attachment has an edit, which is published in place of the one selected message.

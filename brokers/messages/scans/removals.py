@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 from brokers import clock
 from brokers.jobs.models import Job, JobState
 from brokers.messages.archive_storage import compute_rescue_digest, get_stored_messages
-from brokers.messages.models import GroupEvent, InboxLetter, LedgerPage, Place, Scan, ScanGroup
+from brokers.messages.models import ArchivedMessage, GroupEvent, LedgerPage, Place, Scan, ScanGroup
 from brokers.messages.replay import ledger
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY
@@ -82,7 +82,7 @@ def close_removal_events(scan: Scan, read_ms: int) -> None:
     events.update(scan_number=read_ms)
 
 
-def get_messages_in_archive(scan: Scan) -> QuerySet[InboxLetter]:
+def get_messages_in_archive(scan: Scan) -> QuerySet[ArchivedMessage]:
     return get_stored_messages().filter(broker_id=scan.broker_id, vhost=scan.vhost, queue=scan.queue)
 
 
@@ -108,8 +108,8 @@ def _get_replays_since_scan(scan: Scan) -> QuerySet[Job]:
     )
 
 
-def _get_archived_messages(scan: Scan) -> QuerySet[InboxLetter]:
-    return InboxLetter.objects.filter(broker_id=scan.broker_id, vhost=scan.vhost, queue=scan.queue)
+def _get_archived_messages(scan: Scan) -> QuerySet[ArchivedMessage]:
+    return ArchivedMessage.objects.filter(broker_id=scan.broker_id, vhost=scan.vhost, queue=scan.queue)
 
 
 def _compute_removals_fingerprint(scan: Scan) -> str:
@@ -120,7 +120,7 @@ def _compute_removals_fingerprint(scan: Scan) -> str:
     else:
         pages = LedgerPage.objects.filter(job__in=_get_replays_since_scan(scan).values("pk"))
         state = pages.aggregate(Max("pk"), Max("settled_ms"), Count("settled_ms"))
-        state["archived"] = _get_archived_messages(scan).order_by("taken_ms", "pk").values_list("pk").last()
+        state["archived"] = _get_archived_messages(scan).order_by("archived_ms", "pk").values_list("pk").last()
     return REMOVALS_FORMAT + blake2b(repr(state).encode(), digest_size=15).hexdigest()
 
 
@@ -131,7 +131,7 @@ def _iter_archive_removals(scan: Scan, index: ScanIndex) -> Iterator[tuple[Remov
     now_ms = clock.now_ms()
     for start in range(0, len(missing), _IDS_PER_QUERY):
         rows = missing[start : start + _IDS_PER_QUERY]
-        left = InboxLetter.objects.filter(pk__in=ids[rows].tolist())
+        left = ArchivedMessage.objects.filter(pk__in=ids[rows].tolist())
         found = {row[0]: row[1:] for row in left.values_list("pk", "place", "left_ms", "left_by", "job_id")}
         for row in rows.tolist():
             place, at_ms, by_whom, job_id = found.get(ids[row], ("", None, None, None))
@@ -156,15 +156,15 @@ def _iter_queue_removals(scan: Scan, index: ScanIndex) -> Iterator[tuple[Removal
         return
     counted = DigestMatcher(index, is_archived_by_job)
     batches: dict[str, tuple[Removal, list[int]]] = {}
-    archived = _get_archived_messages(scan).filter(taken_ms__gt=scan.scanned_ms).order_by("taken_ms", "pk")
-    for taken_ms, by_whom, stored, rescue in archived.values_list(
-        "taken_ms", "taken_by", "digest", "rescue_digest"
+    archived = _get_archived_messages(scan).filter(archived_ms__gt=scan.scanned_ms).order_by("archived_ms", "pk")
+    for archived_ms, by_whom, stored, rescue in archived.values_list(
+        "archived_ms", "archived_by", "digest", "rescue_digest"
     ).iterator():
         digest = (
             _map_rescue_digests(scan, scan.scanned_ms).get(bytes(rescue), bytes(stored)) if rescue else bytes(stored)
         )
         if counted.claim(digest) is None and (row := matcher.claim(digest)) is not None:
-            batches.setdefault(by_whom, (Removal(RemovalKind.ARCHIVED, taken_ms, by_whom), []))[1].append(row)
+            batches.setdefault(by_whom, (Removal(RemovalKind.ARCHIVED, archived_ms, by_whom), []))[1].append(row)
     yield from batches.values()
 
 

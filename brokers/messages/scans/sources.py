@@ -35,7 +35,7 @@ def draft_queue_scan(scan: Scan, running: RunningJob) -> Draft:
         read_ms = clock.now_ms()
         if found.position % 100 == 0:
             running.save_progress(counts={"read": found.position})
-        if found.inbox_id is not None or is_full:
+        if found.archive_id is not None or is_full:
             return
         digest = bytes.fromhex(found.digest)
         if (row := matcher.claim(digest)) is not None or (row := gone.claim(digest)) is not None:
@@ -50,9 +50,9 @@ def draft_queue_scan(scan: Scan, running: RunningJob) -> Draft:
 
     report = read_queue(running, scan.broker, store_message)
     running.save_progress(counts={"read": report.count})
-    depth = None if report.facts.ready is None else max(0, report.facts.ready - report.taken)
+    depth = None if report.facts.ready is None else max(0, report.facts.ready - report.archived)
     reason = _explain_why_scan_is_incomplete(report, running.params["limit"], is_full=is_full)
-    return builder.build(Read(read_ms or clock.now_ms(), running.job.by_whom, count, depth, reason, report.taken))
+    return builder.build(Read(read_ms or clock.now_ms(), running.job.by_whom, count, depth, reason, report.archived))
 
 
 def draft_archive_scan(scan: Scan, running: RunningJob) -> Draft:

@@ -19,7 +19,7 @@ from django.db.models.functions import Concat, Trim
 
 from brokers.collect.models import PollState
 from brokers.messages.archive_storage import RESTORED, get_stored_messages
-from brokers.messages.models import InboxLetter, Place
+from brokers.messages.models import ArchivedMessage, Place
 from brokers.registry.models import Broker, ObjectRevision
 
 _SET_ASIDE = "warren_kept_messages"
@@ -36,7 +36,7 @@ class _MessageIdentity(NamedTuple):
     vhost: str
     queue: str
     digest: bytes
-    taken_ms: int
+    archived_ms: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +53,7 @@ class KeptMessages:
 
 def count_archived_messages(connection: BaseDatabaseWrapper) -> int:
     """Count the archived messages in a database. This also works if the database has an older schema."""
-    if InboxLetter._meta.db_table not in connection.introspection.table_names():
+    if ArchivedMessage._meta.db_table not in connection.introspection.table_names():
         return 0
     return get_stored_messages().using(connection.alias).count()
 
@@ -71,7 +71,7 @@ class ArchiveMerge:
         self._incoming_ids = _map_current_to_restored_broker_ids(
             list(self._brokers.values()), list(Broker.objects.using(source))
         )
-        known = {identity for _, identity, _, _ in _iter_message_rows(InboxLetter.objects.using(source))}
+        known = {identity for _, identity, _, _ in _iter_message_rows(ArchivedMessage.objects.using(source))}
         self._kept: list[int] = []
         self._kept_brokers: set[int] = set()
         self._still_waiting: Counter[tuple[_MessageIdentity, str]] = Counter()
@@ -85,7 +85,7 @@ class ArchiveMerge:
 
     def copy_messages_to_temp_table(self) -> None:
         """Copy the archived messages that exist only in the target database to a temporary table."""
-        table = InboxLetter._meta.db_table
+        table = ArchivedMessage._meta.db_table
         with connections[self._target].cursor() as cursor:
             cursor.execute(f"CREATE TEMPORARY TABLE {_SET_ASIDE} AS SELECT * FROM {table} WHERE 1 = 0")  # noqa: S608
             for ids in _split_into_batches(self._kept):
@@ -106,7 +106,7 @@ class ArchiveMerge:
                 unconfirmed.append(pk)
         marked = Trim(Concat("note", Value(f" {RESTORED}"), output_field=TextField()))
         for ids in _split_into_batches(unconfirmed):
-            rows = InboxLetter.objects.using(self._target).filter(pk__in=ids)
+            rows = ArchivedMessage.objects.using(self._target).filter(pk__in=ids)
             rows.exclude(note__contains=RESTORED).update(note=marked)
         return len(unconfirmed)
 
@@ -120,7 +120,7 @@ class ArchiveMerge:
         connection = connections[self._target]
         columns = ", ".join(
             connection.ops.quote_name(str(field.column))
-            for field in InboxLetter._meta.concrete_fields
+            for field in ArchivedMessage._meta.concrete_fields
             if field.name not in {"id", "broker", "job", "place"}
         )
         with connection.cursor() as cursor:
@@ -128,7 +128,7 @@ class ArchiveMerge:
             cursor.execute(f"UPDATE {_SET_ASIDE} SET note = %s WHERE place = %s", [RESTORED, Place.LEAVING.value])  # noqa: S608
             for pk in sorted(self._kept_brokers):
                 cursor.execute(
-                    f"INSERT INTO {InboxLetter._meta.db_table} (broker_id, place, {columns}) "  # noqa: S608
+                    f"INSERT INTO {ArchivedMessage._meta.db_table} (broker_id, place, {columns}) "  # noqa: S608
                     f"SELECT %s, %s, {columns} FROM {_SET_ASIDE} WHERE broker_id = %s ORDER BY id",
                     [broker_ids[pk], Place.HERE.value, pk],
                 )
@@ -165,12 +165,12 @@ def _map_current_to_restored_broker_ids(current: Sequence[Broker], incoming: Seq
     return {pk: match for pk, match in matches.items() if match is not None}
 
 
-def _iter_message_rows(messages: QuerySet[InboxLetter]) -> Iterator[tuple[int, _MessageIdentity, str, str]]:
+def _iter_message_rows(messages: QuerySet[ArchivedMessage]) -> Iterator[tuple[int, _MessageIdentity, str, str]]:
     rows = messages.order_by("pk").values_list(
-        "pk", "broker_id", "vhost", "queue", "digest", "taken_ms", "place", "note"
+        "pk", "broker_id", "vhost", "queue", "digest", "archived_ms", "place", "note"
     )
-    for pk, broker_id, vhost, queue, digest, taken_ms, place, note in rows.iterator():
-        yield pk, _MessageIdentity(broker_id, vhost, queue, bytes(digest), taken_ms), place, note
+    for pk, broker_id, vhost, queue, digest, archived_ms, place, note in rows.iterator():
+        yield pk, _MessageIdentity(broker_id, vhost, queue, bytes(digest), archived_ms), place, note
 
 
 def _split_into_batches(ids: list[int]) -> Iterator[list[int]]:

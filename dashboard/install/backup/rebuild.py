@@ -23,7 +23,7 @@ from django.db.migrations.recorder import MigrationRecorder
 from django.db.models import CASCADE
 
 from brokers import clock
-from brokers.messages.models import InboxLetter
+from brokers.messages.models import ArchivedMessage
 from brokers.registry.models import Broker
 from brokers.teams.models import Team
 from dashboard.accounts.models import AuditEntry
@@ -48,7 +48,7 @@ _ALIAS = "salvage"
 # Each model comes after the models that it refers to.
 _SALVAGED: tuple[Any, ...] = (
     *(Broker, Team, *access_items.MODELS.values(), Authenticator, CodeAttempts, Identity, RolledBackAccess),
-    *(AuditEntry, *ENTRY_DETAILS, InboxLetter),
+    *(AuditEntry, *ENTRY_DETAILS, ArchivedMessage),
 )
 
 
@@ -128,8 +128,8 @@ def _salvage_tables(part: Path, *, ignore_damage: bool) -> list[Any]:
                 lost.append(model)
                 reason = reason or str(error).partition("\n")[0]
             _remove_dangling_references(model)
-    if Broker in lost and InboxLetter not in lost:
-        lost.append(InboxLetter)  # An archived message can't be kept without its broker.
+    if Broker in lost and ArchivedMessage not in lost:
+        lost.append(ArchivedMessage)  # An archived message can't be kept without its broker.
     if lost and not ignore_damage:
         raise BackupError(
             f"Can't read these tables in {describe_database(connection)}: {', '.join(Rebuild(lost).lost_tables)} "

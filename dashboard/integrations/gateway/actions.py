@@ -144,7 +144,7 @@ def peek_via_gateway(actor: Actor, broker: Broker, vhost: str, queue: str, max_c
             f"{queue} is a stream, and RabbitMQ's `get` does not support streams. "
             f"Read it with GET {API_ROOT}/brokers/{broker.pk}/queues/VHOST/NAME/messages."
         )
-    if plan.method is PeekMethod.TAKE:
+    if plan.method is PeekMethod.ARCHIVE:
         raise ActionRefusedError(
             f"Nothing was read: requeuing could push messages over the delivery limit of {queue} and destroy them. "
             "Move them to the archive on the queue's page in Warren instead."

@@ -200,7 +200,7 @@ def failed_messages(broker: str, vhost: str, queue: str, count: Count = 500) -> 
     link = asker.build_url(build_queue_url(row.pk, vhost, queue))
     try:
         _, plan = messages.choose_peek_method(asker.actor, row, vhost, queue, limit, raise_limit=True)
-        if plan.method is PeekMethod.TAKE:
+        if plan.method is PeekMethod.ARCHIVE:
             raise ToolCallError(
                 f"Nothing was read: requeuing could push messages over the delivery limit of {queue} and destroy them. "
                 f"Ask the user to move them to the archive on {link}"
@@ -216,12 +216,12 @@ def failed_messages(broker: str, vhost: str, queue: str, count: Count = 500) -> 
     reader = load_content_reader(queue)
     examples = {message.position: reader.read(message.letter) for message in scan.letters}
     lines = [f"Messages read: {scan.peek.count}. {scan.peek.warning}"]
-    if scan.peek.count > scan.peek.taken and _is_delivery_limit_affected_by_peek(scan.peek.plan):
+    if scan.peek.count > scan.peek.archived and _is_delivery_limit_affected_by_peek(scan.peek.plan):
         used = 1 + max((message.delivery_count or 0 for message in scan.letters), default=0)
         left = max(0, (scan.peek.facts.delivery_limit or 0) - used)
         lines.append(f"This peek counted toward the queue's delivery limit. Peeks left: at most {left}.")
-    if scan.peek.taken:
-        lines.append(f"Moved from the queue to Warren's archive, at their delivery limit: {scan.peek.taken}.")
+    if scan.peek.archived:
+        lines.append(f"Moved from the queue to Warren's archive, at their delivery limit: {scan.peek.archived}.")
     if archived := archiving.get_archived_messages(row, vhost, queue).count():
         lines.append(f"Messages of this queue in Warren's archive: {archived}. They can be replayed from there.")
     for group in scan.groups[:_CAUSES]:

@@ -69,18 +69,18 @@ class _LocalTransport:
         )
         try:
             report = acting.export_queue_messages(
-                actor, *queue, count, self.spool, offset=start, take=options.take, archive=options.archive
+                actor, *queue, count, self.spool, offset=start, archive_if_needed=options.take, archive=options.archive
             )
         except ActionRefusedError as error:
             cause = error.__cause__
-            can_archive = isinstance(cause, PeekRefusedError) and cause.plan.method is PeekMethod.TAKE
+            can_archive = isinstance(cause, PeekRefusedError) and cause.plan.method is PeekMethod.ARCHIVE
             hint = " Use --take to archive the messages." if can_archive else ""
             raise CommandError(f"{error}{hint}") from error
         is_peek = options.verb != "export"
         messages = (_convert_message(one, reader.read(one.letter), is_peek=is_peek) for one in self.spool)
         hint = " Use --archive to do that and print them." if report.fewer and report.is_memory_limited else ""
         notes = () if report.fewer or report.order_kept else (REORDERED,)
-        return ReadResult(messages, report.taken, f"{report.fewer}{hint}", notes)
+        return ReadResult(messages, report.archived, f"{report.fewer}{hint}", notes)
 
 
 def _convert_message(message: PeekedMessage, content: Content, *, is_peek: bool) -> ReadMessage:
@@ -93,7 +93,7 @@ def _convert_message(message: PeekedMessage, content: Content, *, is_peek: bool)
         "offset": message.offset,
         "redelivered": message.redelivered,
         "delivery_count": message.delivery_count,
-        "inbox_id": message.inbox_id,
+        "inbox_id": message.archive_id,
         "decoded": json.loads(content.json) if is_peek and content.body.form is BodyForm.DECODED else None,
     }
     return ReadMessage(exported, details, bool(content.masked_value_count))

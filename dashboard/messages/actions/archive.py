@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from django.db.models import Count, QuerySet
 
 from brokers.messages import archive_storage, archiving
-from brokers.messages.models import InboxLetter
+from brokers.messages.models import ArchivedMessage
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.guards import require_permission
@@ -25,7 +25,7 @@ class ArchiveSelection:
     ids: tuple[int, ...] | None = None
     notes: tuple[str, ...] = ()
 
-    def find_messages(self, broker: Broker) -> QuerySet[InboxLetter]:
+    def find_messages(self, broker: Broker) -> QuerySet[ArchivedMessage]:
         """Return the matching messages, oldest first."""
         rows = archiving.get_archived_messages(broker, self.vhost, self.queue)
         return rows if self.ids is None else archiving.filter_by_ids(rows, self.ids)

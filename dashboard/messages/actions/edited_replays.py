@@ -55,7 +55,7 @@ def replace_original_with_edited_message(
         key=key if exchange else None,
         first=1,
         select=MessageSelection(digests=(original.digest,)),
-        inbox=original.is_archived,
+        from_archive=original.is_archived,
         often=True,
         edit=Edit(edited.properties, edited.body),
         edited_parts=_list_changes(original.letter, edited),

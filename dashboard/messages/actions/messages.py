@@ -19,7 +19,7 @@ from brokers.messages import scan as scanning
 from brokers.messages.errors import DiskFullError
 from brokers.messages.export import ExportReport
 from brokers.messages.export import export_messages as exporting
-from brokers.messages.models import InboxLetter
+from brokers.messages.models import ArchivedMessage
 from brokers.messages.peek_planning import PeekPlan, QueueProperties
 from brokers.messages.peeking import PeekRefusedError, PeekReport, plan_peek
 from brokers.messages.peeking import peek_queue as run_peek
@@ -65,7 +65,7 @@ def peek_at_messages(
     """Peek at a queue's first messages. Raises RefusedError without the peek permission."""
     with _audit_message_action(actor, "look", Permission.PEEK, broker, vhost, queue, letters=max_count) as done:
         report = run_peek(broker, vhost, queue, max_count, offset, by_whom=actor.who, raise_limit=raise_limit)
-        done.sentence = _describe_read_and_archived_counts(report.count, report.taken)
+        done.sentence = _describe_read_and_archived_counts(report.count, report.archived)
     return report
 
 
@@ -82,7 +82,7 @@ def scan_messages(
         report = scanning.peek_and_group_messages(
             broker, vhost, queue, max_count, which=which, by_whom=actor.who, raise_limit=True
         )
-        done.sentence = _describe_read_and_archived_counts(report.peek.count, report.peek.taken)
+        done.sentence = _describe_read_and_archived_counts(report.peek.count, report.peek.archived)
     return report
 
 
@@ -92,9 +92,9 @@ def archive_messages(
     """Move a queue's first messages to the archive. Requires the peek permission."""
     with _audit_message_action(actor, "take", Permission.PEEK, broker, vhost, queue, letters=max_count) as done:
         check_no_active_replay(broker, vhost, queue)
-        taken = archiving.archive_messages(broker, vhost, queue, max_count, actor.who, at_most_s=at_most_s)
-        done.sentence = f"Archived {format_message_count(len(taken.ids))}."
-    return taken
+        archived = archiving.archive_messages(broker, vhost, queue, max_count, actor.who, at_most_s=at_most_s)
+        done.sentence = f"Archived {format_message_count(len(archived.ids))}."
+    return archived
 
 
 def export_queue_messages(
@@ -106,26 +106,36 @@ def export_queue_messages(
     spool: Spool,
     *,
     offset: Start = None,
-    take: bool = False,
+    archive_if_needed: bool = False,
     archive: bool = False,
 ) -> ExportReport:
     """Export a queue's messages to a temporary file (`spool`). Requires the peek permission.
 
-    Exported messages are normally requeued. If `take` is true, those that can't be requeued are moved to Warren's
-    archive instead. If `archive` is true, all of them are.
+    Exported messages are normally requeued. With `archive_if_needed`, those that can't be requeued are moved to
+    Warren's archive instead. If `archive` is true, all of them are.
     """
     with _audit_message_action(
-        actor, "export", Permission.PEEK, broker, vhost, queue, take=take or None, archive=archive or None
+        actor, "export", Permission.PEEK, broker, vhost, queue, take=archive_if_needed or None, archive=archive or None
     ) as done:
-        if take or archive:
+        if archive_if_needed or archive:
             check_no_active_replay(broker, vhost, queue)
-        report = exporting(broker, vhost, queue, max_count, spool, actor.who, offset=offset, take=take, archive=archive)
-        done.sentence = _describe_read_and_archived_counts(report.read, report.taken)
+        report = exporting(
+            broker,
+            vhost,
+            queue,
+            max_count,
+            spool,
+            actor.who,
+            offset=offset,
+            archive_if_needed=archive_if_needed,
+            archive=archive,
+        )
+        done.sentence = _describe_read_and_archived_counts(report.read, report.archived)
     return report
 
 
 def restore_archived_messages(
-    actor: Actor, broker: Broker, vhost: str, queue: str, messages: QuerySet[InboxLetter]
+    actor: Actor, broker: Broker, vhost: str, queue: str, messages: QuerySet[ArchivedMessage]
 ) -> int:
     """Move archived messages back to their queue, and return how many. Requires the replay permission."""
     with _audit_message_action(actor, "put_back", Permission.REPLAY, broker, vhost, queue) as done:
@@ -215,6 +225,6 @@ def _format_counts(counts: Counter[PublishStatus]) -> str:
     return ", ".join(f"{count:,} {fate}" for fate, count in counts.items())
 
 
-def _describe_read_and_archived_counts(count: int, taken: int) -> str:
-    into = f" and archived {taken:,} of them" if taken else ""
+def _describe_read_and_archived_counts(count: int, archived: int) -> str:
+    into = f" and archived {archived:,} of them" if archived else ""
     return f"Read {format_message_count(count)}{into}."

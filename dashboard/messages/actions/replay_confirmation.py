@@ -50,7 +50,7 @@ def preview_replay(broker: Broker, request: ReplayRequest, report: DryRun) -> Pr
     if report.full:
         losses.append(_build_preview_item_for_full_queues(broker, request))
     warning = ""
-    if not request.inbox and (report.stay or not request.select.selects_all):
+    if not request.from_archive and (report.stay or not request.select.selects_all):
         removed_count = report.chosen - sum(stay.count for stay in report.stay)
         warning = fetch_redelivery_warning(broker, request.vhost, request.queue, removed_count)
     return replace(_build_base_preview(broker, request), losses=tuple(losses), warning=warning)
@@ -94,7 +94,7 @@ def can_replay_overflow_target_queue(broker: Broker, request: ReplayRequest, rea
         topology = fetch_topology(target, vhost)
     except ForbiddenError:
         return False  # a dry run would be refused too; the replay itself needs fewer permissions
-    source = request.queue if (target, vhost) == (broker, request.vhost) and not request.inbox else None
+    source = request.queue if (target, vhost) == (broker, request.vhost) and not request.from_archive else None
     limited, limit_names = [], set[str]()
     for name, queue in topology.queues.items():
         limits = get_limits_that_drop_messages(
@@ -130,7 +130,7 @@ def preview_marking_messages_as_delivered(job: Job, broker: Broker, lines: Seque
         if spec.target.kind != "nowhere"
         else (),
         undo=_NO_UNDO,
-        warning="" if spec.inbox else fetch_redelivery_warning(broker, spec.vhost, spec.queue, count),
+        warning="" if spec.from_archive else fetch_redelivery_warning(broker, spec.vhost, spec.queue, count),
     )
 
 
@@ -154,7 +154,7 @@ def _estimate_max_selected_message_count(request: ReplayRequest, report: DryRun)
 
 
 def _build_preview_item_for_source_queue(broker: Broker, request: ReplayRequest, count: int | None) -> Loss:
-    detail = "Archived in Warren." if request.inbox else "Messages that arrive later stay in the queue."
+    detail = "Archived in Warren." if request.from_archive else "Messages that arrive later stay in the queue."
     return Loss(broker.name, request.vhost, request.queue, count, detail=detail)
 
 

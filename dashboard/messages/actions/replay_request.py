@@ -48,7 +48,7 @@ class ReplayRequest:
     - `to_broker` and `to_vhost` default to the source queue's broker and vhost.
     - `to_own_queue` sends each message directly to the queue that it was dead-lettered from.
     - `away` removes the messages without republishing them. "inbox" archives them, and "nowhere" deletes them.
-    - If the `inbox` field is True, the messages are read from Warren's archive instead of from the queue.
+    - If `from_archive` is True, the messages are read from Warren's archive instead of from the queue.
     - If `often` is True, messages are replayed even if they have reached the limit on repeated replays.
     """
 
@@ -66,7 +66,7 @@ class ReplayRequest:
     canary: int = 0
     stop_after: int | None = None
     select: MessageSelection = field(default_factory=MessageSelection)
-    inbox: bool = False
+    from_archive: bool = False
     often: bool = False
     pause_on_failures: bool = False
     max_backlog: int | None = None
@@ -102,7 +102,7 @@ class ReplayRequest:
     def _find_target_error(self) -> str:
         if (self.to_queue is not None) + (self.to_exchange is not None) + self.to_own_queue + bool(self.away) > 1:
             return "Choose a target queue or a target exchange, not both."
-        if self.inbox and self.away == "inbox":
+        if self.from_archive and self.away == "inbox":
             return "These messages are already in the archive."
         if self.key is not None and self.to_exchange is None:
             return "A routing key requires a target exchange."
@@ -111,7 +111,7 @@ class ReplayRequest:
         names = (self.vhost, self.queue, self.to_queue, self.to_exchange, self.key, self.to_vhost)
         if any(name and len(name.encode()) > LONGEST_NAME for name in names):
             return TOO_LONG
-        same_place = not self.inbox and self.to_broker is None and self.to_vhost in {None, self.vhost}
+        same_place = not self.from_archive and self.to_broker is None and self.to_vhost in {None, self.vhost}
         if self.to_queue == self.queue and same_place:
             return "The target queue must be different from the queue being replayed."
         return ""
@@ -165,7 +165,7 @@ class ReplayRequest:
             canary=self.canary,
             stop_after=self.stop_after,
             hold_after=HOLD_NONE if self.often else HOLD_AFTER,
-            inbox=self.inbox,
+            from_archive=self.from_archive,
             is_edited=self.edit is not None,
             pause_on_failures=self.pause_on_failures,
             max_backlog=self.max_backlog,
@@ -188,7 +188,7 @@ def check_source_and_target(rights: Rights, broker: Broker, request: ReplayReque
     """
     target, vhost = request.to_broker or broker, request.target_vhost
     is_same_vhost = (target, vhost) == (broker, request.vhost)
-    if request.inbox:
+    if request.from_archive:
         ready: int | None = get_archived_messages(broker, request.vhost, request.queue).count()
         if not ready:
             raise UnavailableSourceOrTargetError("queue", f"The archive has no messages from {request.queue}.")

@@ -97,7 +97,7 @@ def _perform_dry_run(actor: Actor, broker: Broker, request: ReplayRequest, ready
         where = request.to_broker or broker, request.target_vhost
         return forecast_replay_from_scan(request.scanned, request.job_spec, broker, where)
     try:
-        if request.inbox:
+        if request.from_archive:
             report = _simulate_replay_from_archive(broker, request)
         else:
             report = dry_run_replay(broker, request.job_spec, request.to_broker, actor.who)
@@ -209,7 +209,7 @@ def resolve_unconfirmed_messages(
     Raises RefusedError and ActionRefusedError, or BusyError if the queue is being replayed.
     """
     action = "letters.send_again" if again else "letters.count_as_arrived"
-    if again and parse_replay_spec(job.params).target.kind == "inbox":
+    if again and parse_replay_spec(job.params).target.is_archive:
         action = "letters.archive"
     intent = {"letters": "all in doubt" if lines is None else len(lines)}
     with _audit_job_action(actor, action, job, intent, sends=again) as done:

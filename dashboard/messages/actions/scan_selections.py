@@ -26,5 +26,5 @@ def limit_to_selection(request: ReplayRequest, scan: Scan, selected: SelectedMes
         ),
         scanned=ScanSelectionSummary(tuple(selected.digests), tuple(selected.counts_by_route.items()), selected.size),
         often=True,
-        inbox=scan.is_archive,
+        from_archive=scan.is_archive,
     )

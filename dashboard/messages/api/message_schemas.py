@@ -11,7 +11,7 @@ from pydantic import Field
 from brokers.content.decoding.body import BodyForm
 from brokers.messages.content import Content, ContentReader
 from brokers.messages.export import to_peeked_message
-from brokers.messages.models import InboxLetter
+from brokers.messages.models import ArchivedMessage
 from brokers.messages.peek_descriptions import describe_peek
 from brokers.messages.peek_planning import PeekPlan, QueueProperties
 from brokers.messages.peeking import PeekedMessage
@@ -23,7 +23,7 @@ from dashboard.web.api.quantities import Count
 from dashboard.web.api.schemas import Moment, PageQuery, SentId, StrictSchema, Text, format_timestamp
 
 MAX_PEEK_COUNT = 1000
-MOST_TAKEN = 10_000
+MAX_ARCHIVE_COUNT = 10_000
 MOST_PUBLISHED = 1000
 # Archive listings omit bodies larger than this many bytes.
 MOST_IN_A_LIST = 256 << 10
@@ -134,7 +134,7 @@ class PeekQuery(LookQuery, RevealQuery):
 class Take(StrictSchema):
     """The number of messages to archive."""
 
-    count: Count = Field(strict=True, ge=1, le=MOST_TAKEN)
+    count: Count = Field(strict=True, ge=1, le=MAX_ARCHIVE_COUNT)
 
 
 class Taken(Schema):
@@ -265,11 +265,13 @@ def serialize_peeked_message(message: PeekedMessage, reader: ContentReader) -> d
         "digest": message.digest,
         "redelivered": message.redelivered,
         "delivery_count": message.delivery_count,
-        "inbox_id": message.inbox_id,
+        "inbox_id": message.archive_id,
     }
 
 
-def serialize_archived_message(row: InboxLetter, reader: ContentReader, *, full_body: bool = False) -> dict[str, Any]:
+def serialize_archived_message(
+    row: ArchivedMessage, reader: ContentReader, *, full_body: bool = False
+) -> dict[str, Any]:
     """Serialize an archived message, omitting a large body unless `full_body` is set."""
     with_body = full_body or row.size <= MOST_IN_A_LIST
     # Masking needs the body even if it is left out, because headers can repeat its values.
@@ -280,8 +282,8 @@ def serialize_archived_message(row: InboxLetter, reader: ContentReader, *, full_
         **({} if with_body else {"body": None, "decoded": None}),
         "size": row.size,
         "id": row.pk,
-        "taken_at": format_timestamp(row.taken_ms),
-        "taken_by": row.taken_by,
+        "taken_at": format_timestamp(row.archived_ms),
+        "taken_by": row.archived_by,
         "group": row.group_key,
         "note": row.note,
     }

@@ -11,7 +11,7 @@ from ninja import Query, Router
 
 from brokers.messages import archiving
 from brokers.messages.content import load_content_reader, validate_message_is_unmasked
-from brokers.messages.models import InboxLetter, Place
+from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.peeking import PeekRefusedError
 from brokers.messages.publish import PublishOutcome as Told
 from brokers.messages.publish import PublishStatus
@@ -38,10 +38,10 @@ from dashboard.web.api.schemas import Page, build_json_response, build_page
 
 router = Router(tags=["messages"])
 _QUEUE = "/brokers/{id:broker_id}/queues/{vhost}/{name}"
-_INBOX = "/brokers/{id:broker_id}/inbox"
+_ARCHIVE = "/brokers/{id:broker_id}/inbox"
 # RabbitMQ's own API also uses this name for the default exchange.
 _DEFAULT_EXCHANGE = "amq.default"
-_TAKEN_WITHIN_S = 50.0
+_ARCHIVE_WITHIN_S = 50.0
 # Extra fields in peek output, which are ignored when a message is published.
 _BESIDE = frozenset(shapes.SeenMessage.model_fields) - frozenset(shapes.Message.model_fields)
 
@@ -110,10 +110,10 @@ def archive_queue_messages(
     """
     broker, place, queue = _get_broker_vhost_and_name(request, broker_id, vhost, name)
     with _convert_not_found_to_404():
-        taken = acting.archive_messages(
-            get_api_actor(request), broker, place, queue, body.count, at_most_s=_TAKEN_WITHIN_S
+        archived = acting.archive_messages(
+            get_api_actor(request), broker, place, queue, body.count, at_most_s=_ARCHIVE_WITHIN_S
         )
-    return shapes.Taken(ids=taken.ids, again=taken.again, doubtful=taken.doubtful, fewer=taken.fewer)
+    return shapes.Taken(ids=archived.ids, again=archived.again, doubtful=archived.doubtful, fewer=archived.fewer)
 
 
 @router.delete(
@@ -184,7 +184,7 @@ def publish_to_exchange(
     )
 
 
-@router.get(_INBOX, operation_id="list_inbox", response=Page[shapes.InboxMessage], summary="List archived messages")
+@router.get(_ARCHIVE, operation_id="list_inbox", response=Page[shapes.InboxMessage], summary="List archived messages")
 def list_archived_messages(request: HttpRequest, broker_id: int, query: Query[shapes.InboxQuery]) -> HttpResponse:
     """List the messages archived from a queue, oldest first. Requires the permission to peek."""
     person = get_api_rights(request)
@@ -202,7 +202,7 @@ def list_archived_messages(request: HttpRequest, broker_id: int, query: Query[sh
 
 
 @router.get(
-    f"{_INBOX}/{{id:letter_id}}",
+    f"{_ARCHIVE}/{{id:letter_id}}",
     operation_id="get_inbox_letter",
     response=shapes.InboxMessage,
     summary="Get an archived message",
@@ -215,7 +215,7 @@ def get_archived_message(
         _reject_cross_site_request(request)
     person = get_api_rights(request)
     broker = get_broker_or_404(person, broker_id)
-    row = InboxLetter.objects.filter(broker=broker, pk=letter_id, place=Place.HERE).first()
+    row = ArchivedMessage.objects.filter(broker=broker, pk=letter_id, place=Place.HERE).first()
     if row is None or not person.can_see_vhost(broker.pk, row.vhost):
         raise Http404("Archived message not found, or you don't have access to it.")
     require_permission(person, Permission.PEEK, broker, row.vhost)
@@ -226,7 +226,7 @@ def get_archived_message(
 
 
 @router.post(
-    f"{_INBOX}/put-back", operation_id="put_back", response=shapes.PutBack, summary="Requeue archived messages"
+    f"{_ARCHIVE}/put-back", operation_id="put_back", response=shapes.PutBack, summary="Requeue archived messages"
 )
 def requeue_archived_messages(request: HttpRequest, broker_id: int, body: shapes.Chosen) -> shapes.PutBack:
     """Publish archived messages to the end of their source queue. Requires the permission to replay."""
@@ -238,7 +238,7 @@ def requeue_archived_messages(request: HttpRequest, broker_id: int, body: shapes
 
 
 @router.post(
-    f"{_INBOX}/discard",
+    f"{_ARCHIVE}/discard",
     operation_id="discard_letters",
     response=shapes.Deleted | shapes.Previewed,
     summary="Delete archived messages",

@@ -344,7 +344,7 @@ def serialize_replay(replay: Replay) -> ReplayItem:
         broker_id=job.broker_id,
         vhost=spec.vhost,
         queue=spec.queue,
-        inbox=spec.inbox,
+        inbox=spec.from_archive,
         to=Goal(
             kind=target.kind,
             broker_id=None if hidden or replay.target is None else replay.target.pk,

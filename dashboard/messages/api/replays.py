@@ -277,7 +277,7 @@ def _build_replay_request(person: Rights, body: NewReplay) -> ReplayRequest:
         canary=body.canary,
         stop_after=body.stop_after,
         select=_build_message_filter(body.filters) if body.filters else MessageSelection(),
-        inbox=body.inbox,
+        from_archive=body.inbox,
         often=body.often,
         pause_on_failures=body.pause_on_failures,
         max_backlog=body.max_backlog,
@@ -292,7 +292,7 @@ def _limit_replay_to_scanned_messages(
         problem = "With a scan, omit `first` and all filters except `groups`, `digests` and `text`."
         raise ProblemError(422, errors={"scan_id": problem})
     require_permission(person, Permission.PEEK, broker, spec.vhost)
-    scan = find_latest_scan(broker.pk, spec.vhost, spec.queue, is_archive=spec.inbox)
+    scan = find_latest_scan(broker.pk, spec.vhost, spec.queue, is_archive=spec.from_archive)
     try:
         if scan is None:
             raise ScanUnavailableError("This queue has no scan with this ID. The scan may have expired.")

@@ -146,7 +146,7 @@ class ReplayForm(Form):
                 source_queue=values["source_queue"],
                 text=values["text"],
             ),
-            inbox=bool(values["inbox"]),
+            from_archive=bool(values["inbox"]),
             often=values["often"],
             pause_on_failures=values["pause_on_failures"] and not away,
             max_backlog=DEFAULT_BACKLOG if values["limit_backlog"] and not away else None,

@@ -42,7 +42,7 @@ def render_peek_safety_cell(part: BrokerQueues, name: str, detail: QueueDetail, 
     )
     plan = build_peek_plan(facts)
     warning = describe_peek(plan, facts, name)
-    if plan.method is PeekMethod.TAKE:
+    if plan.method is PeekMethod.ARCHIVE:
         icon = "critical"
     elif plan.method is PeekMethod.REFUSE or not version:
         icon = "unknown"

@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 from django.db.models import Count, Min, Sum
 from django.urls import reverse
 
-from brokers.messages.models import InboxLetter, Place
+from brokers.messages.models import ArchivedMessage, Place
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.messages.queries.message_view import parse_header_timestamp
@@ -36,7 +36,7 @@ def list_queues_with_archived_messages(
 
     Pass `broker_id` or `only_vhost` to filter the list.
     """
-    rows = InboxLetter.objects.filter(place=Place.HERE)
+    rows = ArchivedMessage.objects.filter(place=Place.HERE)
     if broker_id is not None:
         rows = rows.filter(broker_id=broker_id)
     if only_vhost:
@@ -44,7 +44,7 @@ def list_queues_with_archived_messages(
     brokers = Broker.objects.in_bulk()
     counted = (
         rows.values_list("broker_id", "vhost", "queue")
-        .annotate(letters=Count("id"), bytes=Sum("size"), oldest=Min("taken_ms"))
+        .annotate(letters=Count("id"), bytes=Sum("size"), oldest=Min("archived_ms"))
         .order_by("-letters", "broker__name", "vhost", "queue")
     )
     return tuple(
@@ -54,14 +54,14 @@ def list_queues_with_archived_messages(
             name=name,
             count=count,
             size=formats.format_size(size),
-            oldest=parse_header_timestamp(taken_ms // 1000),
+            oldest=parse_header_timestamp(archived_ms // 1000),
             url=get_archive_url(pk, vhost, name) if rights.has_permission(Permission.PEEK, pk, vhost) else "",
         )
-        for pk, vhost, name, count, size, taken_ms in counted
+        for pk, vhost, name, count, size, archived_ms in counted
         if rights.can_see_vhost(pk, vhost)
     )
 
 
 def get_archive_url(broker_id: int, vhost: str, name: str) -> str:
     """Return the URL of a queue's archived messages."""
-    return f"{reverse('pages:broker_inbox', args=[broker_id])}?{urlencode({'vhost': vhost, 'name': name})}"
+    return f"{reverse('pages:broker_archive', args=[broker_id])}?{urlencode({'vhost': vhost, 'name': name})}"

@@ -100,13 +100,13 @@ class MessageView:
     properties: tuple[tuple[str, SafeString], ...]
     way: tuple[MessageEvent, ...]
     download: str
-    inbox_id: int | None = None
+    archive_id: int | None = None
     note: str = ""
     masked: int = 0
 
 
 def build_message_view(
-    number: int, content: Content, digest: str, end: MessageEvent, *, inbox_id: int | None = None, note: str = ""
+    number: int, content: Content, digest: str, end: MessageEvent, *, archive_id: int | None = None, note: str = ""
 ) -> MessageView:
     """Prepare a message for display. `end` is the last event to show in the message's history."""
     message, body, failure = content.masked_message, content.body, content.failure_group
@@ -136,7 +136,7 @@ def build_message_view(
         properties=tuple(_render_properties(properties)),
         way=(*_build_history_events(properties, origin), end),
         download=build_download_url(content.export()) if _is_small_enough_to_embed_in_page(message) else "",
-        inbox_id=inbox_id,
+        archive_id=archive_id,
         note=note,
         masked=content.masked_value_count,
     )

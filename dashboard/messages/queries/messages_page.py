@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from brokers.messages.content import Content, load_content_reader
-from brokers.messages.models import InboxLetter
+from brokers.messages.models import ArchivedMessage
 from brokers.messages.peeking import PeekedMessage
 from brokers.messages.scan import PeekFilter, Scan
 from brokers.rabbitmq.amqp.raw_message import RawMessage
@@ -29,7 +29,7 @@ class MessagesPage:
     count: int
     at: dt.datetime
     letters: tuple[MessageView, ...]
-    taken: int = 0
+    archived: int = 0
     fewer: str = ""
     is_memory_limited: bool = False
     read: int = 0
@@ -58,7 +58,7 @@ def build_peek_page(scan: Scan, at: dt.datetime, which: PeekFilter, queue: str) 
     contents = [reader.read(entry.letter) for entry in scan.letters]
     views = [
         build_message_view(
-            entry.position, content, entry.digest, _build_history_event_for_peek(entry, at), inbox_id=entry.inbox_id
+            entry.position, content, entry.digest, _build_history_event_for_peek(entry, at), archive_id=entry.archive_id
         )
         for entry, content in zip(scan.letters, contents, strict=True)
     ]
@@ -67,7 +67,7 @@ def build_peek_page(scan: Scan, at: dt.datetime, which: PeekFilter, queue: str) 
         count=scan.matching,
         at=at,
         letters=_add_previews_of_differing_fields(views, contents),
-        taken=peek.taken,
+        archived=peek.archived,
         fewer=peek.warning,
         is_memory_limited=peek.memory_limit is not None,
         read=peek.count,
@@ -86,7 +86,7 @@ def _add_previews_of_differing_fields(
     )
 
 
-def convert_archive_row_to_raw_message(row: InboxLetter) -> RawMessage:
+def convert_archive_row_to_raw_message(row: ArchivedMessage) -> RawMessage:
     """Return an archived message as it was originally received."""
     return RawMessage(bytes(row.exchange), bytes(row.routing_key), bytes(row.properties), bytes(row.body))
 
@@ -96,6 +96,6 @@ def _build_history_event_for_peek(message: PeekedMessage, at: dt.datetime) -> Me
     count = f"delivery count {times}" if times is not None else "no delivery count"
     if message.offset is not None:
         return MessageEvent(at, "ok", "ok", "Read by", "Warren", f"at offset {message.offset:,} of the stream")
-    if message.inbox_id is not None:
+    if message.archive_id is not None:
         return MessageEvent(at, "warning", "warning", "Moved to", "the archive", f"reached its delivery limit; {count}")
     return MessageEvent(at, "ok", "ok", "Read and requeued by", "Warren", count)

@@ -25,7 +25,7 @@ class PeekNotice:
     """The notice above a queue's messages that explains how peeking would affect the queue.
 
     - `why_no_peek`: why the Peek button is disabled, or empty if it is enabled.
-    - `take_off`: the same for the Archive button.
+    - `why_no_archive`: the same for the Archive button.
     - `ready`: the number of ready messages, or None if the broker didn't report it.
     - `counts`: the (number, label) choices for how many messages to read.
     - `readable`: the number of messages that a peek would read.
@@ -41,8 +41,8 @@ class PeekNotice:
     wanted: int
     ready: int | None = None
     why_no_peek: str = ""
-    take_off: str = ""
-    take_first: bool = False
+    why_no_archive: str = ""
+    must_archive: bool = False
     counts: tuple[tuple[int, str], ...] = ()
     stream: bool = False
     unasked: bool = False
@@ -59,7 +59,7 @@ class PeekNotice:
     @property
     def disabled_button_reasons(self) -> tuple[str, ...]:
         """The reasons why the Peek and Archive buttons are disabled, without duplicates."""
-        return tuple(dict.fromkeys(filter(None, (self.why_no_peek, self.take_off))))
+        return tuple(dict.fromkeys(filter(None, (self.why_no_peek, self.why_no_archive))))
 
     @property
     def can_peek(self) -> bool:
@@ -91,7 +91,7 @@ def fetch_peek_notice(
         info, plan = prepare_peek(broker, vhost, queue, number, raise_limit=True)
     except BrokerError as error:
         title, detail = (error.sentence, error.remedy) if sees_all_vhosts else (f"Could not query {broker.name}.", "")
-        return PeekNotice("critical", title, detail, number, why_no_peek=title, take_off=title, unasked=True)
+        return PeekNotice("critical", title, detail, number, why_no_peek=title, why_no_archive=title, unasked=True)
     if plan.method in {PeekMethod.REFUSE, PeekMethod.OFFSET}:
         return build_peek_notice(info.facts, plan, queue, missing)
     facts = fetch_live_counts(broker, vhost, queue, info).facts
@@ -102,11 +102,11 @@ def fetch_peek_notice(
 def build_peek_notice(facts: QueueProperties, plan: PeekPlan, queue: str, missing: str = "") -> PeekNotice:
     """Return the notice that explains how peeking would affect the queue."""
     wording = describe_peek(plan, facts, queue)
-    why_no_peek = take_off = missing
+    why_no_peek = why_no_archive = missing
     if not missing and facts.ready == 0:
-        why_no_peek = take_off = "No messages are ready."
+        why_no_peek = why_no_archive = "No messages are ready."
     elif not missing:
-        why_no_peek, take_off = _explain_why_buttons_are_disabled(plan, facts)
+        why_no_peek, why_no_archive = _explain_why_buttons_are_disabled(plan, facts)
     return PeekNotice(
         tone=_get_notice_severity(plan),
         title=wording.title,
@@ -114,8 +114,8 @@ def build_peek_notice(facts: QueueProperties, plan: PeekPlan, queue: str, missin
         wanted=facts.wanted,
         ready=facts.ready,
         why_no_peek=why_no_peek,
-        take_off=take_off,
-        take_first=plan.method is PeekMethod.TAKE,
+        why_no_archive=why_no_archive,
+        must_archive=plan.method is PeekMethod.ARCHIVE,
         counts=_build_message_count_choices(facts),
         stream=plan.method is PeekMethod.OFFSET,
         harmless=is_peek_harmless(plan),
@@ -140,7 +140,7 @@ def parse_message_count(text: str, otherwise: int = 0) -> int:
 
 
 def _get_notice_severity(plan: PeekPlan) -> str:
-    return {PeekMethod.TAKE: "critical", PeekMethod.REFUSE: "warning", PeekMethod.OFFSET: "ok"}.get(
+    return {PeekMethod.ARCHIVE: "critical", PeekMethod.REFUSE: "warning", PeekMethod.OFFSET: "ok"}.get(
         plan.method, "notice"
     )
 
@@ -150,9 +150,9 @@ def _explain_why_buttons_are_disabled(plan: PeekPlan, facts: QueueProperties) ->
         return ("The queue can't be read right now.",) * 2
     if plan.method is PeekMethod.OFFSET:
         return "", "Messages can't be removed from a stream, so they can't be archived."
-    if plan.method is PeekMethod.TAKE and facts.highest_count is None:
+    if plan.method is PeekMethod.ARCHIVE and facts.highest_count is None:
         return "Peeking is disabled: these messages may have no redeliveries left.", ""
-    if plan.method is PeekMethod.TAKE:
+    if plan.method is PeekMethod.ARCHIVE:
         limit = f" of {facts.delivery_limit}" if facts.delivery_limit and facts.delivery_limit > 0 else ""
         return f"Peeking is disabled: {plan.returns_left or 0}{limit} redeliveries are left.", ""
     return "", ""

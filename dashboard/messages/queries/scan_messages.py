@@ -8,7 +8,7 @@ from urllib.parse import parse_qsl, urlencode
 
 from brokers.messages.content import Content, ContentReader
 from brokers.messages.failure_time import read_failure_time
-from brokers.messages.models import InboxLetter, Scan
+from brokers.messages.models import ArchivedMessage, Scan
 from brokers.messages.replay.dead_lettered_again import read_replay_id
 from brokers.messages.scans.index import Rows, ScanIndex
 from brokers.messages.scans.segments import iter_messages
@@ -40,7 +40,7 @@ class ActionButton(NamedTuple):
 
 _REPLAY: Final = ActionButton("Replay", "pages:replay_selection", "replay")
 _ARCHIVE: Final = ActionButton("Archive", "pages:archive_selection", "inbox")
-_PUT_BACK: Final = ActionButton("Put back", "pages:inbox_put_back")
+_PUT_BACK: Final = ActionButton("Put back", "pages:archived_put_back")
 _EXPORT: Final = ActionButton("Export", "pages:scan_export", "down")
 _DELETE: Final = ActionButton("Delete", "pages:delete_selection", css="btn--danger")
 
@@ -69,7 +69,7 @@ class AllowedActions:
             buttons += [_REPLAY, _PUT_BACK if self.is_archive else _ARCHIVE]
         buttons.append(_EXPORT)
         if self.can_delete:
-            buttons.append(_DELETE._replace(page="pages:inbox_delete") if self.is_archive else _DELETE)
+            buttons.append(_DELETE._replace(page="pages:archived_delete") if self.is_archive else _DELETE)
         return buttons
 
 
@@ -135,11 +135,15 @@ def _build_scanned_message_view(scan: Scan, message: StoredMessage, content: Con
     end = MessageEvent(datetime_from_ms(scan.scanned_ms), "ok", "ok", "Scanned by", scan.by_whom or "Warren", detail)
     note = ""
     if message.archive_id and (
-        row := InboxLetter.objects.defer("body", "properties").filter(pk=message.archive_id).first()
+        row := ArchivedMessage.objects.defer("body", "properties").filter(pk=message.archive_id).first()
     ):
-        end = MessageEvent(datetime_from_ms(row.taken_ms), "ok", "ok", "Archived by", row.taken_by or "Warren", detail)
+        end = MessageEvent(
+            datetime_from_ms(row.archived_ms), "ok", "ok", "Archived by", row.archived_by or "Warren", detail
+        )
         note = row.note
-    letter = build_message_view(message.position, content, message.digest, end, inbox_id=message.archive_id, note=note)
+    letter = build_message_view(
+        message.position, content, message.digest, end, archive_id=message.archive_id, note=note
+    )
     letter = replace(
         letter, died=parse_header_timestamp(read_failure_time(message.letter.properties, message.letter.body))
     )

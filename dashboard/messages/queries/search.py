@@ -14,7 +14,7 @@ import numpy as np
 from brokers.jobs.models import Job
 from brokers.messages.bodies import format_body
 from brokers.messages.content import Content, load_content_reader
-from brokers.messages.models import InboxLetter, Scan
+from brokers.messages.models import ArchivedMessage, Scan
 from brokers.messages.replay.spec import REPLAY, parse_replay_spec
 from brokers.messages.scans.extract import summarize_group
 from brokers.messages.scans.index import RemovalKind, load_index
@@ -153,7 +153,7 @@ def _describe_step(step: Step, content: Content, archive_id: int | None, before:
         kind = "failed_again" if step.replay_token else "failed"
         yield StoryEvent(kind, step.failed_s * 1000 or None, text=text or summary.name, url=url)
     if archive_id and before != RemovalKind.ARCHIVED:
-        for at_ms, by_whom in InboxLetter.objects.filter(pk=archive_id).values_list("taken_ms", "taken_by"):
+        for at_ms, by_whom in ArchivedMessage.objects.filter(pk=archive_id).values_list("archived_ms", "archived_by"):
             yield StoryEvent(RemovalKind.ARCHIVED, at_ms, by_whom)
     if removal := step.removal:
         text = _GONE if removal.kind is RemovalKind.GONE else ""

@@ -19,8 +19,8 @@ def reveal_url(context: template.RequestContext, letter: MessageView) -> str:
     if not get_request_rights(context.request).has_permission(Permission.REVEAL, broker_id, vhost):
         return ""
     query: dict[str, str | int] = {"vhost": vhost, "name": name, "position": letter.number, "digest": letter.digest}
-    if letter.inbox_id:
-        query["archived"] = letter.inbox_id
+    if letter.archive_id:
+        query["archived"] = letter.archive_id
     elif scan := context.get("scan"):
         query["scan"] = scan.pk
     elif start := context.get("begin"):

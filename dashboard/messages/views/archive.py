@@ -15,7 +15,7 @@ from django.views.decorators.http import require_http_methods, require_safe
 from brokers.jobs.services import JobError
 from brokers.messages.archive_storage import RESTORED
 from brokers.messages.content import load_content_reader
-from brokers.messages.models import InboxLetter, Place
+from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.scans.store import ScanUnavailableError
 from brokers.nul_characters import remove_nul_characters
 from brokers.registry.models import Broker
@@ -58,10 +58,10 @@ def archive_page(request: HttpRequest, broker_id: int | None = None) -> HttpResp
 
 
 @require_safe
-def download_archived_message(request: HttpRequest, letter_id: int) -> HttpResponse:
+def download_archived_message(request: HttpRequest, archive_id: int) -> HttpResponse:
     """Download an archived message as a line of JSON."""
     rights = get_request_rights(request)
-    row = get_object_or_404(InboxLetter.objects.select_related("broker"), pk=letter_id, place=Place.HERE)
+    row = get_object_or_404(ArchivedMessage.objects.select_related("broker"), pk=archive_id, place=Place.HERE)
     require_permission(rights, Permission.PEEK, row.broker, row.vhost)
     exported = load_content_reader(row.queue).read(convert_archive_row_to_raw_message(row)).export()
     return build_download_response(encode_message_as_json(exported), "application/json", f"message-{row.pk}.json")
@@ -152,17 +152,20 @@ def _delete_archived_messages(
 
 
 urlpatterns: list[URLPattern] = [
-    path("archive", archive_page, name="inbox"),
-    path("archive/messages/<id:letter_id>", download_archived_message, name="inbox_letter"),
-    path("brokers/<id:broker_id>/archive", archive_page, name="broker_inbox"),
+    path("archive", archive_page, name="archive"),
+    path("archive/messages/<id:archive_id>", download_archived_message, name="archived_message"),
+    path("brokers/<id:broker_id>/archive", archive_page, name="broker_archive"),
     path("brokers/<id:broker_id>/dead-letters/move-to-archive", move_queue_to_archive, name="scan_move"),
     path(
         "brokers/<id:broker_id>/archive/put-back",
         act_on_archive,
         {"permission": Permission.REPLAY},
-        name="inbox_put_back",
+        name="archived_put_back",
     ),
     path(
-        "brokers/<id:broker_id>/archive/delete", act_on_archive, {"permission": Permission.PURGE}, name="inbox_delete"
+        "brokers/<id:broker_id>/archive/delete",
+        act_on_archive,
+        {"permission": Permission.PURGE},
+        name="archived_delete",
     ),
 ]

@@ -14,7 +14,7 @@ from django.views.decorators.http import require_http_methods
 from brokers import clock
 from brokers.jobs.services import JobError
 from brokers.messages.content import Content, load_content_reader
-from brokers.messages.models import InboxLetter, Place
+from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay.sources import SourceFinder
 from brokers.messages.scans.segments import find_message
 from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
@@ -139,7 +139,7 @@ def _infer_source_queue(broker: Broker, original: OriginalMessage, content: Cont
 
 def _load_message_from_archive(request: HttpRequest, broker: Broker, vhost: str) -> OriginalMessage:
     row = get_object_or_404(
-        InboxLetter, pk=parse_id(request.GET["letter"]), broker=broker, vhost=vhost, place=Place.HERE
+        ArchivedMessage, pk=parse_id(request.GET["letter"]), broker=broker, vhost=vhost, place=Place.HERE
     )
     message = RawMessage(bytes(row.exchange), bytes(row.routing_key), bytes(row.properties), bytes(row.body))
     return OriginalMessage(vhost, row.queue, bytes(row.digest).hex(), message, is_archived=True)

@@ -54,9 +54,9 @@ from dashboard.queues.views.header import build_header_context
 from dashboard.web.responses import build_download_response, redirect_with_full_page_load
 
 # The longest that a request spends archiving. Any remaining messages stay in the queue.
-_TAKE_AT_MOST_S = 45.0
+_ARCHIVE_AT_MOST_S = 45.0
 # Archiving more messages than this runs as a job.
-_TAKE_AT_ONCE = 2_000
+_ARCHIVE_AT_ONCE = 2_000
 
 
 @require_http_methods(["GET", "POST"])
@@ -161,14 +161,14 @@ def _archive_messages(request: HttpRequest, broker: Broker, queue: VisibleQueue,
             "Archiving takes the first messages, whatever they contain. Clear the text filter first."
         )
     actor = get_request_actor(request)
-    if count > _TAKE_AT_ONCE and actor.rights.has_permission(Permission.REPLAY, broker.pk, queue.vhost):
+    if count > _ARCHIVE_AT_ONCE and actor.rights.has_permission(Permission.REPLAY, broker.pk, queue.vhost):
         acting.check_no_active_replay(broker, queue.vhost, queue.name)
         archive = ReplayRequest(queue.vhost, queue.name, away="inbox", first=count)
         return redirect_with_full_page_load(
             request, reverse("pages:replay", args=[start_audited_replay(actor, broker, archive).pk])
         )
-    taken = acting.archive_messages(actor, broker, queue.vhost, queue.name, count, at_most_s=_TAKE_AT_MOST_S)
-    messages.success(request, f"Archived {format_message_count(len(taken.ids))}. {taken.fewer}".strip())
+    archived = acting.archive_messages(actor, broker, queue.vhost, queue.name, count, at_most_s=_ARCHIVE_AT_MOST_S)
+    messages.success(request, f"Archived {format_message_count(len(archived.ids))}. {archived.fewer}".strip())
     return redirect_with_full_page_load(request, get_archive_url(broker.pk, queue.vhost, queue.name))
 
 

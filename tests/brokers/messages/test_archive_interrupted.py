@@ -9,7 +9,7 @@ from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
 from brokers.messages import archiving
 from brokers.messages.errors import DiskFullError
-from brokers.messages.models import InboxLetter, Place
+from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay.spec import Target
 from tests.support.letters import Shop, enqueue_replay, register_test_broker, run_job_inline
 
@@ -55,7 +55,7 @@ def test_interrupted_archive_job_still_counts_the_archived_messages(any_broker, 
     job.refresh_from_db()
     if job.is_live:
         assert run_job_inline(job).sentence == "30 archived."
-    assert job.counts["to_inbox"] == InboxLetter.objects.count() == count
+    assert job.counts["to_inbox"] == ArchivedMessage.objects.count() == count
 
 
 def test_progress_is_reported_if_the_disk_fills_up(any_broker, vhost, shop, monkeypatch):
@@ -63,9 +63,9 @@ def test_progress_is_reported_if_the_disk_fills_up(any_broker, vhost, shop, monk
     archiving.archive_messages(source, vhost, "dead", 30, "somebody")
     monkeypatch.setattr(archiving, "_BACK_AT_ONCE", 10)
     with (
-        full_disk(lambda: InboxLetter.objects.filter(place=Place.PUT_BACK).count() >= 12),
+        full_disk(lambda: ArchivedMessage.objects.filter(place=Place.PUT_BACK).count() >= 12),
         pytest.raises(DiskFullError, match=r"disk is full\. Messages put back so far: 20\. The last 8 of them"),
     ):
-        archiving.republish_archived_messages(source, vhost, "dead", InboxLetter.objects.all())
+        archiving.republish_archived_messages(source, vhost, "dead", ArchivedMessage.objects.all())
     assert shop.bodies("dead") == BODIES[:20]
-    assert InboxLetter.objects.exclude(body=b"").count() == 18
+    assert ArchivedMessage.objects.exclude(body=b"").count() == 18

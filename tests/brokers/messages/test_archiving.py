@@ -9,7 +9,7 @@ import pytest
 
 from brokers.clock import now_ms
 from brokers.messages import archive_storage, archiving, peeking, queue_lock
-from brokers.messages.models import InboxLetter, Place, QueueHold
+from brokers.messages.models import ArchivedMessage, Place, QueueHold
 from brokers.messages.peek_planning import CrashProtection, PeekMethod
 from brokers.messages.publish import PublishOutcome, PublishStatus
 from brokers.messages.reader import ConsumerChannel, Reader
@@ -38,7 +38,7 @@ def address(broker: TestBroker, vhost: str) -> Address:
 
 
 def list_archived_bodies() -> list[bytes]:
-    return [bytes(one.body) for one in InboxLetter.objects.order_by("id")]
+    return [bytes(one.body) for one in ArchivedMessage.objects.order_by("id")]
 
 
 @pytest.mark.parametrize("queue_type", ["classic", "quorum"])
@@ -47,8 +47,8 @@ def test_archiving_takes_the_oldest_messages_first(
 ) -> None:
     with connect(address, "Warren tests") as connection:
         declare_and_fill(connection, "dlq", BODIES, ((b"x-queue-type", string_field(queue_type)),))
-        taken = archiving.archive_messages(register_test_broker(broker), vhost, "dlq", 550, "ada")
-        assert (len(taken.ids), taken.again, taken.doubtful, taken.fewer) == (550, 0, 0, "")
+        archived = archiving.archive_messages(register_test_broker(broker), vhost, "dlq", 550, "ada")
+        assert (len(archived.ids), archived.again, archived.doubtful, archived.fewer) == (550, 0, 0, "")
         assert list_archived_bodies() == BODIES[:550]
         _, rest = receive_unacked(connection, "dlq", 50)
     assert [one.body for one in rest] == BODIES[550:]
@@ -65,7 +65,7 @@ def test_messages_over_the_delivery_limit_can_be_archived(broker: TestBroker, vh
     if broker.release >= (4, 3):
         with pytest.raises(peeking.PeekRefusedError) as refused:
             peeking.peek_queue(here, vhost, "dlq", 10)
-        assert refused.value.plan.method is PeekMethod.TAKE
+        assert refused.value.plan.method is PeekMethod.ARCHIVE
     assert len(archiving.archive_messages(here, vhost, "dlq", 10, "").ids) == 3
     assert list_archived_bodies() == [b"0", b"1", b"2"]
 
@@ -77,8 +77,8 @@ def test_recognizes_messages_archived_before_a_crash(
     here = register_test_broker(broker)
     with_id = encode_properties(Properties(message_id=b"7"))
     stored, gone = _crash_while_archiving(broker, here, vhost, address, queue_type, monkeypatch, with_id)
-    taken = archiving.archive_messages(here, vhost, "dlq", 200, "")
-    assert (taken.again, taken.doubtful, len(taken.ids)) == (stored - gone, 0, 200)
+    archived = archiving.archive_messages(here, vhost, "dlq", 200, "")
+    assert (archived.again, archived.doubtful, len(archived.ids)) == (stored - gone, 0, 200)
     assert list_archived_bodies() == BODIES[: stored + 200]
 
 
@@ -94,11 +94,11 @@ def test_flags_possible_duplicates_without_message_id(
     peeking.peek_queue(here, vhost, "dlq", 2)
     archiving.archive_messages(here, vhost, "dlq", stored, "")
     archiving.archive_messages(here, vhost, "dlq", 300, "")
-    noted = {bytes(one.body) for one in InboxLetter.objects.exclude(note="")}
+    noted = {bytes(one.body) for one in ArchivedMessage.objects.exclude(note="")}
     assert noted == set(BODIES[gone:stored])
     assert len(list_archived_bodies()) == 300 + stored - gone
     # The queue is empty, so no earlier message can be redelivered.
-    assert not InboxLetter.objects.filter(acknowledged=False).exists()
+    assert not ArchivedMessage.objects.filter(acknowledged=False).exists()
 
 
 def test_message_archived_twice_is_flagged_as_a_possible_duplicate(
@@ -117,7 +117,7 @@ def test_message_archived_twice_is_flagged_as_a_possible_duplicate(
     with connect(address, "Warren tests") as connection:
         peeking.wait_for_requeue(connection, "dlq", 3)
     peeking.peek_queue(here, vhost, "dlq", 1)
-    first, second = InboxLetter.objects.order_by("id")
+    first, second = ArchivedMessage.objects.order_by("id")
     assert (bytes(first.body), bytes(second.body)) == (b"0", b"0")
     assert second.note.endswith(archive_storage.MAY_BE_DOUBLE)
 
@@ -131,13 +131,13 @@ def _archive_without_recording_acks(here: Broker, vhost: str, address: Address) 
     with connect(address, "Warren tests") as connection:
         declare_and_fill(connection, "dlq", BODIES[:10])
     archiving.archive_messages(here, vhost, "dlq", 10, "")
-    InboxLetter.objects.update(acknowledged=False)
+    ArchivedMessage.objects.update(acknowledged=False)
 
 
 def test_unarchived_messages_can_be_archived_again(broker: TestBroker, vhost: str, address: Address) -> None:
     here = register_test_broker(broker)
     _archive_without_recording_acks(here, vhost, address)
-    assert archiving.republish_archived_messages(here, vhost, "dlq", InboxLetter.objects.all()) == 10
+    assert archiving.republish_archived_messages(here, vhost, "dlq", ArchivedMessage.objects.all()) == 10
     peeking.peek_queue(here, vhost, "dlq", 10)
     assert len(archiving.archive_messages(here, vhost, "dlq", 10, "").ids) == 10
     assert [bytes(one.body) for one in archiving.get_archived_messages(here, vhost, "dlq")] == BODIES[:10]
@@ -158,7 +158,7 @@ def test_message_deleted_from_the_archive_can_be_archived_again(
 ) -> None:
     here = register_test_broker(broker)
     stored, _ = _crash_while_archiving(broker, here, vhost, address, "classic", monkeypatch)
-    archiving.discard_messages(InboxLetter.objects.all())
+    archiving.discard_messages(ArchivedMessage.objects.all())
     archiving.archive_messages(here, vhost, "dlq", 200, "")
     assert [bytes(one.body) for one in archiving.get_archived_messages(here, vhost, "dlq")][:stored] == BODIES[:stored]
 
@@ -249,7 +249,7 @@ def test_archive_can_be_searched_by_text_and_by_group(broker: TestBroker, vhost:
     assert len(archiving.search_archive(messages, group=messages[0].group_key)) >= 1
     assert archiving.discard_messages(messages.filter(pk=messages[0].pk)) == 1
     assert [bytes(one.body) for one in messages.all()] == ["Grüße".encode(), b"%"]
-    assert InboxLetter.objects.get(place=Place.DISCARDED).size == 8
+    assert ArchivedMessage.objects.get(place=Place.DISCARDED).size == 8
 
 
 @pytest.mark.parametrize("queue_type", ["classic", "quorum"])
@@ -262,7 +262,9 @@ def test_unarchived_messages_keep_their_order_and_properties(
         )
         here = register_test_broker(broker)
         archiving.archive_messages(here, vhost, "dlq", 150, "ada")
-        assert archiving.republish_archived_messages(here, vhost, "dlq", InboxLetter.objects.exclude(body=b"7")) == 149
+        assert (
+            archiving.republish_archived_messages(here, vhost, "dlq", ArchivedMessage.objects.exclude(body=b"7")) == 149
+        )
         _, there = receive_unacked(connection, "dlq", 149)
     assert [one.body for one in there] == BODIES[:7] + BODIES[8:150]
     assert {edit_properties(one.properties, drop_headers={b"x-delivery-count"}) for one in there} == {b"\x10\x00\x02"}
@@ -274,8 +276,8 @@ def test_unarchived_messages_record_their_original_exchange(broker: TestBroker, 
         declare_and_fill(connection, "work", [b"1"])
         here = register_test_broker(broker)
         archiving.archive_messages(here, vhost, "work", 1, "ada")
-        InboxLetter.objects.update(exchange=b"amq.topic", routing_key=b"order.created")
-        assert archiving.republish_archived_messages(here, vhost, "work", InboxLetter.objects.all()) == 1
+        ArchivedMessage.objects.update(exchange=b"amq.topic", routing_key=b"order.created")
+        assert archiving.republish_archived_messages(here, vhost, "work", ArchivedMessage.objects.all()) == 1
         _, (message,) = receive_unacked(connection, "work", 1)
     assert (message.exchange, message.routing_key) == (b"", b"work")
     origin = find_message_origin(decode_headers(message.properties))
@@ -289,7 +291,7 @@ def test_archived_message_cannot_be_sent_by_two_processes(broker: TestBroker, vh
     here = register_test_broker(broker)
     archiving.archive_messages(here, vhost, "dlq", 3, "ada")
     rows = list(archiving.get_archived_messages(here, vhost, "dlq"))
-    replay = enqueue_replay(here, vhost, "dlq", inbox=True)
+    replay = enqueue_replay(here, vhost, "dlq", from_archive=True)
     assert archive_storage.claim_messages_for_sending(rows[:2], None) == {rows[0].pk, rows[1].pk}
     assert archive_storage.claim_messages_for_sending(rows, replay) == {rows[2].pk}
     assert archive_storage.claim_messages_for_sending(rows, replay) == {rows[2].pk}
@@ -301,12 +303,12 @@ def test_messages_stay_archived_if_their_queue_is_gone(broker: TestBroker, vhost
         here = register_test_broker(broker)
         archiving.archive_messages(here, vhost, "dlq", 1, "ada")
         connection.channel().delete_queue(b"dlq", only_empty=True)
-    assert archiving.republish_archived_messages(here, vhost, "dlq", InboxLetter.objects.all()) == 0
+    assert archiving.republish_archived_messages(here, vhost, "dlq", ArchivedMessage.objects.all()) == 0
     [message] = archiving.get_archived_messages(here, vhost, "dlq")
     assert (bytes(message.body), message.note) == (b"1", "The message was not routed to any queue.")
 
 
-def store_messages(*bodies: bytes) -> tuple[Broker, list[InboxLetter]]:
+def store_messages(*bodies: bytes) -> tuple[Broker, list[ArchivedMessage]]:
     """Archive messages of a queue `dlq` without contacting a broker."""
     here = make_broker()
     return here, archive_storage.store_messages(
@@ -317,7 +319,7 @@ def store_messages(*bodies: bytes) -> tuple[Broker, list[InboxLetter]]:
 def test_message_being_sent_cannot_be_deleted() -> None:
     _, rows = store_messages(b"1", b"2")
     archive_storage.claim_messages_for_sending(rows[:1], None)
-    assert archiving.discard_messages(InboxLetter.objects.all()) == 1
+    assert archiving.discard_messages(ArchivedMessage.objects.all()) == 1
     assert list_archived_bodies() == [b"1", b""]
 
 
@@ -342,7 +344,7 @@ def slow(monkeypatch: pytest.MonkeyPatch) -> Iterator[list[int]]:
 
 def test_unarchiving_renews_the_queue_lock(slow: list[int]) -> None:
     here, _ = store_messages(b"1", b"2", b"3")
-    assert archiving.republish_archived_messages(here, "/", "dlq", InboxLetter.objects.all()) == 3
+    assert archiving.republish_archived_messages(here, "/", "dlq", ArchivedMessage.objects.all()) == 3
     assert min(slow) > 80_000
 
 
@@ -356,7 +358,7 @@ def test_unarchiving_stops_if_the_queue_lock_is_lost(slow: list[int], monkeypatc
 
     monkeypatch.setattr(archiving, "publish_messages", overtaken)
     with pytest.raises(queue_lock.QueueBusyError) as error:
-        archiving.republish_archived_messages(here, "/", "dlq", InboxLetter.objects.all())
+        archiving.republish_archived_messages(here, "/", "dlq", ArchivedMessage.objects.all())
     assert error.value.sentence.endswith("1 message was put back before the error.")
     assert [bytes(one.body) for one in archiving.get_archived_messages(here, "/", "dlq")] == [b"2", b"3"]
 
@@ -368,7 +370,7 @@ def test_process_that_lost_its_lock_does_not_modify_messages() -> None:
             QueueHold.objects.update(claimed_until_ms=0)
             second.enter_context(queue_lock.lock_queue(here, "/", "dlq"))
             archive_storage.claim_messages_for_sending(rows, None)
-        message = InboxLetter.objects.get()
+        message = ArchivedMessage.objects.get()
         assert (message.place, message.acknowledged) == (Place.LEAVING, False)
     message.refresh_from_db()
     assert (message.place, message.note) == (Place.HERE, archive_storage.IN_DOUBT)

@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 import pytest
 
-from brokers.messages.models import InboxLetter
+from brokers.messages.models import ArchivedMessage
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens
 from dashboard.accounts.models import AuditEntry, Grant, Permission, Role
@@ -85,20 +85,20 @@ def test_peek_returns_messages_and_leaves_them_queued(shop: Shop, call: Call) ->
 
 def test_messages_can_be_archived_unarchived_and_deleted(shop: Shop, here: Broker, vhost: str, call: Call) -> None:
     shop.dead_letter([b"1", b"second", b"x" * 300_000, b"4"])
-    status, taken = call("POST", "/queues/VHOST/dead/messages/take", {"count": 3})
-    assert (status, len(taken["ids"]), shop.count("dead")) == (200, 3, 1)
+    status, archived = call("POST", "/queues/VHOST/dead/messages/take", {"count": 3})
+    assert (status, len(archived["ids"]), shop.count("dead")) == (200, 3, 1)
     status, listed = call("GET", "/inbox?vhost=VHOST&queue=dead&page_size=3")
     assert [one["body"] for one in listed["items"]] == ["1", "second", None]
-    assert call("GET", f"/inbox/{taken['ids'][2]}")[1]["body"] == "x" * 300_000
+    assert call("GET", f"/inbox/{archived['ids'][2]}")[1]["body"] == "x" * 300_000
     assert call("GET", "/inbox?vhost=VHOST&queue=dead&text=second")[1]["total"] == 1
-    chosen = {"vhost": vhost, "queue": "dead", "ids": taken["ids"][:1]}
+    chosen = {"vhost": vhost, "queue": "dead", "ids": archived["ids"][:1]}
     assert call("POST", "/inbox/put-back", chosen) == (200, {"put_back": 1})
     all_of_them = {**chosen, "ids": None}
     assert call("POST", "/inbox/put-back", all_of_them) == (200, {"put_back": 2})
     assert call("POST", "/queues/VHOST/dead/messages/take", {"count": 2})[0] == 200
     assert call("POST", "/inbox/discard", all_of_them) == (200, {"deleted": 2})
     assert shop.bodies("dead") == [b"second", b"x" * 300_000]
-    assert {one.place for one in InboxLetter.objects.all()} == {"put_back", "discarded"}
+    assert {one.place for one in ArchivedMessage.objects.all()} == {"put_back", "discarded"}
 
 
 def test_publish_reports_undelivered_messages(shop: Shop, call: Call) -> None:
@@ -155,7 +155,7 @@ def test_cross_site_peek_is_forbidden(shop: Shop, client: Any, here: Broker, vho
 def test_unarchiving_reports_a_full_disk(shop: Shop, vhost: str, call: Call) -> None:
     shop.dead_letter([b"1", b"2", b"3"])
     call("POST", "/queues/VHOST/dead/messages/take", {"count": 3})
-    with full_disk(InboxLetter.objects.filter(place="put_back").exists):
+    with full_disk(ArchivedMessage.objects.filter(place="put_back").exists):
         status, problem = call("POST", "/inbox/put-back", {"vhost": vhost, "queue": "dead", "ids": None})
     assert (status, shop.count("dead")) == (409, 3)
     assert "disk is full. Messages put back so far: 3." in problem["detail"]

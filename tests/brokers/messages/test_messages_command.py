@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from django.core.management import CommandError, call_command
 
-from brokers.messages.models import InboxLetter
+from brokers.messages.models import ArchivedMessage
 from dashboard.accounts.models import AuditEntry
 from tests.brokers.messages.test_peek_planning_real import dead_letter_by_delivery_limit
 from tests.support.brokers import TestBroker
@@ -106,7 +106,7 @@ def test_archiving_requires_an_explicit_option(broker: TestBroker, vhost: str, r
     status, lines, said = run("export", "shop", vhost, "dlq", "--take")
     assert (status, [json.loads(line)["body"] for line in lines.splitlines()]) == (0, ["0", "1", "2"])
     assert said == "Archived 3 of 3 messages in Warren.\n"
-    assert InboxLetter.objects.count() == 3
+    assert ArchivedMessage.objects.count() == 3
 
 
 def test_a_stream_is_read_from_an_offset(broker: TestBroker, vhost: str, shop: Shop, run: Run) -> None:

@@ -13,7 +13,7 @@ from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
 from brokers.messages import archiving, facts, peeking, queue_lock, reader
 from brokers.messages.identity import hash_message
-from brokers.messages.models import InboxLetter, Place, QueueHold
+from brokers.messages.models import ArchivedMessage, Place, QueueHold
 from brokers.messages.peek_planning import QueueProperties
 from brokers.messages.replay import (
     archive_pass,
@@ -78,7 +78,7 @@ class DeadLetterQueueMachine(RuleBasedStateMachine):
 
     def assert_duplicates_are_listed(self):
         # An archived message with a duplicate note counts as listed.
-        rows = InboxLetter.objects.filter(place=Place.HERE, note="")
+        rows = ArchivedMessage.objects.filter(place=Place.HERE, note="")
         listed = {
             line.entry.digest for job in Job.objects.all() for line in ledger.iter_logged_messages(job.pk, LISTED)
         }
@@ -91,8 +91,8 @@ class DeadLetterQueueMachine(RuleBasedStateMachine):
     def at(self, queue):
         return Counter(one.body for one in self.model.queues[queue].ready)
 
-    def in_inbox(self):
-        return Counter(bytes(one.body) for one in InboxLetter.objects.filter(place=Place.HERE))
+    def in_archive(self):
+        return Counter(bytes(one.body) for one in ArchivedMessage.objects.filter(place=Place.HERE))
 
     @rule(count=st.integers(1, 30), kind=st.sampled_from(KINDS))
     def arrive(self, count, kind):
@@ -114,17 +114,19 @@ class DeadLetterQueueMachine(RuleBasedStateMachine):
         self.survive(lambda: peeking.peek_queue(self.row, "/", "dead", count), accident)
 
     @rule(count=st.integers(1, 60), accident=ACCIDENTS)
-    def take(self, count, accident):
+    def archive(self, count, accident):
         self.survive(lambda: archiving.archive_messages(self.row, "/", "dead", count, "ada"), accident)
 
     @rule(
         first=st.none() | st.integers(1, 40),
-        inbox=st.booleans(),
+        from_archive=st.booleans(),
         accidents=st.lists(ACCIDENTS, max_size=3),
         asked=ASKED,
     )
-    def replay(self, first, inbox, accidents, asked):
-        job = enqueue_replay(self.row, "/", target=Target("queue", queue="back"), first=first, inbox=inbox)
+    def replay(self, first, from_archive, accidents, asked):
+        job = enqueue_replay(
+            self.row, "/", target=Target("queue", queue="back"), first=first, from_archive=from_archive
+        )
         while job.is_live:
             self.survive(lambda: run_job_inline(job), accidents.pop() if accidents else None)
             job.refresh_from_db()
@@ -135,7 +137,7 @@ class DeadLetterQueueMachine(RuleBasedStateMachine):
                 {"pause": jobs.pause_job, "cancel": jobs.cancel_job}[asked](job.pk)
             job.refresh_from_db()
         assert job.state == "done" or asked == "cancel", job.sentence
-        if first is None and not inbox and job.state == JobState.DONE:
+        if first is None and not from_archive and job.state == JobState.DONE:
             self.assert_duplicates_are_listed()
 
     def survive(self, act, accident=None):
@@ -155,7 +157,7 @@ class DeadLetterQueueMachine(RuleBasedStateMachine):
 
     @invariant()
     def no_letter_is_lost(self):
-        there = self.at(b"back") + self.at(b"dead") + self.in_inbox() + self.expired
+        there = self.at(b"back") + self.at(b"dead") + self.in_archive() + self.expired
         assert not self.arrived - there
 
     @invariant()

@@ -71,8 +71,8 @@ def test_peek_method_depends_on_the_delivery_count_on_older_brokers() -> None:
     known = build_peek_plan(quorum("4.0.5", highest_count=18))
     assert (known.guard, known.returns_left, known.returns_known) == (CrashProtection.NONE, 2, True)
     spent = build_peek_plan(quorum("4.0.5", highest_count=20))
-    assert (spent.method, spent.why_taken, spent.guard) == (
-        PeekMethod.TAKE,
+    assert (spent.method, spent.archive_reason, spent.guard) == (
+        PeekMethod.ARCHIVE,
         ArchiveReason.NO_RETURNS_LEFT,
         CrashProtection.ONE_AT_A_TIME,
     )
@@ -85,7 +85,7 @@ def test_messages_near_the_delivery_limit_are_archived() -> None:
         (DeadLetterSourceQueue("classic"), DeadLetterSourceQueue("quorum", 20)),
     ):
         found = build_peek_plan(quorum("4.3.6", sources=sources))
-        assert (found.method, found.why_taken) == (PeekMethod.TAKE, ArchiveReason.OVER_LIMIT)
+        assert (found.method, found.archive_reason) == (PeekMethod.ARCHIVE, ArchiveReason.OVER_LIMIT)
     for sources in (
         (),
         (DeadLetterSourceQueue("classic"),),
@@ -93,7 +93,7 @@ def test_messages_near_the_delivery_limit_are_archived() -> None:
         (DeadLetterSourceQueue("quorum"),),
     ):
         assert build_peek_plan(quorum("4.3.6", sources=sources)).method is PeekMethod.RETURN
-    assert build_peek_plan(quorum("4.3.6", highest_count=21)).method is PeekMethod.TAKE
+    assert build_peek_plan(quorum("4.3.6", highest_count=21)).method is PeekMethod.ARCHIVE
     assert build_peek_plan(quorum("4.3.6", highest_count=20)).method is PeekMethod.RETURN
     assert build_peek_plan(quorum("4.3.6", None)).method is PeekMethod.RETURN
 
@@ -112,20 +112,20 @@ def test_count_that_may_be_stale_is_requeued_only_with_a_safety_queue() -> None:
     plan = build_peek_plan(facts)
     assert (plan.method, plan.guard) == (PeekMethod.RETURN, CrashProtection.SAFETY_QUEUE)
     for change in ({"may_write_policies": False}, {"dead_letter_argument": True}, {"highest_count": 20}):
-        assert build_peek_plan(replace(facts, **change)).method is PeekMethod.TAKE
+        assert build_peek_plan(replace(facts, **change)).method is PeekMethod.ARCHIVE
 
 
 def test_untested_rabbitmq_version_is_treated_cautiously() -> None:
     found = build_peek_plan(quorum("4.4.0", sources=()))
     assert found.changes.delivery_count == 1  # as on 4.0
-    assert build_peek_plan(quorum("4.4.0")).why_taken is ArchiveReason.OVER_LIMIT  # as on 4.3
+    assert build_peek_plan(quorum("4.4.0")).archive_reason is ArchiveReason.OVER_LIMIT  # as on 4.3
     assert Note.UNTESTED_VERSION in found.notes
     assert build_peek_plan(quorum("5.0.0", sources=())).changes.delivery_count == 1
     assert build_peek_plan(quorum("", sources=())).give_back is RequeueMethod.CLOSE
 
 
 def test_delivery_limit_applies_to_every_lavinmq_queue() -> None:
-    assert build_peek_plan(QueueProperties("2.4.1", "classic", 10, 10, 3, highest_count=3)).method is PeekMethod.TAKE
+    assert build_peek_plan(QueueProperties("2.4.1", "classic", 10, 10, 3, highest_count=3)).method is PeekMethod.ARCHIVE
 
 
 @pytest.mark.parametrize(

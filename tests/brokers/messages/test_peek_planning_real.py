@@ -49,11 +49,11 @@ def test_peeking_at_a_real_broker_has_the_predicted_effects(
     told = {name.decode(): one.value for name, one in arguments}
     in_effect = compute_delivery_limit(broker.version, told, {}) if queue_type == "quorum" else None
     facts = QueueProperties(broker.version, queue_type, 20, len(BODIES), in_effect, sources=())
-    taken: list[bytes] = []
+    archived: list[bytes] = []
     for number in range(PEEKS):
         found = peek_with_plan(address, "dlq", facts)
-        if found.taken:
-            taken += [one.body for one in found.taken]
+        if found.archived:
+            archived += [one.body for one in found.archived]
             break
         assert found.plan.method is PeekMethod.RETURN
         assert [one.body for one in found.seen] == BODIES[:20]
@@ -64,8 +64,8 @@ def test_peeking_at_a_real_broker_has_the_predicted_effects(
     counted = queue_type == "quorum" and broker.release < (4, 3) and in_effect is not None
     assert number == (in_effect if counted else PEEKS - 1)  # N requeues, then the next peek archives the messages.
     with connect(address, "Warren tests") as connection:
-        _, left = receive_unacked(connection, "dlq", len(BODIES) - len(taken))
-        assert taken + [one.body for one in left] == BODIES
+        _, left = receive_unacked(connection, "dlq", len(BODIES) - len(archived))
+        assert archived + [one.body for one in left] == BODIES
 
 
 def test_raising_the_delivery_limit_makes_peeking_safe(broker: TestBroker, vhost: str, address: Address) -> None:
@@ -73,7 +73,7 @@ def test_raising_the_delivery_limit_makes_peeking_safe(broker: TestBroker, vhost
         pytest.skip("Messages can arrive over the delivery limit only on 4.3 and later.")
     dead_letter_by_delivery_limit(address, "quorum")
     facts = QueueProperties(broker.version, "quorum", 3, 3, 20, sources=(DeadLetterSourceQueue("quorum", 20),))
-    assert build_peek_plan(facts).method is PeekMethod.TAKE
+    assert build_peek_plan(facts).method is PeekMethod.ARCHIVE
     facts = QueueProperties(
         broker.version,
         "quorum",

@@ -14,7 +14,7 @@ import pytest
 from django.db import connections
 
 from brokers.messages import archiving, peeking, queue_lock
-from brokers.messages.models import InboxLetter, QueueHold
+from brokers.messages.models import ArchivedMessage, QueueHold
 from brokers.messages.peek_planning import ArchiveReason, Refusal
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Field, Table
@@ -80,12 +80,12 @@ def test_repeated_peeks_have_the_predicted_effects(
         assert [one.position for one in found.letters] == list(range(1, 13))
         assert {one.redelivered for one in found.letters} == {number > 0}
         assert {one.delivery_count or 0 for one in found.letters} == {counts}
-        assert not found.taken
+        assert not found.archived
         counts += found.side_effects.delivery_count
     if returns is not None and returns < PEEKS:
         with pytest.raises(peeking.PeekRefusedError) as refused:
             peeking.peek_queue(here, vhost, "dlq", 12)
-        assert refused.value.plan.why_taken is ArchiveReason.NO_RETURNS_LEFT
+        assert refused.value.plan.archive_reason is ArchiveReason.NO_RETURNS_LEFT
     with connect(build_amqp_address(broker, vhost), "Warren tests") as connection:
         _, there = receive_unacked(connection, "dlq", len(BODIES))
     assert [one.body for one in there] == BODIES
@@ -137,7 +137,7 @@ def test_reads_message_with_oversized_headers(broker: TestBroker, vhost: str) ->
     assert len(found.letters[1].letter.properties) > FRAME_MAX
     assert len(archiving.archive_messages(here, vhost, "dead", 3, "").ids) == 3
     # The full death history doesn't fit in Warren's own header, but the origin does.
-    assert archiving.republish_archived_messages(here, vhost, "dead", InboxLetter.objects.all()) == 3
+    assert archiving.republish_archived_messages(here, vhost, "dead", ArchivedMessage.objects.all()) == 3
     origin = find_message_origin(
         decode_headers(peeking.peek_queue(here, vhost, "dead", 3).letters[1].letter.properties)
     )

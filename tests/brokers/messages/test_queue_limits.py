@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from brokers.messages import archiving
-from brokers.messages.models import InboxLetter
+from brokers.messages.models import ArchivedMessage
 from brokers.messages.queue_limits import QueueFullError, describe_overflow, get_limits_that_drop_messages
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Field, Table
@@ -66,7 +66,7 @@ def test_messages_stay_archived_if_the_queue_is_full(
     broker: TestBroker, vhost: str, queue_type: str, limit: tuple[bytes, int]
 ) -> None:
     arguments: Table = ((b"x-queue-type", string_field(queue_type)), (limit[0], Field("I", limit[1])))
-    here, everything = register_test_broker(broker), InboxLetter.objects.all()
+    here, everything = register_test_broker(broker), ArchivedMessage.objects.all()
     with connect(build_amqp_address(broker, vhost), "Warren tests") as connection:
         declare_and_fill(connection, "dlq", [b"%010d" % number for number in range(50)], arguments)
         archiving.archive_messages(here, vhost, "dlq", 50, "ada")

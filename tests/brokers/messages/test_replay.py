@@ -4,7 +4,7 @@ import pika
 import pytest
 
 from brokers.messages import archive_storage
-from brokers.messages.models import InboxLetter
+from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay import doubt_decisions, ledger
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.spec import MessageSelection, Target
@@ -163,10 +163,10 @@ def test_replays_messages_from_the_archive(broker, vhost, shop):
         found = [channel.get(b"dead"), channel.get(b"dead")]
         archive_storage.store_messages(source, vhost, "dead", found, "somebody")
         channel.ack(found[1].tag, multiple=True)
-    job = replay(source, vhost, inbox=True)
+    job = replay(source, vhost, from_archive=True)
     assert counts(job) == SENT | {"sent": 2}
     assert sorted(shop.bodies("work")) == [b"a", b"b"]
-    assert set(InboxLetter.objects.values_list("place", flat=True)) == {"replayed"}
+    assert set(ArchivedMessage.objects.values_list("place", flat=True)) == {"replayed"}
 
 
 def test_peeking_counts_replayed_messages_that_failed_again(broker, vhost):

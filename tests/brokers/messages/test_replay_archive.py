@@ -6,7 +6,7 @@ import pytest
 
 from brokers.jobs import services as jobs
 from brokers.messages import archiving
-from brokers.messages.models import InboxLetter
+from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay.archive_source import extract_duplicate_warning
 from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.rabbitmq.amqp.errors import build_connection_lost_error
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.django_db(transaction=True)
 
 
 @pytest.fixture
-def taken(broker, vhost):
+def archived(broker, vhost):
     """A broker and shop with six archived messages."""
     shop = Shop(broker, vhost)
     source = register_test_broker(broker)
@@ -28,9 +28,9 @@ def taken(broker, vhost):
     shop.close()
 
 
-def test_replay_starts_with_a_small_batch(taken, vhost):
-    source, shop = taken
-    job = run_job_inline(enqueue_replay(source, vhost, inbox=True, canary=2))
+def test_replay_starts_with_a_small_batch(archived, vhost):
+    source, shop = archived
+    job = run_job_inline(enqueue_replay(source, vhost, from_archive=True, canary=2))
     assert (job.state, job.counts["sent"], shop.count("work")) == ("waiting", 2, 2)
     jobs.resume_job(job.pk)
     job = run_job_inline(job)
@@ -38,10 +38,10 @@ def test_replay_starts_with_a_small_batch(taken, vhost):
     assert shop.bodies("work") == [b"%d" % number for number in range(6)]
 
 
-def test_messages_archived_after_the_start_are_not_replayed(taken, vhost):
-    source, shop = taken
+def test_messages_archived_after_the_start_are_not_replayed(archived, vhost):
+    source, shop = archived
     job = run_job_inline(
-        enqueue_replay(source, vhost, inbox=True, canary=2, select=MessageSelection(routing_key="order.created"))
+        enqueue_replay(source, vhost, from_archive=True, canary=2, select=MessageSelection(routing_key="order.created"))
     )
     assert len(shop.bodies("work")) == 2
     shop.dead_letter([b"later"])
@@ -51,32 +51,34 @@ def test_messages_archived_after_the_start_are_not_replayed(taken, vhost):
     assert [bytes(one.body) for one in archiving.get_archived_messages(source, vhost, "dead")] == [b"later"]
 
 
-def test_small_replay_needs_no_confirmation(taken, vhost):
-    assert run_job_inline(enqueue_replay(taken[0], vhost, inbox=True, canary=6)).state == "done"
+def test_small_replay_needs_no_confirmation(archived, vhost):
+    assert run_job_inline(enqueue_replay(archived[0], vhost, from_archive=True, canary=6)).state == "done"
 
 
-def test_replay_stops_after_too_many_failures(taken, vhost):
+def test_replay_stops_after_too_many_failures(archived, vhost):
     nowhere = Target("exchange", exchange="orders", key="nobody")
-    job = run_job_inline(enqueue_replay(taken[0], vhost, inbox=True, stop_after=2, target=nowhere))
+    job = run_job_inline(enqueue_replay(archived[0], vhost, from_archive=True, stop_after=2, target=nowhere))
     assert (job.state, job.counts["unroutable"], job.counts["left"]) == ("failed", 2, 6)
     assert "still in the archive" in job.sentence
 
 
-def test_replay_and_search_match_the_same_messages(taken, vhost):
-    source, _ = taken
+def test_replay_and_search_match_the_same_messages(archived, vhost):
+    source, _ = archived
     assert (
         archiving.search_archive(archiving.get_archived_messages(source, vhost, "dead"), "order.created").count() == 6
     )
-    job = run_job_inline(enqueue_replay(source, vhost, inbox=True, select=MessageSelection(text="order.created")))
+    job = run_job_inline(
+        enqueue_replay(source, vhost, from_archive=True, select=MessageSelection(text="order.created"))
+    )
     assert job.counts["sent"] == 6
 
 
-def test_failed_unarchiving_leaves_the_messages_unchanged(taken, vhost, monkeypatch):
-    source, shop = taken
-    InboxLetter.objects.update(note="Kept for the auditor.")
+def test_failed_unarchiving_leaves_the_messages_unchanged(archived, vhost, monkeypatch):
+    source, shop = archived
+    ArchivedMessage.objects.update(note="Kept for the auditor.")
     monkeypatch.setattr(archiving, "publish_messages", lambda *_, **__: _raise_connection_lost())
     with pytest.raises(BrokerError):
-        archiving.republish_archived_messages(source, vhost, "dead", InboxLetter.objects.all())
+        archiving.republish_archived_messages(source, vhost, "dead", ArchivedMessage.objects.all())
     told = set(archiving.get_archived_messages(source, vhost, "dead").values_list("place", "note"))
     assert told == {("here", "Kept for the auditor.")}
     assert shop.count("dead") == 0

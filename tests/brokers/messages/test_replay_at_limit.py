@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from brokers.messages.models import InboxLetter, Place
+from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay import mover, queue_pass
 from brokers.messages.replay.dry_run import dry_run_replay
 from brokers.messages.replay.spec import MessageSelection, Spec, Target
@@ -49,7 +49,7 @@ def full_of_letters(broker, vhost, **arguments):
 
 def collect_all_bodies(shop):
     """Return the bodies in the queue, its target and the archive, waiting for late requeues."""
-    found = [bytes(one.body) for one in InboxLetter.objects.filter(place=Place.HERE)]
+    found = [bytes(one.body) for one in ArchivedMessage.objects.filter(place=Place.HERE)]
     end = time.monotonic() + 20
     while True:
         found += [*shop.bodies("dead"), *shop.bodies("work")]
@@ -81,7 +81,7 @@ def test_replay_counts_messages_moved_to_the_archive(broker, vhost, open_shop):
     job = run_job_inline(
         enqueue_replay(register_test_broker(broker), vhost, target=Target("queue", queue="work"), first=3)
     )
-    stored = InboxLetter.objects.filter(place=Place.HERE).count()
+    stored = ArchivedMessage.objects.filter(place=Place.HERE).count()
     assert (job.counts["sent"], job.counts.get("to_inbox", 0)) == (3, stored), job.sentence
     assert collect_all_bodies(open_shop) == MESSAGES
 
@@ -108,9 +108,9 @@ def test_dry_run_reports_messages_archived_at_their_delivery_limit(broker, vhost
     source = register_test_broker(broker)
     spec = Spec(vhost=vhost, queue="dead", target=Target("queue", queue="work"))
     found = dry_run_replay(source, spec, by_whom="somebody")
-    taken = InboxLetter.objects.filter(taken_by="somebody").count()
-    assert sum(one.count for one in found.go) + taken == found.examined
-    assert sum(one.count for one in found.stay) == taken
-    shop.wait("dead", len(MESSAGES) - taken)
-    assert replay(source, vhost, target=spec.target).counts["sent"] == len(MESSAGES) - taken
+    archived = ArchivedMessage.objects.filter(archived_by="somebody").count()
+    assert sum(one.count for one in found.go) + archived == found.examined
+    assert sum(one.count for one in found.stay) == archived
+    shop.wait("dead", len(MESSAGES) - archived)
+    assert replay(source, vhost, target=spec.target).counts["sent"] == len(MESSAGES) - archived
     assert collect_all_bodies(shop) == MESSAGES

@@ -11,7 +11,7 @@ from django.db import connections
 
 from brokers.jobs.models import Job
 from brokers.messages import archiving
-from brokers.messages.models import InboxLetter
+from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay.spec import Target
 from brokers.registry import services
 from brokers.registry.models import Broker
@@ -103,17 +103,17 @@ def test_unbinding_the_target_loses_no_messages(any_broker, vhost, shop):
     assert sorted(shop.bodies("work") + shop.bodies("dead")) == sorted(BODIES)
 
 
-@pytest.mark.parametrize(("shop", "from_inbox"), [("quorum", False), ("classic", True)], indirect=["shop"])
-def test_messages_are_not_sent_without_write_permission(any_broker, vhost, shop, from_inbox):
+@pytest.mark.parametrize(("shop", "from_archive"), [("quorum", False), ("classic", True)], indirect=["shop"])
+def test_messages_are_not_sent_without_write_permission(any_broker, vhost, shop, from_archive):
     source, name, may_write = add_broker_with_own_user(any_broker, vhost)
-    taken = len(archiving.archive_messages(source, vhost, "dead", 10, "ada").ids) if from_inbox else 0
+    archived = len(archiving.archive_messages(source, vhost, "dead", 10, "ada").ids) if from_archive else 0
     may_write("^$")
-    ended = run_job_inline(enqueue_replay(source, vhost, inbox=from_inbox))
+    ended = run_job_inline(enqueue_replay(source, vhost, from_archive=from_archive))
     any_broker.delete_user(name)
     assert (ended.state, "access to exchange" in ended.sentence) == ("failed", True), ended.sentence
     assert (ended.counts.get("in_doubt", 0), ended.counts.get("sent", 0)) == (0, 0)
-    assert len(shop.bodies("dead")) == COUNT - taken
-    assert InboxLetter.objects.filter(place="here").count() == taken
+    assert len(shop.bodies("dead")) == COUNT - archived
+    assert ArchivedMessage.objects.filter(place="here").count() == archived
 
 
 @pytest.mark.parametrize("shop", ["quorum"], indirect=True)

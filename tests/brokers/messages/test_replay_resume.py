@@ -10,7 +10,7 @@ from django.db import connections
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
 from brokers.messages import archiving, peeking
-from brokers.messages.models import InboxLetter, LedgerPage, Place
+from brokers.messages.models import ArchivedMessage, LedgerPage, Place
 from brokers.messages.queue_lock import QueueLock
 from brokers.messages.replay import doubt_decisions, ledger, rescued_messages
 from brokers.messages.replay.departures import load_redelivery_tracker
@@ -79,8 +79,8 @@ def test_only_the_selected_one_of_two_identical_messages_is_sent(broker, vhost, 
 def test_archived_message_is_deleted_once_marked_as_delivered(broker, vhost, shop):
     source = register_test_broker(broker)
     shop.dead_letter([b"a"])
-    taken = archiving.archive_messages(source, vhost, "dead", 1, "somebody")
-    job = replay(source, vhost, inbox=True, target=Target("exchange", exchange="orders", key="nobody"))
+    archived = archiving.archive_messages(source, vhost, "dead", 1, "somebody")
+    job = replay(source, vhost, from_archive=True, target=Target("exchange", exchange="orders", key="nobody"))
     ledger.update_message_outcomes(
         job.pk, {(line.page, line.place): MessageOutcome.DOUBT for line in ledger.iter_logged_messages(job.pk)}
     )
@@ -90,7 +90,7 @@ def test_archived_message_is_deleted_once_marked_as_delivered(broker, vhost, sho
         ]
         == 1
     )
-    assert InboxLetter.objects.get(pk=taken.ids[0]).place == Place.DISCARDED
+    assert ArchivedMessage.objects.get(pk=archived.ids[0]).place == Place.DISCARDED
 
 
 def test_canceled_replay_lists_possibly_sent_messages(broker, vhost, shop):
@@ -247,12 +247,12 @@ def test_archived_messages_are_flagged_if_they_may_have_been_sent(broker, vhost)
     assert job.state == "done"
     arrived = shop.bodies("work")
     assert len(arrived) == len(set(arrived))
-    inbox_messages = list(InboxLetter.objects.filter(place=Place.HERE))
-    doubles = [one for one in inbox_messages if bytes(one.body) in arrived]
+    archived_messages = list(ArchivedMessage.objects.filter(place=Place.HERE))
+    doubles = [one for one in archived_messages if bytes(one.body) in arrived]
     # Duplicates remain only if Warren can't peek at the target.
     assert len(doubles) == (0 if broker.release < (4, 0) else under_way)
     assert {one.note for one in doubles} <= {rescued_messages.MAY_BE_SENT}
-    assert {*arrived, *(bytes(one.body) for one in inbox_messages), *shop.bodies("dead")} == set(bodies)
+    assert {*arrived, *(bytes(one.body) for one in archived_messages), *shop.bodies("dead")} == set(bodies)
     shop.close()
 
 

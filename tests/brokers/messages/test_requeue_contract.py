@@ -110,7 +110,7 @@ def test_delivery_count_after_dead_lettering_is_predicted(broker: TestBroker, pr
     }[first_count, survived]
     assert get_requeue_rules(broker.version).dead_lettered_count is measured
     facts = QueueProperties(broker.version, "quorum", 1, 1, LIMIT, sources=(DeadLetterSourceQueue("quorum", LIMIT),))
-    assert build_peek_plan(facts).method is (PeekMethod.RETURN if survived else PeekMethod.TAKE)
+    assert build_peek_plan(facts).method is (PeekMethod.RETURN if survived else PeekMethod.ARCHIVE)
     assert facts.may_be_stale(first_count) == (measured is DeadLetteredCount.STALE)
 
 

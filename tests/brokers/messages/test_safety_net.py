@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from brokers.messages import archiving, queue_lock
-from brokers.messages.models import InboxLetter, QueueHold
+from brokers.messages.models import ArchivedMessage, QueueHold
 from brokers.messages.peek_planning import CrashProtection
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Field
@@ -77,7 +77,7 @@ def test_temporary_queues_left_by_earlier_versions_are_removed(here: Broker, bro
     assert queue_lock.release_abandoned_locks() == 0
     assert queues(broker, vhost) == [("dlq", "quorum")]
     assert not QueueHold.objects.exists()
-    message = InboxLetter.objects.get()
+    message = ArchivedMessage.objects.get()
     assert (bytes(message.body), message.queue, message.acknowledged) == (b"saved", "dlq", True)
 
 

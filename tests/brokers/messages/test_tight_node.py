@@ -9,7 +9,7 @@ from brokers.jobs import services as jobs
 from brokers.messages import memory_budget, peeking
 from brokers.messages.facts import fetch_queue_record
 from brokers.messages.memory_budget import ARCHIVE_ADVICE
-from brokers.messages.models import InboxLetter
+from brokers.messages.models import ArchivedMessage
 from brokers.messages.peeking import peek_queue, plan_peek
 from brokers.messages.prefetch import PrefetchPlanner
 from brokers.messages.replay import arrivals
@@ -58,15 +58,15 @@ def test_partial_scan_offers_the_archive_and_asks_first(row, vhost):
     assert f"only the first {scan.count} of 3,000 messages" in page.text
     assert "could cause a memory alarm" in page.text
     assert "Move 3,000 messages to the archive?" in page.follow("Move to archive…").text
-    assert not InboxLetter.objects.exists()
+    assert not ArchivedMessage.objects.exists()
     job = replay(row, vhost, target=Target("inbox"))
-    assert (job.state, InboxLetter.objects.count()) == ("done", COUNT)
+    assert (job.state, ArchivedMessage.objects.count()) == ("done", COUNT)
 
 
 def test_export_stops_at_the_budget_unless_it_may_archive(row, vhost, run):  # noqa: F811
     status, lines, said = run("export", "shop", vhost, "dead", "--take")
     assert f"after reading {len(lines.splitlines())} of 3,000 messages" in said
-    assert (status, "--archive" in said, InboxLetter.objects.count()) == (1, True, 0)
+    assert (status, "--archive" in said, ArchivedMessage.objects.count()) == (1, True, 0)
     status, lines, _ = run("export", "shop", vhost, "dead", "--archive")
     assert (status, [int(json.loads(line)["body"]) for line in lines.splitlines()]) == (0, list(range(COUNT)))
 
@@ -183,4 +183,4 @@ def test_channel_limit_ends_a_peek_but_not_a_drain(any_broker, tmp_path, monkeyp
         assert "channel limit" in peek_queue(row, vhost, "dead", 500).fewer
         job = replay(row, vhost, target=Target("inbox"))
     assert job.state == "done", job.sentence
-    assert [int(bytes(message.body)) for message in InboxLetter.objects.order_by("pk")] == list(range(500))
+    assert [int(bytes(message.body)) for message in ArchivedMessage.objects.order_by("pk")] == list(range(500))

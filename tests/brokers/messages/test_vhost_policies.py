@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from brokers.messages import peeking, queue_lock
-from brokers.messages.models import InboxLetter
+from brokers.messages.models import ArchivedMessage
 from brokers.messages.peek_planning import CrashProtection, PeekMethod
 from brokers.messages.vhost_policies import VhostPolicies
 from brokers.rabbitmq.amqp.connection import connect
@@ -79,7 +79,7 @@ def test_peek_ignores_an_outdated_delivery_limit(broker: TestBroker, vhost: str)
         _wait_for_reported_limit(broker, vhost, 1_000_000)
     with pytest.raises(peeking.PeekRefusedError) as refused:
         peeking.peek_queue(here, vhost, "dlq", 10)
-    assert refused.value.plan.method is PeekMethod.TAKE
+    assert refused.value.plan.method is PeekMethod.ARCHIVE
     with connect(build_amqp_address(broker, vhost), "Warren tests") as connection:
         assert connection.channel().fetch_queue_counts(b"dlq")[0] == 3
 
@@ -100,5 +100,5 @@ def test_peek_loses_nothing_right_after_limit_is_lowered(broker: TestBroker, vho
     with suppress(peeking.PeekRefusedError):
         peeking.peek_queue(here, vhost, "dlq", 2)
     with connect(address, "Warren tests") as connection:
-        left = receive_unacked(connection, "dlq", 2 - InboxLetter.objects.count())[1]
-    assert [*InboxLetter.objects.values_list("body", flat=True), *(one.body for one in left)] == [b"0", b"1"]
+        left = receive_unacked(connection, "dlq", 2 - ArchivedMessage.objects.count())[1]
+    assert [*ArchivedMessage.objects.values_list("body", flat=True), *(one.body for one in left)] == [b"0", b"1"]

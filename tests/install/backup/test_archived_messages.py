@@ -10,7 +10,7 @@ import pytest
 from django.core.management import call_command
 
 from brokers.messages.archive_storage import RESTORED, get_stored_messages
-from brokers.messages.models import InboxLetter, Place
+from brokers.messages.models import ArchivedMessage, Place
 from brokers.registry.models import Broker
 from dashboard.install.backup.backup_writer import write_backup_file
 from dashboard.install.backup.contents import BackupError
@@ -22,12 +22,12 @@ pytestmark = pytest.mark.slow
 
 
 def archive(broker: Broker, *bodies: str) -> None:
-    InboxLetter.objects.bulk_create(
-        InboxLetter(
+    ArchivedMessage.objects.bulk_create(
+        ArchivedMessage(
             broker=broker,
             vhost="shop",
             queue="dead",
-            taken_ms=1,
+            archived_ms=1,
             exchange=b"",
             routing_key=b"work",
             properties=b"\0\0",
@@ -53,9 +53,9 @@ def test_restoring_keeps_newer_archived_messages(empty: str, tmp_path: Path) -> 
         broker = Broker.objects.create(name="prod", management_url="http://a")
         archive(broker, "sent", "untouched", "twin", "twin")
         write_backup_file(backup)
-        InboxLetter.objects.filter(pk__in=[1, 3]).update(place=Place.REPLAYED, body=b"")
+        ArchivedMessage.objects.filter(pk__in=[1, 3]).update(place=Place.REPLAYED, body=b"")
         archive(broker, "newer", "being sent")
-        InboxLetter.objects.filter(pk=6).update(place=Place.LEAVING)
+        ArchivedMessage.objects.filter(pk=6).update(place=Place.LEAVING)
         Broker.objects.update(name="renamed")
         archive(Broker.objects.create(name="prod", management_url="http://b"), "of a newer broker")
         with pytest.raises(BackupError, match=r"Archived messages \(5 now\) are kept"):
@@ -82,14 +82,14 @@ def test_restoring_keeps_newer_archived_messages(empty: str, tmp_path: Path) -> 
 
 
 def test_restored_messages_are_marked_as_possibly_sent(filled: str, empty: str, tmp_path: Path) -> None:
-    columns = [field.attname for field in InboxLetter._meta.concrete_fields if field.name != "note"]
+    columns = [field.attname for field in ArchivedMessage._meta.concrete_fields if field.name != "note"]
     with use_database(filled):
-        before = list(InboxLetter.objects.order_by("pk").values_list(*columns))
-        notes = list(InboxLetter.objects.order_by("pk").values_list("note", flat=True))
+        before = list(ArchivedMessage.objects.order_by("pk").values_list(*columns))
+        notes = list(ArchivedMessage.objects.order_by("pk").values_list("note", flat=True))
         write_backup_file(tmp_path / "backup")
     with use_database(empty):
         assert restore_backup_from_file(tmp_path / "backup", replace=False).replacement.possibly_sent == 3
-        assert list(InboxLetter.objects.order_by("pk").values_list(*columns)) == before
+        assert list(ArchivedMessage.objects.order_by("pk").values_list(*columns)) == before
         assert [row.note for row in get_stored_messages().order_by("pk")] == [
             f"{note} {RESTORED}".strip() for note in notes
         ]
@@ -100,7 +100,7 @@ def test_moving_the_database_keeps_archived_messages(empty: str, postgres: Postg
     with use_database(empty):
         archive(Broker.objects.create(name="prod"), "both", "sent here")
         move_to_postgresql(url, replace=False)
-        InboxLetter.objects.filter(pk=2).update(place=Place.REPLAYED, body=b"")
+        ArchivedMessage.objects.filter(pk=2).update(place=Place.REPLAYED, body=b"")
         archive(Broker.objects.get(), "only here")
     with use_database(url):
         archive(Broker.objects.get(), "only there")

@@ -8,7 +8,7 @@ import pytest
 from django.core.management import CommandError
 from django.db import connection
 
-from brokers.messages.models import InboxLetter
+from brokers.messages.models import ArchivedMessage
 from dashboard.accounts.models import AuditEntry
 from dashboard.install.backup.rebuild import find_reason_to_rebuild
 from tests.install.backup.commands import (
@@ -76,10 +76,10 @@ def test_rolling_back_an_upgrade_keeps_revocations(tokens: list[str], tmp_path: 
 def test_rolling_back_an_upgrade_keeps_archived_messages(filled: str, tmp_path: Path) -> None:
     with use_database(filled):
         run("backup", tmp_path / "backup")
-        InboxLetter.objects.update(taken_ms=7)
+        ArchivedMessage.objects.update(archived_ms=7)
         execute(*UPGRADE)
         run("restore", tmp_path / "backup", "--replace")
-        assert InboxLetter.objects.filter(taken_ms=7).count() == 3
+        assert ArchivedMessage.objects.filter(archived_ms=7).count() == 3
 
 
 def test_damaged_history_needs_no_flag(tokens: list[str], tmp_path: Path) -> None:

@@ -13,7 +13,7 @@ import pytest
 from brokers.alerts.models import Alert, Notification, Recipient
 from brokers.clock import now_ms
 from brokers.jobs.models import Job, JobState
-from brokers.messages.models import InboxLetter
+from brokers.messages.models import ArchivedMessage
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry
 from dashboard.install.backup import rows
@@ -36,7 +36,7 @@ def without_new_entries(found: Rows, before: Rows) -> Rows:
 
 def without_jobs(found: Rows) -> Rows:
     """Drop the tables that a restore modifies."""
-    changed = {"jobs_job", "alerts_notification", "alerts_alert", InboxLetter._meta.db_table}
+    changed = {"jobs_job", "alerts_notification", "alerts_alert", ArchivedMessage._meta.db_table}
     return {table: there for table, there in found.items() if table not in changed}
 
 

@@ -149,7 +149,11 @@ def test_secret_appears_nowhere(
             f"{archive_api}&text={SECRET}",
         )
         filters = ({"text": SECRET}, {"headers": {"x-customer": SECRET}}, {"routing_key": f"order.{SECRET}"})
-        dry_runs = [{**to_work, "filters": one, "inbox": inbox, "dry_run": True} for one in filters for inbox in (0, 1)]
+        dry_runs = [
+            {**to_work, "filters": one, "inbox": from_archive, "dry_run": True}
+            for one in filters
+            for from_archive in (0, 1)
+        ]
         return [
             *(call("GET", url).json()["total"] for url in urls),
             *(call("POST", "/replays", {**run, "inbox": bool(run["inbox"])}).json()["chosen"] for run in dry_runs),

@@ -7,7 +7,7 @@ from urllib.parse import urlencode
 from django.test import Client
 
 from brokers.messages import archiving
-from brokers.messages.models import InboxLetter, Place
+from brokers.messages.models import ArchivedMessage, Place
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
 from tests.messages.pages.test_queue_page import client_of
@@ -60,13 +60,13 @@ def test_archived_messages_can_be_returned_to_their_queue(here: Broker, vhost: s
 
 def test_actions_ignore_messages_archived_after_the_page_loaded(here: Broker, vhost: str, shop: Shop) -> None:
     client, url = archive_and_sign_in(here, vhost), build_url(here, vhost)
-    opened, last = Page.open(client, url), InboxLetter.objects.latest("pk").pk
+    opened, last = Page.open(client, url), ArchivedMessage.objects.latest("pk").pk
     shop.dead_letter([b"new", b"newer"])
     archiving.archive_messages(here, vhost, "dead", 2, "b")
-    InboxLetter.objects.filter(pk=last).update(place=Place.LEAVING)
+    ArchivedMessage.objects.filter(pk=last).update(place=Place.LEAVING)
     delete, back = (Page.open(client, url).follow(link) for link in ("Delete 11…", "Put back 11…"))
     # A message that was being sent returns to the archive.
-    InboxLetter.objects.filter(pk=last).update(place=Place.HERE)
+    ArchivedMessage.objects.filter(pk=last).update(place=Place.HERE)
     assert "only 10 were confirmed" in delete.press(DELETE, typed="dead").text
     assert "The archive has changed since you opened this page." in back.press("Put back").text
     assert archiving.get_archived_messages(here, vhost, "dead").count() == 11

@@ -12,7 +12,7 @@ from django.test import Client
 from brokers.clock import now_ms
 from brokers.jobs import services as jobs
 from brokers.messages import facts
-from brokers.messages.models import InboxLetter, QueueHold
+from brokers.messages.models import ArchivedMessage, QueueHold
 from brokers.messages.peeking import plan_peek
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.registry.models import Broker
@@ -87,8 +87,8 @@ def test_peek_filters_by_text(here: Broker, vhost: str, shop: Shop) -> None:
     page = read_html(client.post(build_queue_url(here, vhost), {"do": "look", "text": "order 4"}))
     assert page.count('class="card card--flush letter"') == 1
     assert "Message 5 of 9" in page
-    taken = client.post(build_queue_url(here, vhost), {"do": "take", "text": "order 4"})
-    assert "whatever they contain. Clear the text filter first." in read_html(taken)
+    archived = client.post(build_queue_url(here, vhost), {"do": "take", "text": "order 4"})
+    assert "whatever they contain. Clear the text filter first." in read_html(archived)
     assert shop.count("dead") == 9
     nothing = read_html(client.post(build_queue_url(here, vhost), {"do": "look", "text": "order 77"}))
     assert "Searched 9 messages for “order 77”." in nothing
@@ -114,7 +114,7 @@ def test_archiving_moves_messages_and_shows_the_count(here: Broker, vhost: str, 
     page = read_html(client.post(build_queue_url(here, vhost), {"do": "take", "count": "4"}, follow=True))
     assert "Archived 4 messages." in page
     assert "Put back 4…" in page
-    assert InboxLetter.objects.count() == 4
+    assert ArchivedMessage.objects.count() == 4
     assert shop.count("dead") == 5
 
 

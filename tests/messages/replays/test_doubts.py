@@ -14,7 +14,7 @@ from django.test import Client
 
 from brokers.content.models import MaskingRule
 from brokers.jobs.models import LIVE, Job
-from brokers.messages.models import InboxLetter, LedgerPage
+from brokers.messages.models import ArchivedMessage, LedgerPage
 from brokers.messages.replay import doubt_log, ledger, mover, run
 from brokers.messages.replay.departures import CAME_AGAIN
 from brokers.messages.replay.doubt_log import Cause, TargetSearchResult, UnconfirmedBatchRecord
@@ -196,6 +196,6 @@ def test_interrupted_archiving_can_be_repeated(watched_broker: Broker, vhost: st
     assert "Recommendation Archive." in page.text
     admin.post(f"/replays/{job.pk}/settle", {"do": "again", "group": page.fields["group"]})
     assert run_job_inline(Job.objects.get(state__in=LIVE)).sentence == "1 archived."
-    assert (shop.count("dead"), InboxLetter.objects.count()) == (0, 2)
+    assert (shop.count("dead"), ArchivedMessage.objects.count()) == (0, 2)
     assert AuditEntry.objects.filter(action="letters.archive", outcome="done").exists()
     assert get_advice(job) == []

@@ -10,7 +10,7 @@ import pika
 import pytest
 from django.test import Client
 
-from brokers.messages.models import InboxLetter
+from brokers.messages.models import ArchivedMessage
 from brokers.messages.scans.job import refresh_scan
 from dashboard.accounts import tokens
 from dashboard.accounts.models import Role
@@ -56,8 +56,8 @@ def test_dialogs_count_down_and_the_scan_follows_the_queue(broker: TestBroker, v
         assert dialog.submit(typed="dead", do="start").status == 302
         assert run_job().counts["deleted"] == 4
         assert sum(group.count for group in refresh_scan(scan).groups.all()) == shop.count("dead")
-    assert InboxLetter.objects.exists() != is_free
-    assert InboxLetter.objects.count() + shop.count("dead") == 8
+    assert ArchivedMessage.objects.exists() != is_free
+    assert ArchivedMessage.objects.count() + shop.count("dead") == 8
 
 
 def test_edit_dialog_loads_the_warning(broker: TestBroker, vhost: str, shop: Shop) -> None:

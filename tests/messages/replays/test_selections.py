@@ -15,7 +15,7 @@ from django.test import Client
 from brokers.content.models import MaskingRule
 from brokers.jobs.models import LIVE, Job, JobAttachment
 from brokers.messages import archiving, reader
-from brokers.messages.models import InboxLetter, Scan
+from brokers.messages.models import ArchivedMessage, Scan
 from brokers.messages.scans.selection import Selection, select_messages
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens
@@ -98,7 +98,7 @@ def test_bulk_actions_ignore_messages_that_arrived_after_the_scan(
     assert "View failure group" in admin.get(f"/replays/{Job.objects.latest('pk').pk}").text
     assert archive.submit(do="start").status == 302
     assert run_job().sentence == "12 archived."
-    assert (shop.count("work"), shop.count("dead"), InboxLetter.objects.count()) == (44, depth - 77, 12)
+    assert (shop.count("work"), shop.count("dead"), ArchivedMessage.objects.count()) == (44, depth - 77, 12)
     assert "number of messages has changed" in stale.submit(typed="dead", do="start").text
     actions = AuditEntry.objects.filter(outcome="done", action__startswith="letters.").order_by("pk")
     assert [entry.action for entry in actions] == ["letters.replay", "letters.delete", "letters.archive"]
@@ -181,8 +181,8 @@ def test_edited_message_replaces_the_original(here: Broker, vhost: str, shop: Sh
     else:
         row_id = archiving.archive_messages(here, vhost, "dead", 2, "maya").ids[1]
         address = f"/brokers/{here.pk}/dead-letters/edit?vhost={vhost}&letter={row_id}"
-        assert not archiving.search_archive(InboxLetter.objects.all(), "s3cret")
-        assert len(archiving.search_archive(InboxLetter.objects.all(), "XAU")) == 2
+        assert not archiving.search_archive(ArchivedMessage.objects.all(), "s3cret")
+        assert len(archiving.search_archive(ArchivedMessage.objects.all(), "XAU")) == 2
     dialog = Dialog(admin, address)
     assert "s3cret" not in dialog.html
     edited = dialog.fields["body"].replace("XAU", "EUR")

@@ -8,7 +8,7 @@ import struct
 import pytest
 
 from brokers.messages import archiving
-from brokers.messages.models import GroupEvent, InboxLetter, Scan
+from brokers.messages.models import ArchivedMessage, GroupEvent, Scan
 from brokers.messages.replay.spec import Target
 from brokers.messages.scans import analysis, archive, draft, store
 from brokers.messages.scans.index import load_index
@@ -69,7 +69,7 @@ def test_removed_messages_are_forgotten_after_a_day(here, vhost, shop):
     scan_queue(here, vhost)
     archiving.archive_messages(here, vhost, "dead", 4, "sam")
     Scan.objects.update(scanned_ms=1)
-    InboxLetter.objects.update(taken_ms=2)
+    ArchivedMessage.objects.update(archived_ms=2)
     assert len(load_index(scan_queue(here, vhost))) == 5
     assert scan_queue(here, vhost).chunks.filter(kind="messages").count() == 1
 

@@ -27,7 +27,7 @@ class FoundCounts:
 
     target: Counter[str]
     source: Counter[str]
-    inbox: Counter[str]
+    archive: Counter[str]
     expired: Counter[str]
 
 
@@ -50,7 +50,7 @@ class Verdict:
     made: int = 0
     target: int = 0
     source: int = 0
-    inbox: int = 0
+    archive: int = 0
     expired: int = 0
     in_doubt: int = 0
     recommendations: int = 0
@@ -89,12 +89,12 @@ def reconcile_messages(
     """Account for every message of one dead-letter queue."""
     verdict = Verdict(missing=said.missing)
     for one in messages:
-        target, kept = places.target[one.name], places.source[one.name] + places.inbox[one.name]
+        target, kept = places.target[one.name], places.source[one.name] + places.archive[one.name]
         told = said.outcomes.get(one.name, Counter())
         verdict.made += one.copies
         verdict.target += target
         verdict.source += places.source[one.name]
-        verdict.inbox += places.inbox[one.name]
+        verdict.archive += places.archive[one.name]
         verdict.expired += places.expired[one.name]
         verdict.in_doubt += min(one.copies, told["in_doubt"])
         absent = one.copies - target - kept - places.expired[one.name]

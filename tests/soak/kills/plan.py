@@ -59,14 +59,14 @@ class Plan:
     waited_s: float
     kills: tuple[Kill, ...]
     peeks: bool
-    takes: bool
+    archives: bool
     # Replay the remaining messages at the end, even if nothing failed.
     again: bool
 
     def __str__(self) -> str:
         age = "old" if self.waited_s else "fresh"
         people = [
-            name for name, there in (("peeks", self.peeks), ("takes", self.takes), ("again", self.again)) if there
+            name for name, there in (("peeks", self.peeks), ("archives", self.archives), ("again", self.again)) if there
         ]
         return "; ".join([age, *map(str, self.replays), *people])
 
@@ -82,7 +82,7 @@ def make_plan(seed: int) -> Plan:
         waited_s=chance.choice([0.0, round(chance.uniform(2.5, 5), 1)]),
         kills=kills,
         peeks=peeks,
-        takes=peeks and chance.random() < 0.5,
+        archives=peeks and chance.random() < 0.5,
         again=chance.random() < 0.3,
     )
 

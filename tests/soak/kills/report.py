@@ -46,7 +46,7 @@ def format_round(result: Result) -> str:
         "made": count.made,
         "target": count.target,
         "source": count.source,
-        "inbox": count.inbox,
+        "archive": count.archive,
         "expired": count.expired,
         "in doubt": count.in_doubt,
         "recommendations followed": count.recommendations,

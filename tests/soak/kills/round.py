@@ -193,7 +193,7 @@ class Round:
         while self.plan.peeks and not over.wait(chance.uniform(0.2, 1.5)):
             case = chance.choice(self.cases)
             queue = f"brokers/{self._warren.broker_id}/queues/{self.vhost}/{case.queues.dead}/messages"
-            if self.plan.takes and chance.random() < 0.4:
+            if self.plan.archives and chance.random() < 0.4:
                 status = self._warren.try_once("POST", f"{queue}/take", json={"count": chance.randint(1, 100)})
                 self.answers[f"take {status}"] += 1
             else:
@@ -205,18 +205,18 @@ class Round:
         names = case.queues.dead, case.queues.target, case.queues.expired
         source, target, expired = (drain_queue(self.broker, self.vhost, name) for name in names)
         target += consumed
-        inbox = Counter(
+        archive = Counter(
             parse_message_name(message["body"], message["headers"]["x-letter"]["value"])
             for message in self._warren.iter_archived_messages(self.vhost, case.queues.dead)
         )
-        if sum(found.total() for found in (source, target, inbox, expired)) < case.replay.letters:
+        if sum(found.total() for found in (source, target, archive, expired)) < case.replay.letters:
             # Another connection may still have had some messages unacked.
             time.sleep(6)
             for name, found in zip(names, (source, target, expired), strict=True):
                 found.update(drain_queue(self.broker, self.vhost, name))
                 held = fetch_queue_counts(self.broker, self.vhost, name)
                 assert not held["messages_unacknowledged"], f"{name} can't be counted: {held}"
-        case.places = FoundCounts(target, source, inbox, expired)
+        case.places = FoundCounts(target, source, archive, expired)
         items = case.items.values()
         said = ReportedOutcomes(
             count_outcomes(case.letters, [line for ledger in case.ledgers.values() for line in ledger]),

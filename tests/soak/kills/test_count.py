@@ -24,18 +24,18 @@ def count(
     *,
     target: int = 0,
     source: int = 0,
-    inbox: int = 0,
+    archive: int = 0,
     expired: int = 0,
     killed: bool = False,
     missing: int = 0,
     **told: int,
 ) -> Verdict:
-    places = FoundCounts(*(Counter({message.name: found}) for found in (target, source, inbox, expired)))
+    places = FoundCounts(*(Counter({message.name: found}) for found in (target, source, archive, expired)))
     said = ReportedOutcomes({message.name: Counter(told)}, missing=missing, total=message.copies)
     return reconcile_messages([message], places, said, broker_killed=killed)
 
 
-@pytest.mark.parametrize("place", ["target", "source", "inbox", "expired"])
+@pytest.mark.parametrize("place", ["target", "source", "archive", "expired"])
 def test_message_neither_lost_nor_duplicated_passes_the_check(place: str) -> None:
     assert count(MESSAGE, **{place: 1}).right
 
@@ -59,7 +59,7 @@ def test_unreported_message_loss_fails_the_check() -> None:
     assert (honest.forgotten, honest.unsaid, honest.right) == (["a"], 0, True)
 
 
-@pytest.mark.parametrize("places", [{"target": 2}, {"target": 1, "source": 1}, {"target": 1, "inbox": 1}])
+@pytest.mark.parametrize("places", [{"target": 2}, {"target": 1, "source": 1}, {"target": 1, "archive": 1}])
 def test_unreported_duplicate_is_an_error(places: dict[str, int]) -> None:
     assert count(MESSAGE, **places, sent=1).doubled == ["a"]
     assert count(MESSAGE, **places, in_doubt=1).listed == ["a"]

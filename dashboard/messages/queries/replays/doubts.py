@@ -99,7 +99,7 @@ def group_unconfirmed_messages(replay: Replay) -> list[UnconfirmedMessageGroup]:
     doubts = list(ledger.iter_logged_messages(replay.job.pk, {MessageOutcome.DOUBT}))
     identical = _find_duplicate_content_hashes(replay.job.pk, doubts)
     for line in doubts:
-        cause, search = doubt_log.explain_unconfirmed_message(line, records, from_archive=replay.spec.inbox)
+        cause, search = doubt_log.explain_unconfirmed_message(line, records, from_archive=replay.spec.from_archive)
         if cause is Cause.REDELIVERED and line.entry.digest in identical:
             cause = Cause.IDENTICAL
         lines[cause, search].append((line.page, line.place))

@@ -150,7 +150,7 @@ class ReplayPage:
         elif ARCHIVE_ADVICE in self.cause and self.may_steer and self.replay.job.broker_id:
             query = urlencode({"vhost": self.replay.spec.vhost, "name": self.replay.spec.queue})
             step = "Move to archive…", f"{reverse('pages:scan_move', args=[self.replay.job.broker_id])}?{query}"
-        elif self.replay.spec.target.kind == "inbox" and self.result.outcome is Outcome.SUCCEEDED:
+        elif self.replay.spec.target.is_archive and self.result.outcome is Outcome.SUCCEEDED:
             place = self.replay.job.broker_id or 0, self.replay.spec.vhost, self.replay.spec.queue
             step = "View the archived messages", get_archive_url(*place)
         elif self.target_queue_url and (self.result.is_pending or self.result.outcome is Outcome.UNKNOWN):
@@ -189,7 +189,7 @@ class ReplayPage:
     def source_messages_url(self) -> str:
         """The URL of the source queue's messages, or "" if its broker was removed."""
         replay = self.replay
-        build_url = get_archive_url if replay.spec.inbox else build_dead_letters_url
+        build_url = get_archive_url if replay.spec.from_archive else build_dead_letters_url
         return build_url(replay.job.broker.pk, replay.spec.vhost, replay.spec.queue) if replay.job.broker else ""
 
     @property
@@ -203,14 +203,14 @@ class ReplayPage:
         if replay.job.broker is None or len(keys) != 1 or not replay.may_peek:
             return ""
         return get_failure_group_url(
-            replay.job.broker.pk, replay.spec.vhost, replay.spec.queue, keys[0], is_archive=replay.spec.inbox
+            replay.job.broker.pk, replay.spec.vhost, replay.spec.queue, keys[0], is_archive=replay.spec.from_archive
         )
 
     @property
     def remaining_count(self) -> int:
         """The number of messages left in the queue when the replay ended, or 0 if unknown."""
         job = self.replay.job
-        return 0 if job.is_live or self.replay.spec.inbox else self.replay.get_message_count("left")
+        return 0 if job.is_live or self.replay.spec.from_archive else self.replay.get_message_count("left")
 
     @property
     def target_queue_url(self) -> str:
@@ -315,7 +315,7 @@ def build_replay_page(
 
 def _build_ledger_row(replay: Replay, message: LedgerMessage, zone: dt.tzinfo) -> LedgerRow:
     word, icon, tone = OUTCOMES[message.outcome]
-    if message.outcome is MessageOutcome.DELETED and replay.spec.target.kind == "inbox":
+    if message.outcome is MessageOutcome.DELETED and replay.spec.target.is_archive:
         word = "Archived"
     return LedgerRow(message, formats.to_datetime(message.written_ms, zone), word, icon, tone)
 

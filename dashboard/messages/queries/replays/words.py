@@ -80,14 +80,14 @@ def describe_replay(replay: Replay, now_ms: int) -> str:
         begun = f"{formats.isolate_bidi_text('; '.join(titles))}. {begun}"
     if not job.is_live:
         begun += ". The message was edited" if replay.spec.is_edited else ""
-        return f"{begun}. The messages came from the archive." if replay.spec.inbox else f"{begun}."
+        return f"{begun}. The messages came from the archive." if replay.spec.from_archive else f"{begun}."
     kind: str = replay.spec.target.kind
     queue = formats.isolate_bidi_text(replay.spec.queue)
     if kind == "nowhere":
         return f"{begun}. Messages are deleted from {queue}."
     if kind == "inbox":
         return f"{begun}. Messages are moved from {queue} to the archive."
-    source = "the archive" if replay.spec.inbox else "the queue"
+    source = "the archive" if replay.spec.from_archive else "the queue"
     if replay.spec.is_edited:
         return f"{begun}. The original is removed from {source} after the broker confirms the edited message."
     return f"{begun}. {_TO[kind]}. Each message is removed from {source} after the broker confirms it."
@@ -98,7 +98,7 @@ def describe_remaining_messages(replay: Replay, progress: ReplayProgress) -> str
 
     For an unfinished replay, describe how many messages would be left if it were canceled now.
     """
-    place = "the archive" if replay.spec.inbox else formats.isolate_bidi_text(replay.spec.queue)
+    place = "the archive" if replay.spec.from_archive else formats.isolate_bidi_text(replay.spec.queue)
     stays = progress.uncertain_delivery_count + progress.undelivered_count + progress.skipped_count
     if replay.job.is_live:
         waiting = progress.remaining_count
@@ -107,7 +107,7 @@ def describe_remaining_messages(replay: Replay, progress: ReplayProgress) -> str
     left = replay.job.counts.get("left")
     if not isinstance(left, int):
         return ""
-    archives = replay.spec.target.kind == "inbox"
+    archives = replay.spec.target.is_archive
     stored = replay.job.progress.get("at_limit", 0) if archives else replay.get_message_count("to_inbox")
     more = f" Archived {format_quantity(stored, 'message')} that requeuing would have destroyed." if stored else ""
     held = describe_unacked_messages(replay.get_message_count("held_by_consumers"))

@@ -12,10 +12,10 @@ from django.db import transaction
 
 from brokers.clock import DAY_MS
 from brokers.messages.models import (
+    ArchivedMessage,
     FailureGroup,
     GroupEvent,
     GroupState,
-    InboxLetter,
     Place,
     Scan,
     ScanBaseline,
@@ -86,7 +86,7 @@ def update_group_states(scan: Scan) -> None:
             group.change_state(GroupState.RESOLVED, last.at_ms)
     groups = list(scan.groups.filter(count__gt=0).select_related("group").defer("sealed", "trend"))
     if before := ScanBaseline.objects.filter(**place).first():
-        put_back = InboxLetter.objects.filter(**place, place=Place.PUT_BACK, left_ms__gte=before.scanned_ms)
+        put_back = ArchivedMessage.objects.filter(**place, place=Place.PUT_BACK, left_ms__gte=before.scanned_ms)
         is_continuous = before.is_complete and (before.is_empty or scan.previous_ms == before.scanned_ms)
         comparison = _Comparison(scan, before, is_continuous and not put_back.exists())
         for scanned in groups:

@@ -8,7 +8,7 @@ from django.db.models import Exists, OuterRef, Q
 
 from brokers import clock
 from brokers.jobs.models import Job, JobState
-from brokers.messages.models import FailureGroup, GroupEvent, GroupState, InboxLetter, Place, Scan, ScanGroup
+from brokers.messages.models import ArchivedMessage, FailureGroup, GroupEvent, GroupState, Place, Scan, ScanGroup
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY, Spec, parse_replay_spec
 from brokers.messages.replay.watch.state import MAX_WATCH_MS
@@ -48,7 +48,9 @@ def apply_latest_replay_result(scan: Scan) -> None:
 def _list_emptied_groups(job: Job, spec: Spec) -> list[FailureGroup]:
     """Return a replay's unresolved groups that have no messages left, unless their state changed after it started."""
     place = Q(broker_id=job.broker_id, vhost=spec.vhost, queue=spec.queue)
-    scans = Scan.objects.filter(place, is_ready=True, expires_ms__gt=clock.now_ms(), is_archive__in={False, spec.inbox})
+    scans = Scan.objects.filter(
+        place, is_ready=True, expires_ms__gt=clock.now_ms(), is_archive__in={False, spec.from_archive}
+    )
     if any(scan.limit_reason for scan in scans):
         return []  # A partial scan can't show that no messages are left.
     try:
@@ -62,8 +64,8 @@ def _list_emptied_groups(job: Job, spec: Spec) -> list[FailureGroup]:
     # If a later job took the group's last messages, that job's result decides.
     later = GroupEvent.objects.filter(group=OuterRef("pk"), job__gt=job, kind__in=[Kind.REPLAYED, Kind.ARCHIVED])
     remaining |= Q(Exists(later))
-    if spec.inbox:  # The archive may have no scan.
-        archived = InboxLetter.objects.filter(place).values("group_key")
+    if spec.from_archive:  # The archive may have no scan.
+        archived = ArchivedMessage.objects.filter(place).values("group_key")
         replayed |= Q(key__in=archived.filter(place=Place.REPLAYED, job=job))
         remaining |= Q(key__in=archived.filter(Q(place=Place.HERE) | Q(job__gt=job)))
     groups = FailureGroup.objects.filter(place, replayed, ~remaining, state_ms__lt=job.created_ms)
