@@ -14,7 +14,7 @@ from brokers.registry.models import Broker
 MAX_NOTE = 2000
 
 
-class LedgerPage(models.Model):
+class LedgerBatch(models.Model):
     """A record of one batch of messages in a replay, written before the batch is published.
 
     `entries` holds the encoded details of the messages, in the order they were read. `outcomes` has one byte per
@@ -30,6 +30,7 @@ class LedgerPage(models.Model):
     outcomes = models.BinaryField()
 
     class Meta:
+        db_table = "letters_ledgerpage"
         constraints: ClassVar[list[models.BaseConstraint]] = [
             models.UniqueConstraint(fields=["job", "number"], name="ledger_page"),
         ]

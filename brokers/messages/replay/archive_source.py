@@ -8,8 +8,8 @@ from brokers import clock
 from brokers.jobs.running_job import RunningJob
 from brokers.messages import archive_storage
 from brokers.messages.models import ArchivedMessage, Place
+from brokers.messages.replay.batch import Batch, ReplayMessage, SourceMessage
 from brokers.messages.replay.ledger import MessageOutcome
-from brokers.messages.replay.page import Page, ReplayMessage, SourceMessage
 from brokers.messages.replay.rescued_messages import MAY_BE_SENT
 from brokers.rabbitmq.amqp.channel import Delivery
 
@@ -84,13 +84,13 @@ class ArchiveSource:
         ours = archive_storage.claim_messages_for_sending(rows, self._job)
         return [message for message in messages if message.source.row is not None and message.source.row.pk in ours]
 
-    def record_outcomes(self, page: Page) -> None:
+    def record_outcomes(self, batch: Batch) -> None:
         """Save the outcome of each message in a batch.
 
         If a message was replayed or discarded, its body is deleted from the archive.
         """
         rows = []
-        for message in page.letters:
+        for message in batch.letters:
             row = message.source.row
             if row is None:
                 continue

@@ -57,7 +57,7 @@ def search_target_queues(
 
 
 def _get_positions_in_replay_log(lines: list[LoggedMessage]) -> list[tuple[int, int]]:
-    return [(line.page, line.place) for line in lines]
+    return [(line.batch, line.place) for line in lines]
 
 
 def _group_by_target_queues(
@@ -81,7 +81,7 @@ def _search_queue(
     """Return (batch number, index in batch) for each replayed message in a queue, and the result for the others."""
     places: defaultdict[bytes, list[tuple[int, int]]] = defaultdict(list)
     for line in lines:
-        places[line.entry.key].append((line.page, line.place))
+        places[line.entry.key].append((line.batch, line.place))
     arrived: list[tuple[int, int]] = []
 
     def record_message_if_expected(message: PeekedMessage) -> None:

@@ -77,7 +77,7 @@ class RedeliveryTracker:
         """Classify a message as new, already handled or possibly sent."""
         if self.standing.get(digest):
             line = self.standing[digest].popleft()
-            return RedeliveryCheckResult(line.outcome, line.entry.note, (line.page, line.place))
+            return RedeliveryCheckResult(line.outcome, line.entry.note, (line.batch, line.place))
         if self.doubted.get(digest):
             return RedeliveryCheckResult(MessageOutcome.HELD, self.doubted[digest].popleft())
         if message.redelivered and self.left.get(digest):
@@ -163,12 +163,12 @@ def fetch_last_restart_ms(broker: Broker) -> int | None:
 
 def _iter_redeliverable_messages(job: Job, restarted_ms: int | None) -> Iterator[LoggedMessage]:
     """Yield a replay's messages that the broker may redeliver because their acks may have been lost."""
-    pages = Q()
+    batches = Q()
     if restarted_ms is not None:
-        pages = Q(settled_ms__lte=restarted_ms)
+        batches = Q(settled_ms__lte=restarted_ms)
         if "heard" in job.progress:
-            pages |= Q(number__gte=int(job.progress["heard"]))
-    return ledger.iter_logged_messages(job.pk, ledger.LEFT, pages)
+            batches |= Q(number__gte=int(job.progress["heard"]))
+    return ledger.iter_logged_messages(job.pk, ledger.LEFT, batches)
 
 
 def _classify_archived_messages(

@@ -40,7 +40,7 @@ def start_job_for_unconfirmed_messages(
     doubts = [
         line
         for line in ledger.iter_logged_messages(job.pk, {MessageOutcome.DOUBT})
-        if places is None or (line.page, line.place) in places
+        if places is None or (line.batch, line.place) in places
     ]
     if not doubts:
         raise ReplayError("None of these messages is still in doubt.")
@@ -57,7 +57,7 @@ def start_job_for_unconfirmed_messages(
         canary=0,
         is_edited=edit is not None,
         hold_after=HOLD_NONE,
-        settles=UnconfirmedMessages(job.pk, tuple((line.page, line.place) for line in doubts)),
+        settles=UnconfirmedMessages(job.pk, tuple((line.batch, line.place) for line in doubts)),
     )
     target = Broker.objects.filter(pk=spec.target.broker_id).first() if spec.target.broker_id else None
     return start_replay(job.broker, spec, by_whom, target, attachment.Attachment(edit=edit) if edit else None)
@@ -78,17 +78,17 @@ def copy_outcomes_to_original_replay(settling_job: Job) -> None:
         became[line.entry.digest].append(line.outcome)
     places, decided = set(spec.settles.lines), {}
     for line in ledger.iter_logged_messages(job.pk, {MessageOutcome.DOUBT}):
-        if (line.page, line.place) not in places:
+        if (line.batch, line.place) not in places:
             continue
         outcome = became[line.entry.digest].pop() if became[line.entry.digest] else None
         if outcome is MessageOutcome.DOUBT and not spec.target.requires_publishing:
             # The deletion is in doubt, but the message was certainly not resent.
-            decided[line.page, line.place] = MessageOutcome.ARRIVED
+            decided[line.batch, line.place] = MessageOutcome.ARRIVED
         elif outcome in _DECIDED:
-            decided[line.page, line.place] = _DECIDED[outcome]
+            decided[line.batch, line.place] = _DECIDED[outcome]
         elif outcome is None and settling_job.state == JobState.DONE:
             # The whole queue was read without finding the message.
-            decided[line.page, line.place] = MessageOutcome.MISSING
+            decided[line.batch, line.place] = MessageOutcome.MISSING
     ledger.update_message_outcomes(job.pk, decided)
     counts = ledger.count_outcomes(job.pk)
     job.counts |= {"in_doubt": counts[MessageOutcome.DOUBT], "sent": sum(counts[outcome] for outcome in ledger.ARRIVED)}

@@ -12,7 +12,7 @@ from typing import Any, Final
 import msgspec
 
 from brokers.jobs.running_job import RunningJob
-from brokers.messages.models import LedgerPage
+from brokers.messages.models import LedgerBatch
 from brokers.messages.replay.ledger import LoggedMessage, MessageOutcome
 
 _KEY: Final = "doubts"
@@ -71,7 +71,7 @@ def explain_unconfirmed_message(
     line: LoggedMessage, records: Mapping[int, UnconfirmedBatchRecord], *, from_archive: bool
 ) -> tuple[Cause, TargetSearchResult]:
     """Return why a message was not confirmed, and the result of searching the target for it."""
-    record = records.get(line.page, UnconfirmedBatchRecord(Cause.UNKNOWN))
+    record = records.get(line.batch, UnconfirmedBatchRecord(Cause.UNKNOWN))
     if line.entry.note:
         return Cause.MARKED_IN_ARCHIVE if from_archive else Cause.REDELIVERED, TargetSearchResult.NOT_TRIED
     # One power failure can stop both Warren and the broker.
@@ -90,8 +90,8 @@ def assign_cause_to_unconfirmed_batches(
     Nothing is saved here. The caller must add the returned dict to the job's progress data.
     """
     records = read_unconfirmed_batch_records(progress)
-    pages = LedgerPage.objects.filter(job_id=job_id).values_list("number", "outcomes")
-    for number, outcomes in pages.iterator():
+    batches = LedgerBatch.objects.filter(job_id=job_id).values_list("number", "outcomes")
+    for number, outcomes in batches.iterator():
         if MessageOutcome.DOUBT in bytes(outcomes):
             was_blocked = number in progress.get(_BLOCKED_KEY, ())
             known = cause if in_flight is None or number in in_flight else Cause.UNKNOWN
@@ -99,12 +99,12 @@ def assign_cause_to_unconfirmed_batches(
     return _to_progress_update(records)
 
 
-def record_batches_blocked_by_alarm(running: RunningJob, pages: list[int]) -> None:
-    """Record that a resource alarm is blocking the batches whose numbers are in `pages`.
+def record_batches_blocked_by_alarm(running: RunningJob, batches: list[int]) -> None:
+    """Record that a resource alarm is blocking the batches whose numbers are in `batches`.
 
     If their confirms never arrive, the alarm is reported as the cause.
     """
-    running.save_progress(progress={_BLOCKED_KEY: pages})
+    running.save_progress(progress={_BLOCKED_KEY: batches})
 
 
 def record_broker_restart(running: RunningJob, restarted_ms: int | None) -> None:
@@ -112,11 +112,11 @@ def record_broker_restart(running: RunningJob, restarted_ms: int | None) -> None
     records = read_unconfirmed_batch_records(running.progress)
     if restarted_ms is None or not records:
         return
-    pages = LedgerPage.objects.filter(job=running.job).order_by("-number").values_list("number", flat=True)
-    for number in pages.filter(number__in=list(records), written_ms__gte=restarted_ms):
+    batches = LedgerBatch.objects.filter(job=running.job).order_by("-number").values_list("number", flat=True)
+    for number in batches.filter(number__in=list(records), written_ms__gte=restarted_ms):
         records[number].broker_ran = True
-    # A later page shows that the replay had already resumed before the restart. Two pages are in flight at most.
-    for number in pages.filter(written_ms__lt=restarted_ms)[:2]:
+    # A later batch shows that the replay had already resumed before the restart. Two batches are in flight at most.
+    for number in batches.filter(written_ms__lt=restarted_ms)[:2]:
         if number in records:
             records[number].cause = Cause.BROKER_RESTART
     running.save_progress(progress=_to_progress_update(records))
@@ -128,8 +128,8 @@ def record_search_results(running: RunningJob, results: Mapping[tuple[int, int],
     An earlier result of "not found" is kept, even if the latest search had to be skipped.
     """
     records = read_unconfirmed_batch_records(running.progress)
-    for (page, place), result in results.items():
-        searches = records.setdefault(page, UnconfirmedBatchRecord(Cause.UNKNOWN)).searches
+    for (batch, place), result in results.items():
+        searches = records.setdefault(batch, UnconfirmedBatchRecord(Cause.UNKNOWN)).searches
         if searches.get(place) is not TargetSearchResult.NOT_FOUND:
             searches[place] = result
     running.save_progress(progress=_to_progress_update(records))

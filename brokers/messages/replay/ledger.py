@@ -17,7 +17,7 @@ from django.db import transaction
 from django.db.models import Q
 
 from brokers import clock
-from brokers.messages.models import LedgerPage
+from brokers.messages.models import LedgerBatch
 
 
 class MessageOutcome(IntEnum):
@@ -113,7 +113,7 @@ class Entry(msgspec.Struct, array_like=True, gc=False):
 class LoggedMessage:
     """A message in a replay's log, with its outcome, its batch number and its index in the batch."""
 
-    page: int
+    batch: int
     place: int
     entry: Entry
     outcome: MessageOutcome
@@ -127,28 +127,28 @@ _decoder = msgspec.msgpack.Decoder(list[Entry])
 
 def log_message_batch(job_id: int, number: int, entries: Sequence[Entry], outcomes: bytes) -> None:
     """Record a batch of messages in the replay's log before they are published."""
-    LedgerPage.objects.create(
+    LedgerBatch.objects.create(
         job_id=job_id, number=number, written_ms=clock.now_ms(), entries=_encoder.encode(entries), outcomes=outcomes
     )
 
 
 def save_batch_outcomes(job_id: int, number: int, outcomes: bytes) -> None:
     """Record the outcome of each message in a batch."""
-    LedgerPage.objects.filter(job_id=job_id, number=number).update(outcomes=outcomes, settled_ms=clock.now_ms())
+    LedgerBatch.objects.filter(job_id=job_id, number=number).update(outcomes=outcomes, settled_ms=clock.now_ms())
 
 
 def delete_logged_batch(job_id: int, number: int) -> None:
     """Delete a batch from the replay's log because its messages were never published."""
-    LedgerPage.objects.filter(job_id=job_id, number=number).delete()
+    LedgerBatch.objects.filter(job_id=job_id, number=number).delete()
 
 
 def update_message_outcomes(job_id: int, outcomes: Mapping[tuple[int, int], MessageOutcome]) -> None:
     """Update the outcomes of individual messages, keyed by (batch number, index in the batch)."""
     places: defaultdict[int, dict[int, MessageOutcome]] = defaultdict(dict)
-    for (page, place), outcome in outcomes.items():
-        places[page][place] = outcome
+    for (batch, place), outcome in outcomes.items():
+        places[batch][place] = outcome
     with transaction.atomic():
-        for row in LedgerPage.objects.select_for_update().filter(job_id=job_id, number__in=list(places)):
+        for row in LedgerBatch.objects.select_for_update().filter(job_id=job_id, number__in=list(places)):
             codes = bytearray(row.outcomes)
             for place, outcome in places[row.number].items():
                 codes[place] = outcome
@@ -156,7 +156,7 @@ def update_message_outcomes(job_id: int, outcomes: Mapping[tuple[int, int], Mess
 
 
 def get_next_batch_number(job_id: int) -> int:
-    last = LedgerPage.objects.filter(job_id=job_id).order_by("-number").values_list("number", flat=True).first()
+    last = LedgerBatch.objects.filter(job_id=job_id).order_by("-number").values_list("number", flat=True).first()
     return 0 if last is None else last + 1
 
 
@@ -168,7 +168,7 @@ def get_highest_delivery_count(job_id: int) -> int | None:
 def count_outcomes(job_id: int) -> Counter[MessageOutcome]:
     """Count a replay's messages by outcome."""
     by_code: Counter[int] = Counter()
-    for outcomes in LedgerPage.objects.filter(job_id=job_id).values_list("outcomes", flat=True).iterator():
+    for outcomes in LedgerBatch.objects.filter(job_id=job_id).values_list("outcomes", flat=True).iterator():
         by_code.update(bytes(outcomes))
     return Counter({MessageOutcome(code): number for code, number in by_code.items()})
 
@@ -183,14 +183,14 @@ def count_messages_archived_by_job(job_id: int, progress: Mapping[str, Any]) -> 
 
 def mark_pending_messages_as_possibly_sent(job_id: int) -> list[int]:
     """Mark an interrupted replay's unconfirmed messages as possibly sent, and return their batch numbers."""
-    pages = list(LedgerPage.objects.filter(job_id=job_id, settled_ms=None))
-    for page in pages:
+    batches = list(LedgerBatch.objects.filter(job_id=job_id, settled_ms=None))
+    for batch in batches:
         save_batch_outcomes(
             job_id,
-            page.number,
-            bytes(page.outcomes).replace(bytes((MessageOutcome.INTENT,)), bytes((MessageOutcome.DOUBT,))),
+            batch.number,
+            bytes(batch.outcomes).replace(bytes((MessageOutcome.INTENT,)), bytes((MessageOutcome.DOUBT,))),
         )
-    return [page.number for page in pages]
+    return [batch.number for batch in batches]
 
 
 def iter_logged_messages(
@@ -206,14 +206,14 @@ def iter_logged_messages(
     batches of messages.
     """
     chosen = None if outcomes is None else frozenset(outcomes)
-    pages = LedgerPage.objects.filter(which or Q(), job_id=job_id).order_by("-number" if newest_first else "number")
-    for page in pages.iterator(chunk_size=50):
-        codes = bytes(page.outcomes)
+    batches = LedgerBatch.objects.filter(which or Q(), job_id=job_id).order_by("-number" if newest_first else "number")
+    for batch in batches.iterator(chunk_size=50):
+        codes = bytes(batch.outcomes)
         if chosen is not None and chosen.isdisjoint(codes):
             continue
-        entries = _decoder.decode(bytes(page.entries))
+        entries = _decoder.decode(bytes(batch.entries))
         places = range(len(entries) - 1, -1, -1) if newest_first else range(len(entries))
         for place in places:
             outcome = MessageOutcome(codes[place])
             if chosen is None or outcome in chosen:
-                yield LoggedMessage(page.number, place, entries[place], outcome, page.written_ms, page.settled_ms)
+                yield LoggedMessage(batch.number, place, entries[place], outcome, batch.written_ms, batch.settled_ms)

@@ -18,20 +18,20 @@ from brokers import clock
 from brokers.jobs.running_job import Reason, RunningJob, StopJob
 from brokers.messages.errors import ReplayError
 from brokers.messages.replay import doubt_log, ledger
+from brokers.messages.replay.batch import (
+    GONE,
+    NOT_CHOSEN,
+    NOT_SENT,
+    Batch,
+    MessageSource,
+    ReplayMessage,
+    SourceMessage,
+)
+from brokers.messages.replay.batch_publisher import BatchPublisher
 from brokers.messages.replay.departures import CAME_AGAIN, RedeliveryTracker
 from brokers.messages.replay.ledger import Entry, MessageOutcome
 from brokers.messages.replay.outgoing import MessagePreparer
 from brokers.messages.replay.pace import Throttle
-from brokers.messages.replay.page import (
-    GONE,
-    NOT_CHOSEN,
-    NOT_SENT,
-    MessageSource,
-    Page,
-    ReplayMessage,
-    SourceMessage,
-)
-from brokers.messages.replay.page_publisher import BatchPublisher
 from brokers.messages.replay.selection_filter import PreviousReplayKeys, ReplayFilter
 from brokers.messages.replay.target_gate import TargetAvailabilityGuard
 from brokers.rabbitmq.amqp.connection import Connection
@@ -39,9 +39,9 @@ from brokers.rabbitmq.amqp.errors import build_reply_timeout_error
 from brokers.rabbitmq.amqp.wire import wait_for_io
 from brokers.rabbitmq.errors import BrokerError
 
-PAGE = 200
-# The first page is small, so that a blocked or rejecting target affects few messages.
-FIRST_PAGE = 20
+BATCH_SIZE = 200
+# The first batch is small, so that a blocked or rejecting target affects few messages.
+FIRST_BATCH_SIZE = 20
 # A body this large is sent alone, because the broker closes the channel if it is too big.
 LARGE = 1 << 20
 # After this long, held messages are requeued and read again. RabbitMQ's acknowledgment timeout is 30 minutes.
@@ -110,12 +110,12 @@ class MessageMover:
         self._exists = exists
         self._saved = saved
         self._job_id = running.job.pk
-        # The number of this pass's first page, which makes its replay keys unique.
+        # The number of this pass's first batch, which makes its replay keys unique.
         self._first = self._number = ledger.get_next_batch_number(self._job_id)
         self._keys_made = 0
         self._ready: deque[ReplayMessage] = deque()
-        # The pages in flight, oldest first.
-        self._pages: deque[Page] = deque()
+        # The batches in flight, oldest first.
+        self._batches: deque[Batch] = deque()
         # In-doubt messages that were found at their target. They are recorded as sent, then removed from the source.
         self._arrived: dict[tuple[int, int], SourceMessage] = {}
         self._began_at = clock.monotonic()
@@ -136,7 +136,7 @@ class MessageMover:
                     self._ready.extendleft(reversed(coming))
                     coming = []
                 self._commit_progress_and_publish_batch(coming)
-                if not self._pages:
+                if not self._batches:
                     wait_for_io(self._connections, 0.02)
         except StopJob as stop:
             if stop.reason is not Reason.LOST:
@@ -175,7 +175,7 @@ class MessageMover:
 
     @property
     def _is_finished(self) -> bool:
-        return not self._arrived and not self._pages and self._is_done_sending
+        return not self._arrived and not self._batches and self._is_done_sending
 
     @property
     def _is_done_sending(self) -> bool:
@@ -191,7 +191,7 @@ class MessageMover:
     def _collect_next_batch(self) -> list[ReplayMessage]:
         """Return the next batch of messages to send. The batch is empty if none may be sent yet."""
         room = self._compute_batch_size()
-        if not room or (self.source.one_at_a_time and self._pages):
+        if not room or (self.source.one_at_a_time and self._batches):
             return []
         while (len(self._ready) < room or self.source.has_deferred_acks) and not (
             self._has_reached_any_limit or self.source.exhausted
@@ -209,7 +209,7 @@ class MessageMover:
         for message in islice(self._ready, room):
             if message.is_large and messages:
                 break
-            if not self.gate.try_add_to_next_batch(message, idle=not messages and not self._pages):
+            if not self.gate.try_add_to_next_batch(message, idle=not messages and not self._batches):
                 if self.gate.waits_for:
                     self.running.save_progress(progress={"waits_for": self.gate.waits_for})
                 break
@@ -228,11 +228,11 @@ class MessageMover:
         if self.flight.connection.blocked:
             self._report_blocked_target()
             return 0
-        in_flight, waited_for = sum(len(page.letters) for page in self._pages), self._throttle.waits_for
+        in_flight, waited_for = sum(len(batch.letters) for batch in self._batches), self._throttle.waits_for
         allowed = self._throttle.count_messages_allowed_now(self.counts.total(), in_flight)
         if self._throttle.waits_for != waited_for:
             self._saved()
-        room = min(PAGE if self.flight.proved else FIRST_PAGE, allowed)
+        room = min(BATCH_SIZE if self.flight.proved else FIRST_BATCH_SIZE, allowed)
         if self._limits.may_fail is not None:
             # Never have more messages in flight than may still fail.
             room = min(room, self._limits.may_fail - self.failed_count - in_flight)
@@ -325,7 +325,7 @@ class MessageMover:
 
     def _can_send_next_batch_early(self, coming: list[ReplayMessage]) -> bool:
         """Return whether the next batch may be sent before the current batch is confirmed."""
-        alone = any(page.letters[0].is_large for page in self._pages) or not coming or coming[0].is_large
+        alone = any(batch.letters[0].is_large for batch in self._batches) or not coming or coming[0].is_large
         return self.flight.proved and not alone
 
     def _wait_for_confirms(self, *, beside: bool) -> None:
@@ -335,12 +335,12 @@ class MessageMover:
         """
         end = clock.monotonic() + _CONFIRMED_WITHIN_S
         self.flight.process_confirms()
-        while sum(self.flight.is_awaiting_confirms(page) for page in self._pages) > beside:
+        while sum(self.flight.is_awaiting_confirms(batch) for batch in self._batches) > beside:
             wait_for_io(self._connections, 0.02)
             self.flight.process_confirms()
             if self.flight.connection.blocked:
                 self._report_blocked_target()
-                doubt_log.record_batches_blocked_by_alarm(self.running, [page.number for page in self._pages])
+                doubt_log.record_batches_blocked_by_alarm(self.running, [batch.number for batch in self._batches])
             self.running.raise_if_stop_requested()
             self.source.renew_lock()
             if clock.monotonic() > end:
@@ -351,43 +351,43 @@ class MessageMover:
 
         Both steps are first recorded in the replay's log, in a single transaction.
         """
-        done, arrived = [page for page in self._pages if not self.flight.is_awaiting_confirms(page)], self._arrived
+        done, arrived = [batch for batch in self._batches if not self.flight.is_awaiting_confirms(batch)], self._arrived
         if not done and not coming and not arrived:
             return
         self._monitor.add_targets(coming)
         with self.running.transaction():
             coming = self.source.claim_messages(coming)
-            following = Page(self._number, coming)
+            following = Batch(self._number, coming)
             if coming:
                 ledger.log_message_batch(
                     self._job_id, following.number, [message.entry for message in coming], following.outcomes
                 )
-            for page in done:
-                self.source.record_outcomes(page)
-                ledger.save_batch_outcomes(self._job_id, page.number, page.outcomes)
+            for batch in done:
+                self.source.record_outcomes(batch)
+                ledger.save_batch_outcomes(self._job_id, batch.number, batch.outcomes)
             if arrived:
                 ledger.update_message_outcomes(self._job_id, dict.fromkeys(arrived, MessageOutcome.SENT))
-        self._pages, self._arrived = deque(page for page in self._pages if page not in done), {}
+        self._batches, self._arrived = deque(batch for batch in self._batches if batch not in done), {}
         if coming:
-            self._pages.append(following)
+            self._batches.append(following)
             self._number += 1
         self.source.remove_messages(tuple(arrived.values()))
-        for page in done:
-            self._remove_or_keep_source_messages(page)
+        for batch in done:
+            self._remove_or_keep_source_messages(batch)
         if coming:
             self._throttle.limiter.record_sent(self.flight.publish(following))
-            # Flush now, so that the page is confirmed while the next one is prepared.
+            # Flush now, so that the batch is confirmed while the next one is prepared.
             wait_for_io(self._connections, 0)
         self._saved()
 
-    def _remove_or_keep_source_messages(self, page: Page) -> None:
-        self.counts.update([message.outcome for message in page.letters])
-        gone = [letter.source for letter in page.letters if letter.outcome in GONE]
+    def _remove_or_keep_source_messages(self, batch: Batch) -> None:
+        self.counts.update([message.outcome for message in batch.letters])
+        gone = [letter.source for letter in batch.letters if letter.outcome in GONE]
         if gone:
             self.sent_at = clock.monotonic()
-            self._monitor.record_sent([letter for letter in page.letters if letter.outcome is MessageOutcome.SENT])
+            self._monitor.record_sent([letter for letter in batch.letters if letter.outcome is MessageOutcome.SENT])
             self.source.remove_messages(gone)
-        for message in page.letters:
+        for message in batch.letters:
             if message.outcome not in GONE:
                 why = message.entry.note or f"Replay {self._job_id}: {message.outcome.description}"
                 self.source.keep_messages((message.source,), why)
@@ -400,17 +400,17 @@ class MessageMover:
                 wait_for_io((publishing,), 0.02)
                 self.flight.process_confirms()
         self.flight.stop_waiting_for_confirms()
-        if self._pages and not self._pages[-1].published:
-            self._discard_unpublished_batch(self._pages.pop())
-        if self._pages:
+        if self._batches and not self._batches[-1].published:
+            self._discard_unpublished_batch(self._batches.pop())
+        if self._batches:
             self._commit_progress_and_publish_batch([])
         self.source.keep_messages([message.source for message in self._ready], NOT_SENT)
         self._ready.clear()
         self.source.finish()
 
-    def _discard_unpublished_batch(self, page: Page) -> None:
+    def _discard_unpublished_batch(self, batch: Batch) -> None:
         """Remove a batch from the replay's log because the connection failed before it was published."""
         with self.running.transaction():
-            self.source.record_outcomes(page)
-            ledger.delete_logged_batch(self._job_id, page.number)
-        self.source.keep_messages([message.source for message in page.letters], NOT_SENT)
+            self.source.record_outcomes(batch)
+            ledger.delete_logged_batch(self._job_id, batch.number)
+        self.source.keep_messages([message.source for message in batch.letters], NOT_SENT)

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from brokers import clock
 from brokers.jobs.models import Job
-from brokers.messages.models import LedgerPage
+from brokers.messages.models import LedgerBatch
 from brokers.messages.replay.disk_write import DiskWriteWait
 from brokers.messages.replay.watch.monitor import ReplayMonitor
 
@@ -23,9 +23,9 @@ class ReplayRateLimiter:
         self._job_id = job_id
         self._may_send = 0.0
         self._read_at = self._counted_at = clock.monotonic()
-        last_ms = LedgerPage.objects.filter(job_id=job_id).order_by("-number").values_list("written_ms", flat=True)[:1]
+        last_ms = LedgerBatch.objects.filter(job_id=job_id).order_by("-number").values_list("written_ms", flat=True)[:1]
         for written_ms in last_ms:
-            # Credit the time since the last page, so that a restart doesn't delay a slow replay.
+            # Credit the time since the last batch, so that a restart doesn't delay a slow replay.
             self._counted_at -= max(0.0, clock.now_s() - written_ms / 1000)
 
     def count_messages_allowed_now(self) -> int:

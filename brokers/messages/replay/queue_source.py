@@ -23,8 +23,8 @@ from brokers.messages.peek_planning import (
 )
 from brokers.messages.peek_planning import build_peek_plan as plan_of
 from brokers.messages.reader import ConsumerChannel, Reader
+from brokers.messages.replay.batch import NOT_CHOSEN, NOT_SENT, Batch, ReplayMessage, SourceMessage
 from brokers.messages.replay.ledger import MessageOutcome
-from brokers.messages.replay.page import NOT_CHOSEN, NOT_SENT, Page, ReplayMessage, SourceMessage
 from brokers.messages.requeue_rules import get_requeue_rules
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection
@@ -185,13 +185,13 @@ class QueueSource:
             self._archived |= {id(incoming): row for incoming, row in zip(leaving, rows, strict=True)}
         return messages
 
-    def record_outcomes(self, page: Page) -> None:
+    def record_outcomes(self, batch: Batch) -> None:
         """Delete a batch's copies from the archive if the job abandoned the batch.
 
         The original messages stay in the queue in that case.
         """
-        rows = [self._archived.pop(id(message.source), None) for message in page.letters]
-        ids = [row.pk for row in rows if row is not None and not page.published]
+        rows = [self._archived.pop(id(message.source), None) for message in batch.letters]
+        ids = [row.pk for row in rows if row is not None and not batch.published]
         if ids:
             ArchivedMessage.objects.filter(pk__in=ids).delete()
 

@@ -11,6 +11,8 @@ from brokers.messages.errors import ReplayError
 from brokers.messages.facts import get_api_as_management_user
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay import attachment, doubt_log, ledger
+from brokers.messages.replay.batch import MessageSource
+from brokers.messages.replay.batch_publisher import BatchPublisher
 from brokers.messages.replay.departures import CAME_AGAIN, RedeliveryTracker
 from brokers.messages.replay.doubt_log import Cause
 from brokers.messages.replay.exchanges import ExchangeChecker
@@ -18,8 +20,6 @@ from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.mover import MessageMover, ReplayLimits
 from brokers.messages.replay.outgoing import MessagePreparer
 from brokers.messages.replay.pace import ReplayRateLimiter, Throttle
-from brokers.messages.replay.page import MessageSource
-from brokers.messages.replay.page_publisher import BatchPublisher
 from brokers.messages.replay.routes import Routes
 from brokers.messages.replay.selection_filter import PreviousReplayKeys, ReplayFilter
 from brokers.messages.replay.sources import SourceFinder, load_source_finder

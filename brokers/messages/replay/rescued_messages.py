@@ -54,7 +54,7 @@ def mark_already_replayed_messages(broker_id: int, vhost: str, queue: str, rows:
                 continue
             line = min(lines, key=lambda line: _ORDER.index(line.outcome))
             lines.remove(line)
-            outcomes[line.page, line.place] = _BECOMES[line.outcome]
+            outcomes[line.batch, line.place] = _BECOMES[line.outcome]
             if line.outcome is MessageOutcome.FOUND:
                 row.place, row.job, row.body = Place.REPLAYED, job, b""
                 row.note = ""

@@ -177,9 +177,9 @@ def _search_for_unconfirmed_messages(running: RunningJob, one_pass: ArchiveRepla
     doubt_log.record_broker_restart(running, fetch_last_restart_ms(one_pass.target))
     if spec.from_archive:
         return
-    if first.page < running.progress.get("heard", 0):
+    if first.batch < running.progress.get("heard", 0):
         # Messages that are found will only be acknowledged now.
-        running.persist_progress({"heard": first.page})
+        running.persist_progress({"heard": first.batch})
     doubt_log.record_search_results(
         running, search_target_queues(job.pk, spec.token, one_pass.target, one_pass.target_vhost)
     )

@@ -10,8 +10,8 @@ from __future__ import annotations
 import logging
 
 from brokers import clock
+from brokers.messages.replay.batch import ReplayMessage
 from brokers.messages.replay.ledger import MessageOutcome
-from brokers.messages.replay.page import ReplayMessage
 from brokers.messages.replay.routes import Route, Routes, describe_full_queue, describe_unavailable_queue
 from brokers.messages.replay.target_probe import FreeSpace, TargetQueueInspector
 from brokers.rabbitmq.errors import BrokerError, UnreachableError

@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 from brokers import clock
 from brokers.jobs.models import Job, JobState
 from brokers.messages.archive_storage import compute_rescue_digest, get_stored_messages
-from brokers.messages.models import ArchivedMessage, GroupEvent, LedgerPage, Place, Scan, ScanGroup
+from brokers.messages.models import ArchivedMessage, GroupEvent, LedgerBatch, Place, Scan, ScanGroup
 from brokers.messages.replay import ledger
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY
@@ -118,8 +118,8 @@ def _compute_removals_fingerprint(scan: Scan) -> str:
         left = _get_archived_messages(scan).filter(place__in=list(_KINDS_BY_PLACE))
         state = left.aggregate(Count("pk"), Sum("pk"))
     else:
-        pages = LedgerPage.objects.filter(job__in=_get_replays_since_scan(scan).values("pk"))
-        state = pages.aggregate(Max("pk"), Max("settled_ms"), Count("settled_ms"))
+        batches = LedgerBatch.objects.filter(job__in=_get_replays_since_scan(scan).values("pk"))
+        state = batches.aggregate(Max("pk"), Max("settled_ms"), Count("settled_ms"))
         state["archived"] = _get_archived_messages(scan).order_by("archived_ms", "pk").values_list("pk").last()
     return REMOVALS_FORMAT + blake2b(repr(state).encode(), digest_size=15).hexdigest()
 

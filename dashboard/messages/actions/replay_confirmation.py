@@ -118,7 +118,7 @@ def preview_marking_messages_as_delivered(job: Job, broker: Broker, lines: Seque
     """
     spec, selected = parse_replay_spec(job.params), None if lines is None else set(lines)
     in_doubt = ledger.iter_logged_messages(job.pk, {MessageOutcome.DOUBT})
-    count = sum(selected is None or (line.page, line.place) in selected for line in in_doubt)
+    count = sum(selected is None or (line.batch, line.place) in selected for line in in_doubt)
     return Preview(
         DestructiveAction.DELETE_DEAD_LETTERS,
         (broker,),

@@ -178,7 +178,7 @@ def get_replay_doubts(request: HttpRequest, replay_id: int) -> DoubtReport:
             explanation=f"{group.cause_description} {group.delivery_check_description}",
             again=group.decision == "again",
             reason=group.reason,
-            lines=[f"{page}-{place}" for page, place in group.lines],
+            lines=[f"{batch}-{place}" for batch, place in group.lines],
         )
         for group in group_unconfirmed_messages(_get_replay_or_404(request, replay_id))
     ]

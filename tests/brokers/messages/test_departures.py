@@ -33,9 +33,9 @@ def source(monkeypatch):
 
 
 def record_replay(broker, outcomes, heard=0, digest=b"a"):
-    """Write the ledger of a replay with one page of identical messages.
+    """Write the ledger of a replay with one batch of identical messages.
 
-    `heard` is the number of pages whose acknowledgments reached the queue.
+    `heard` is the number of batches whose acknowledgments reached the queue.
     """
     job = Job.objects.create(
         kind="replay",

@@ -6,7 +6,7 @@ import pytest
 from django.db.models import Q
 
 from brokers.jobs.models import Job
-from brokers.messages.models import LedgerPage
+from brokers.messages.models import LedgerBatch
 from brokers.messages.replay import ledger
 from brokers.messages.replay.ledger import Entry, LoggedMessage, MessageOutcome
 
@@ -28,10 +28,10 @@ def job(db):
     own, other = (Job.objects.create(kind="replay", created_ms=0).pk for _ in range(2))
     for number in range(5):
         log_batch(other, number, INTENT, MessageOutcome.DELETED, delivery_count=99)
-    pages = LedgerPage.objects.filter(job_id=other).order_by("number")
-    before = list(pages.values())
+    batches = LedgerBatch.objects.filter(job_id=other).order_by("number")
+    before = list(batches.values())
     yield own
-    assert list(pages.values()) == before
+    assert list(batches.values()) == before
 
 
 def test_outcomes_are_saved_for_one_batch(job, clock):
@@ -94,7 +94,7 @@ def test_counts_cover_all_batches(job):
 
 def test_messages_are_filtered_and_listed_in_either_order(job):
     def list_positions(*filters, **options):
-        return [(message.page, message.place) for message in ledger.iter_logged_messages(job, *filters, **options)]
+        return [(message.batch, message.place) for message in ledger.iter_logged_messages(job, *filters, **options)]
 
     log_batch(job, 2, DOUBT, DOUBT)
     log_batch(job, 1, SENT)

@@ -28,7 +28,7 @@ def test_queue_restart_causes_no_duplicates_or_leftovers(model, monkeypatch, win
         body = b"%d" % number
         properties = encode_properties(Properties(message_id=body))
         model.queues[b"dead"].ready.append(Delivery(0, False, b"", b"work", properties, body))
-    monkeypatch.setattr(mover, "PAGE", 10)
+    monkeypatch.setattr(mover, "BATCH_SIZE", 10)
     monkeypatch.setattr(peeking, "WINDOW", window)
     forget, turn, turns = ModelChannel._apply_acks, mover.MessageMover._commit_progress_and_publish_batch, []
     # RabbitMQ ignores acknowledgements for a queue that has started again.

@@ -113,7 +113,7 @@ def test_resent_identical_messages_keep_their_own_replay_key_headers(broker, vho
     shop.dead_letter([b"a", b"a", b"a"])
     job = replay(source, vhost, target=Target("exchange", exchange="orders", key="nobody"))
     ledger.update_message_outcomes(
-        job.pk, {(line.page, line.place): MessageOutcome.DOUBT for line in ledger.iter_logged_messages(job.pk)}
+        job.pk, {(line.batch, line.place): MessageOutcome.DOUBT for line in ledger.iter_logged_messages(job.pk)}
     )
     job.params["target"] = {"kind": "origin"}
     assert (
@@ -130,7 +130,7 @@ def test_unconfirmed_messages_can_be_deleted_or_resent(broker, vhost, shop):
     source = register_test_broker(broker)
     shop.dead_letter([b"a", b"b", b"c"])
     job = replay(source, vhost, first=3, target=Target("exchange", exchange="orders", key="nobody"))
-    lines = [(line.page, line.place) for line in ledger.iter_logged_messages(job.pk)]
+    lines = [(line.batch, line.place) for line in ledger.iter_logged_messages(job.pk)]
     ledger.update_message_outcomes(job.pk, dict.fromkeys(lines[:2], MessageOutcome.DOUBT))
     assert (
         run_job_inline(

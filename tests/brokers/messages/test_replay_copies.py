@@ -74,7 +74,7 @@ def test_slow_replay_acknowledges_promptly(broker, vhost, shop, monkeypatch):
         turn(moving, coming)
         owed.append(sum(len(consumer.due) for consumer in moving.source.reader._consumers))
 
-    monkeypatch.setattr(mover, "PAGE", 10)
+    monkeypatch.setattr(mover, "BATCH_SIZE", 10)
     monkeypatch.setattr(peeking, "WINDOW", 40)
     # A quorum consumer collects acks until a deadline, which is scaled down like the batch sizes.
     monkeypatch.setattr(reader, "_ACK_WITHIN_S", 0.02)

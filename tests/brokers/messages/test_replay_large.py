@@ -9,9 +9,9 @@ import pika
 import pytest
 
 from brokers.messages.replay import mover
+from brokers.messages.replay.batch import Batch, ReplayMessage
+from brokers.messages.replay.batch_publisher import BatchPublisher
 from brokers.messages.replay.ledger import MessageOutcome
-from brokers.messages.replay.page import Page, ReplayMessage
-from brokers.messages.replay.page_publisher import BatchPublisher
 from brokers.rabbitmq.amqp.errors import build_close_error
 from tests.brokers.messages.test_replay import SENT, counts
 from tests.support.letters import Shop, register_test_broker, replay
@@ -23,9 +23,9 @@ def test_size_error_rejects_a_message_only_if_published_alone(letters, outcome):
     channel = SimpleNamespace(connection=None, error=None, publish_refusal=b"", publish=lambda *_: next(tags))
     out = SimpleNamespace(edited_body=None, exchange=b"", routing_key=b"work", properties=b"")
     source = SimpleNamespace(letter=SimpleNamespace(body=b""))
-    flight, page = (
+    flight, batch = (
         BatchPublisher(channel, lambda _: MessageOutcome.REFUSED),
-        Page(
+        Batch(
             0,
             [
                 ReplayMessage(source, None, out, MessageOutcome.INTENT, source.letter.body, False)
@@ -33,12 +33,12 @@ def test_size_error_rejects_a_message_only_if_published_alone(letters, outcome):
             ],
         ),
     )
-    flight.publish(page)
+    flight.publish(batch)
     channel.error = build_close_error(
         406, "PRECONDITION_FAILED - message size 17 is larger than 16", "there", connection=False
     )
     flight.stop_waiting_for_confirms()
-    assert {one.outcome for one in page.letters} == {outcome}
+    assert {one.outcome for one in batch.letters} == {outcome}
 
 
 @pytest.mark.slow
@@ -49,10 +49,10 @@ def test_large_message_is_published_alone(broker, vhost, monkeypatch):
     alone = []
     publish = BatchPublisher.publish
 
-    def watch(flight, page):
-        if any(len(one.source.letter.body) >= 500 for one in page.letters):
-            alone.append(len(flight) + len(page.letters))
-        return publish(flight, page)
+    def watch(flight, batch):
+        if any(len(one.source.letter.body) >= 500 for one in batch.letters):
+            alone.append(len(flight) + len(batch.letters))
+        return publish(flight, batch)
 
     monkeypatch.setattr(mover, "LARGE", 500)
     monkeypatch.setattr(BatchPublisher, "publish", watch)

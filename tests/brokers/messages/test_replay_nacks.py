@@ -71,12 +71,12 @@ def test_nacked_message_may_have_reached_another_queue(broker, vhost, shop, monk
     add_small_queue(shop, REJECTS)
     # As if another publisher filled the queue right after the replay had counted.
     monkeypatch.setattr(TargetQueueInspector, "measure_free_space", lambda *_: FreeSpace(1000))
-    monkeypatch.setattr(mover, "PAGE", 5)
-    monkeypatch.setattr(mover, "FIRST_PAGE", 5)
+    monkeypatch.setattr(mover, "BATCH_SIZE", 5)
+    monkeypatch.setattr(mover, "FIRST_BATCH_SIZE", 5)
     job = replay(source, vhost)
     sent, held, in_doubt, not_delivered = outcomes(job)
     assert (sent, held + in_doubt, not_delivered) == (10, 40, 0)
-    assert 0 < in_doubt <= 2 * mover.PAGE
+    assert 0 < in_doubt <= 2 * mover.BATCH_SIZE
     assert "may still have reached a queue" in job.sentence
     assert {record.cause for record in doubt_log.read_unconfirmed_batch_records(job.progress).values()} == {
         doubt_log.Cause.NACKED

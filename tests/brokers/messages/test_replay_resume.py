@@ -10,12 +10,12 @@ from django.db import connections
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
 from brokers.messages import archiving, peeking
-from brokers.messages.models import ArchivedMessage, LedgerPage, Place
+from brokers.messages.models import ArchivedMessage, LedgerBatch, Place
 from brokers.messages.queue_lock import QueueLock
 from brokers.messages.replay import doubt_decisions, ledger, rescued_messages
+from brokers.messages.replay.batch_publisher import BatchPublisher
 from brokers.messages.replay.departures import load_redelivery_tracker
 from brokers.messages.replay.ledger import MessageOutcome
-from brokers.messages.replay.page_publisher import BatchPublisher
 from brokers.messages.replay.queue_pass import QueueReplayAttempt
 from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.messages.scan import PeekFilter, peek_and_group_messages
@@ -82,7 +82,7 @@ def test_archived_message_is_deleted_once_marked_as_delivered(broker, vhost, sho
     archived = archiving.archive_messages(source, vhost, "dead", 1, "somebody")
     job = replay(source, vhost, from_archive=True, target=Target("exchange", exchange="orders", key="nobody"))
     ledger.update_message_outcomes(
-        job.pk, {(line.page, line.place): MessageOutcome.DOUBT for line in ledger.iter_logged_messages(job.pk)}
+        job.pk, {(line.batch, line.place): MessageOutcome.DOUBT for line in ledger.iter_logged_messages(job.pk)}
     )
     assert (
         run_job_inline(doubt_decisions.start_job_for_unconfirmed_messages(job, None, "somebody", again=False)).counts[
@@ -98,9 +98,9 @@ def test_canceled_replay_lists_possibly_sent_messages(broker, vhost, shop):
     shop.dead_letter([b"a", b"b"])
     job = replay(source, vhost, first=2)
     # Simulate a worker that died before the confirms, with no other worker taking over.
-    for page in LedgerPage.objects.filter(job=job):
-        page.settled_ms, page.outcomes = None, bytes(len(page.outcomes))
-        page.save()
+    for batch in LedgerBatch.objects.filter(job=job):
+        batch.settled_ms, batch.outcomes = None, bytes(len(batch.outcomes))
+        batch.save()
     Job.objects.filter(pk=job.pk).update(state="paused", ended_ms=None)
     jobs.cancel_job(job.pk)
     job.refresh_from_db()
@@ -114,7 +114,7 @@ def test_messages_that_another_replay_may_have_sent_are_skipped(broker, vhost, s
     shop.dead_letter([b"a", b"b"])
     before = replay(source, vhost, target=Target("exchange", exchange="orders", key="nobody"))
     first = next(ledger.iter_logged_messages(before.pk))
-    ledger.update_message_outcomes(before.pk, {(first.page, first.place): MessageOutcome.DOUBT})
+    ledger.update_message_outcomes(before.pk, {(first.batch, first.place): MessageOutcome.DOUBT})
     before.counts["in_doubt"] = 1
     before.params |= {"target": {"kind": "origin"}}
     before.save()
@@ -133,7 +133,7 @@ def test_canceled_resend_can_be_completed_later(broker, vhost, shop):
     shop.dead_letter([b"%d" % number for number in range(6)])
     job = replay(source, vhost, target=Target("exchange", exchange="orders", key="nobody"))
     ledger.update_message_outcomes(
-        job.pk, {(line.page, line.place): MessageOutcome.DOUBT for line in ledger.iter_logged_messages(job.pk)}
+        job.pk, {(line.batch, line.place): MessageOutcome.DOUBT for line in ledger.iter_logged_messages(job.pk)}
     )
     job.params |= {"target": {"kind": "origin"}, "rate": 0.5}
     job.save()
@@ -201,7 +201,7 @@ def test_message_found_at_the_target_is_remembered_as_sent(broker, vhost):
     # They count as sent, and the acknowledgement gets lost.
     found = list(ledger.iter_logged_messages(job.pk, {MessageOutcome.FOUND}))
     assert found
-    ledger.update_message_outcomes(job.pk, {(line.page, line.place): MessageOutcome.SENT for line in found})
+    ledger.update_message_outcomes(job.pk, {(line.batch, line.place): MessageOutcome.SENT for line in found})
     assert {line.entry.digest for line in found} <= set(load_redelivery_tracker(source, vhost, "dead", job.pk).left)
     shop.close()
 

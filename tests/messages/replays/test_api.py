@@ -7,7 +7,7 @@ import json
 import pytest
 
 from brokers.jobs.models import Job
-from brokers.messages.models import LedgerPage
+from brokers.messages.models import LedgerBatch
 from dashboard.accounts.models import AuditEntry, Grant, Role
 from tests.shell.api.conftest import check_problem, make_api_client
 from tests.support.builders import make_user
@@ -124,7 +124,7 @@ def test_unconfirmed_messages_can_be_marked_as_delivered(watched_broker, vhost, 
     replay = wait_for_state(admin, start_by_api(admin, watched_broker, vhost, to_exchange="orders", key="nobody"))
     path = f"/replays/{replay['id']}/settle"
     assert admin.status(path, "POST", {"again": False}) == 409
-    LedgerPage.objects.filter(job_id=replay["id"]).update(outcomes=b"\2\3")
+    LedgerBatch.objects.filter(job_id=replay["id"]).update(outcomes=b"\2\3")
     answer = admin.call("POST", path, {"again": False, "lines": ["0-0"]})
     assert answer.status_code == 201
     made = wait_for_state(admin, json.loads(answer.content))

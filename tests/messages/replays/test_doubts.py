@@ -14,12 +14,12 @@ from django.test import Client
 
 from brokers.content.models import MaskingRule
 from brokers.jobs.models import LIVE, Job
-from brokers.messages.models import ArchivedMessage, LedgerPage
+from brokers.messages.models import ArchivedMessage, LedgerBatch
 from brokers.messages.replay import doubt_log, ledger, mover, run
+from brokers.messages.replay.batch_publisher import BatchPublisher
 from brokers.messages.replay.departures import CAME_AGAIN
 from brokers.messages.replay.doubt_log import Cause, TargetSearchResult, UnconfirmedBatchRecord
 from brokers.messages.replay.ledger import Entry, MessageOutcome
-from brokers.messages.replay.page_publisher import BatchPublisher
 from brokers.messages.replay.spec import Target
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens
@@ -36,7 +36,7 @@ COUNT = 30
 
 @pytest.fixture
 def admin(watched_broker: Broker, shop: Shop, monkeypatch: pytest.MonkeyPatch) -> Client:
-    monkeypatch.setattr(mover, "FIRST_PAGE", COUNT)
+    monkeypatch.setattr(mover, "FIRST_BATCH_SIZE", COUNT)
     # Other tests may have started this broker a moment ago.
     monkeypatch.setattr(run, "fetch_last_restart_ms", lambda _: 0)
     shop.dead_letter(
@@ -53,7 +53,7 @@ def interrupt(job: Job, owner: object, name: str) -> Job:
 
     admit = mover.MessageMover._select_sendable_messages
     with pytest.MonkeyPatch.context() as patch:
-        # All messages go in one page, however slowly they are delivered.
+        # All messages go in one batch, however slowly they are delivered.
         patch.setattr(
             mover.MessageMover,
             "_select_sendable_messages",
@@ -154,7 +154,7 @@ def test_resending_is_recommended_after_warren_stopped() -> None:
 @pytest.mark.django_db
 def test_crash_does_not_explain_batches_that_were_already_in_doubt() -> None:
     job = create_ended_job(make_broker(), Target())
-    ledger.save_batch_outcomes(job.pk, 0, bytes(LedgerPage.objects.get(job=job).outcomes))
+    ledger.save_batch_outcomes(job.pk, 0, bytes(LedgerBatch.objects.get(job=job).outcomes))
     ledger.log_message_batch(job.pk, 1, [Entry(b"9", b"", b"work", 1, False, None)], bytes([MessageOutcome.INTENT]))
     in_flight = ledger.mark_pending_messages_as_possibly_sent(job.pk)
     progress = doubt_log.assign_cause_to_unconfirmed_batches(job.pk, {}, Cause.WARREN_STOPPED, in_flight)

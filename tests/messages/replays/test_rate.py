@@ -14,14 +14,14 @@ from dashboard.messages.queries.replays.progress import (
 def simulate_replay(
     rate: float, *, stalls: frozenset[int] = frozenset(), seconds: int = 40
 ) -> list[tuple[int, int, int]]:
-    """Return the pages of a rate-limited replay that sends four times a second, except during stalls."""
-    pages, may_send, noise = [], 0.0, random.Random(27)
+    """Return the batches of a rate-limited replay that sends four times a second, except during stalls."""
+    batches, may_send, noise = [], 0.0, random.Random(27)
     for at_ms in range(250, seconds * 1000, 250):
         may_send = min(max(1.0, rate), may_send + rate / 4)
         if at_ms // 1000 not in stalls and may_send >= 1:
-            pages.append((at_ms, at_ms + noise.randrange(5, 240), int(may_send)))
+            batches.append((at_ms, at_ms + noise.randrange(5, 240), int(may_send)))
             may_send -= int(may_send)
-    return pages
+    return batches
 
 
 @pytest.mark.parametrize("rate", [0.4, 3, 20, 500])
@@ -41,6 +41,6 @@ def test_chart_keeps_earlier_rates_after_the_limit_is_lowered() -> None:
 def test_current_rate_excludes_time_spent_paused(rate: float) -> None:
     before = simulate_replay(rate, seconds=60)
     resumed = [(written + 300_000, settled + 300_000, messages) for written, settled, messages in before]
-    then = [page for page in resumed if page[0] < 311_000]
+    then = [batch for batch in resumed if batch[0] < 311_000]
     assert compute_current_rate(estimate_batch_time_spans(before + then, rate), 311_000) == pytest.approx(rate, rel=0.1)
     assert compute_current_rate(estimate_batch_time_spans(before, rate), 300_000) == 0

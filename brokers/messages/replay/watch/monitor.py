@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from brokers import clock
 from brokers.auto_scans.give_way import suspend_auto_scans
 from brokers.jobs.running_job import RunningJob
-from brokers.messages.replay.page import ReplayMessage
+from brokers.messages.replay.batch import ReplayMessage
 from brokers.messages.replay.routes import Route
 from brokers.messages.replay.spec import Spec
 from brokers.messages.replay.watch.check import check_failure_queues, count_retrying_messages

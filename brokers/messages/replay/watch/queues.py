@@ -11,7 +11,7 @@ from brokers.jobs.models import Job
 from brokers.libraries import find_retry_queues
 from brokers.libraries.catalog import derive_work_queue_name
 from brokers.messages import facts
-from brokers.messages.models import ArchivedMessage, LedgerPage
+from brokers.messages.models import ArchivedMessage, LedgerBatch
 from brokers.messages.replay.ledger import MessageOutcome, iter_logged_messages
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.watch.state import QueueSample
@@ -48,13 +48,13 @@ def find_retry_and_failure_queues(topology: Topology, target: str) -> tuple[set[
 
 def count_removed_messages(broker_id: int, vhost: str, queue: str, since_ms: int) -> int:
     """Count the messages that Warren has replayed, deleted or archived from a queue since a given time."""
-    pages = LedgerPage.objects.filter(
+    batches = LedgerBatch.objects.filter(
         job__source=build_queue_lock_key(broker_id, vhost, queue), written_ms__gte=since_ms
     )
     removed = ArchivedMessage.objects.filter(
         broker_id=broker_id, vhost=vhost, queue=queue, archived_ms__gte=since_ms
     ).count()
-    for codes, from_archive, kind in pages.values_list("outcomes", "job__params__inbox", "job__params__target__kind"):
+    for codes, from_archive, kind in batches.values_list("outcomes", "job__params__inbox", "job__params__target__kind"):
         if not from_archive and kind != "inbox":
             removed += sum(map(bytes(codes).count, _REMOVED))
     return removed

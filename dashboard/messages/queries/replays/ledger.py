@@ -1,6 +1,6 @@
 """Reads a replay's ledger, which is the log of every message that it handled.
 
-The ledger is stored in pages, and only the pages that are needed are decoded.
+The ledger is stored in batches, and only the batches that are needed are decoded.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import msgspec
 from django.db.models import QuerySet
 
 from brokers.messages.content import MASK, ContentReader
-from brokers.messages.models import LedgerPage
+from brokers.messages.models import LedgerBatch
 from brokers.messages.replay.ledger import Entry, MessageOutcome
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties, get_text_property
 from brokers.rabbitmq.amqp.raw_message import RawMessage as Message
@@ -110,7 +110,7 @@ def read_ledger_messages(
     order = "-number" if newest_first else "number"
     left, skip = count, start
     numbers: list[tuple[int, int]] = []
-    for number, codes in _get_ledger_pages(job_id).order_by(order).values_list("number", "outcomes").iterator():
+    for number, codes in _get_ledger_batches(job_id).order_by(order).values_list("number", "outcomes").iterator():
         fitting = _count_matching_outcomes(bytes(codes), chosen)
         if skip >= fitting:
             skip -= fitting
@@ -124,8 +124,8 @@ def read_ledger_messages(
     lines = (
         letter
         for number, first in numbers
-        for letter in _decode_ledger_page(
-            _get_ledger_pages(job_id).get(number=number), chosen, newest_first=newest_first
+        for letter in _decode_ledger_batch(
+            _get_ledger_batches(job_id).get(number=number), chosen, newest_first=newest_first
         )[first:]
     )
     for message in islice(lines, count):
@@ -135,9 +135,9 @@ def read_ledger_messages(
 
 
 def parse_ledger_entry_id(line: str) -> tuple[int, int]:
-    """Split the ID of a replay log entry, such as `3-17`, into a page number and an index. Raises ValueError."""
-    page, _, place = line.partition("-")
-    return int(page), int(place)
+    """Split the ID of a replay log entry, such as `3-17`, into a batch number and an index. Raises ValueError."""
+    batch, _, place = line.partition("-")
+    return int(batch), int(place)
 
 
 def count_ledger_entries(job_id: int, outcomes: Collection[MessageOutcome] = ()) -> int:
@@ -145,31 +145,31 @@ def count_ledger_entries(job_id: int, outcomes: Collection[MessageOutcome] = ())
     chosen = bytes(outcomes)
     return sum(
         _count_matching_outcomes(bytes(codes), chosen)
-        for codes in _get_ledger_pages(job_id).values_list("outcomes", flat=True).iterator()
+        for codes in _get_ledger_batches(job_id).values_list("outcomes", flat=True).iterator()
     )
 
 
-def _get_ledger_pages(job_id: int) -> QuerySet[LedgerPage]:
-    return LedgerPage.objects.filter(job_id=job_id)
+def _get_ledger_batches(job_id: int) -> QuerySet[LedgerBatch]:
+    return LedgerBatch.objects.filter(job_id=job_id)
 
 
 def _count_matching_outcomes(codes: bytes, chosen: bytes) -> int:
     return sum(map(codes.count, chosen)) if chosen else len(codes)
 
 
-def _decode_ledger_page(page: LedgerPage, chosen: bytes, *, newest_first: bool) -> Sequence[LedgerMessage]:
-    codes = bytes(page.outcomes)
+def _decode_ledger_batch(batch: LedgerBatch, chosen: bytes, *, newest_first: bool) -> Sequence[LedgerMessage]:
+    codes = bytes(batch.outcomes)
     lines = [
-        _build_ledger_message(page, place, entry, MessageOutcome(codes[place]))
-        for place, entry in enumerate(_entries.decode(bytes(page.entries)))
+        _build_ledger_message(batch, place, entry, MessageOutcome(codes[place]))
+        for place, entry in enumerate(_entries.decode(bytes(batch.entries)))
         if not chosen or codes[place] in chosen
     ]
     return lines[::-1] if newest_first else lines
 
 
-def _build_ledger_message(page: LedgerPage, place: int, entry: Entry, outcome: MessageOutcome) -> LedgerMessage:
+def _build_ledger_message(batch: LedgerBatch, place: int, entry: Entry, outcome: MessageOutcome) -> LedgerMessage:
     return LedgerMessage(
-        line=f"{page.number}-{place}",
+        line=f"{batch.number}-{place}",
         outcome=outcome,
         exchange=entry.exchange.decode(errors="replace"),
         routing_key=(entry.masked_key or entry.routing_key).decode(errors="replace"),
@@ -178,8 +178,8 @@ def _build_ledger_message(page: LedgerPage, place: int, entry: Entry, outcome: M
         size=entry.size,
         replays=entry.replays,
         note=entry.note,
-        written_ms=page.written_ms,
-        settled_ms=page.settled_ms,
+        written_ms=batch.written_ms,
+        settled_ms=batch.settled_ms,
         replay_key=entry.key.decode(errors="replace"),
         last_name_rule=entry.last_name_rule,
     )

@@ -14,7 +14,7 @@ from django.urls import reverse
 from brokers.jobs.models import ACTIVE, JobState
 from brokers.jobs.services import get_worker_last_seen
 from brokers.messages.memory_budget import ARCHIVE_ADVICE
-from brokers.messages.models import LedgerPage
+from brokers.messages.models import LedgerBatch
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.watch.state import load_watch
 from dashboard.accounts.rights import Rights
@@ -276,9 +276,9 @@ def build_replay_page(
     if replay is None:
         return None
     job = replay.job
-    outcomes, pages = _summarize_ledger(job.pk)
+    outcomes, batches = _summarize_ledger(job.pk)
     dry_run = replay.dry_run_summary
-    sent = estimate_batch_time_spans(pages, replay.spec.rate)
+    sent = estimate_batch_time_spans(batches, replay.spec.rate)
     progress = ReplayProgress(
         job.state,
         outcomes,
@@ -334,8 +334,8 @@ def _summarize_ledger(job_id: int) -> tuple[Counter[MessageOutcome], list[tuple[
     """
     outcomes: Counter[int] = Counter()
     arrived = []
-    pages = LedgerPage.objects.filter(job_id=job_id).order_by("number")
-    for written_ms, settled_ms, codes in pages.values_list("written_ms", "settled_ms", "outcomes").iterator():
+    batches = LedgerBatch.objects.filter(job_id=job_id).order_by("number")
+    for written_ms, settled_ms, codes in batches.values_list("written_ms", "settled_ms", "outcomes").iterator():
         page_codes = bytes(codes)
         outcomes.update(page_codes)
         sent = page_codes.count(MessageOutcome.SENT)

@@ -14,7 +14,7 @@ from dashboard.web.wording import format_quantity
 
 # The current rate is measured over this much of the latest sending time.
 _PACE_MS = 10_000
-# A longer gap between settled pages means that the replay was waiting or rate limited.
+# A longer gap between settled batches means that the replay was waiting or rate limited.
 _BREAK_MS = 2000
 # The number of steps in the chart of the whole run.
 STEPS = 60
@@ -120,17 +120,17 @@ class ReplayProgress:
         return f"{sentence}, {pace}"
 
 
-def estimate_batch_time_spans(pages: Sequence[tuple[int, int, int]], limit: float | None) -> list[SendInterval]:
+def estimate_batch_time_spans(batches: Sequence[tuple[int, int, int]], limit: float | None) -> list[SendInterval]:
     """Estimate when each batch of a replay started and finished sending, oldest batch first.
 
-    `pages` has a (time logged, time confirmed, message count) tuple for each batch. `limit` is the replay's rate limit
-    in messages per second. If a batch would appear to exceed the limit, its estimated start is moved earlier.
+    `batches` has a (time logged, time confirmed, message count) tuple for each batch. `limit` is the rate limit in
+    messages per second. If a batch would appear to exceed the limit, its estimated start is moved earlier.
     """
     newest_first: list[SendInterval] = []
     later_ms = math.inf
-    for index in range(len(pages) - 1, -1, -1):
-        written_ms, settled_ms, messages = pages[index]
-        before_ms = pages[index - 1][1] if index else -math.inf
+    for index in range(len(batches) - 1, -1, -1):
+        written_ms, settled_ms, messages = batches[index]
+        before_ms = batches[index - 1][1] if index else -math.inf
         end_ms = max(min(settled_ms, later_ms), settled_ms - _BREAK_MS)
         begin_ms = min(end_ms, before_ms if written_ms - before_ms < _BREAK_MS else written_ms)
         if limit:

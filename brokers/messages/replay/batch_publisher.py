@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from brokers.messages.replay.batch import Batch, ReplayMessage
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.outgoing import Outgoing, read_deduplication_key
-from brokers.messages.replay.page import Page, ReplayMessage
 from brokers.rabbitmq.amqp.channel import Channel, ReturnedMessage
 from brokers.rabbitmq.amqp.refusals import RefusalTracker
 from brokers.rabbitmq.errors import BrokerError
@@ -32,22 +32,22 @@ class BatchPublisher:
     def __len__(self) -> int:
         return len(self._under_way)
 
-    def publish(self, page: Page) -> int:
+    def publish(self, batch: Batch) -> int:
         """Publish a batch of messages and return how many were sent.
 
         If this raises BrokerError, no message in the batch was sent.
         """
-        going = [letter for letter in page.letters if letter.outcome is MessageOutcome.INTENT]
+        going = [letter for letter in batch.letters if letter.outcome is MessageOutcome.INTENT]
         for message in going:
             out, body = message.outgoing, message.body
-            page.last_tag = self.channel.publish(out.exchange, out.routing_key, out.properties, body)
-            self._under_way[page.last_tag] = message
-        page.published = True
+            batch.last_tag = self.channel.publish(out.exchange, out.routing_key, out.properties, body)
+            self._under_way[batch.last_tag] = message
+        batch.published = True
         return len(going)
 
-    def is_awaiting_confirms(self, page: Page) -> bool:
+    def is_awaiting_confirms(self, batch: Batch) -> bool:
         """Return whether this batch or an earlier one still has unconfirmed messages."""
-        return next(iter(self._under_way), page.last_tag + 1) <= page.last_tag
+        return next(iter(self._under_way), batch.last_tag + 1) <= batch.last_tag
 
     def process_confirms(self) -> None:
         """Update the messages' outcomes from the publisher confirms and returned messages received so far.

@@ -51,7 +51,7 @@ class ReplayMessage(msgspec.Struct, gc=False):
 
 
 @dataclass(slots=True, eq=False)
-class Page:
+class Batch:
     """A batch of messages that a replay logs and publishes together.
 
     `published` becomes true once the batch has been sent. `last_tag` is the delivery tag of the last message sent, or 0
@@ -96,7 +96,7 @@ class MessageSource(Protocol):
         This is called in the transaction that adds the messages to the replay's log.
         """
 
-    def record_outcomes(self, page: Page) -> None:
+    def record_outcomes(self, batch: Batch) -> None:
         """Update the source with the outcomes of a batch of messages.
 
         This is called in the transaction that saves the outcomes to the replay's log.
