@@ -71,7 +71,7 @@ def expire_into_dead_letter_queue(broker: TestBroker, vhost: str, bodies: list[b
         end = time.monotonic() + 60
         while channel.fetch_queue_counts(DEAD)[0] < len(bodies):
             if time.monotonic() > end:
-                raise AssertionError(f"{channel.fetch_queue_counts(DEAD)} of {len(bodies)} letters arrived.")
+                raise AssertionError(f"{channel.fetch_queue_counts(DEAD)} of {len(bodies)} messages arrived.")
             time.sleep(0.1)
 
 

@@ -65,7 +65,7 @@ def _generate_definitions(objects: int) -> dict[str, Any]:
 
 
 def _measure_imports(broker: TestBroker, path: Path, objects: int, rounds: int) -> list[Result]:
-    from tests.support.letters import register_test_broker
+    from tests.support.messages import register_test_broker
 
     name = register_test_broker(broker).name
 

@@ -48,7 +48,7 @@ def _measure_pages(test_broker: TestBroker, vhost: str, messages: int, requests:
     from dashboard.messages.queries.selected import get_scan_messages_url
     from tests.messages.pages.conftest import register_queue
     from tests.support.builders import make_user
-    from tests.support.letters import Shop, register_test_broker
+    from tests.support.messages import Shop, register_test_broker
     from tests.support.scans import fill_with_failures, scan_queue
 
     shop, broker = Shop(test_broker, vhost), register_test_broker(test_broker)

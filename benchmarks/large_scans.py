@@ -46,7 +46,7 @@ def _measure(folder: Path, count: int, headroom_mb: int) -> dict[str, float]:
     from tests.support.broker_memory import NodeMemory
     from tests.support.brokers import list_broker_versions
     from tests.support.dashboard_server import start_dashboard
-    from tests.support.letters import Shop
+    from tests.support.messages import Shop
     from tests.support.own_broker import run_own_broker
     from tests.support.scans import fill_with_failures, generate_spring_failures, publish_failures
 

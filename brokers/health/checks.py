@@ -201,7 +201,9 @@ def build_queue_problem(group: QueueGroup) -> Problem:
 def _check_dead_letters(group: DeadLetters) -> list[Problem]:
     parts = {Severity.WARNING: group.select_growth(notices=False), Severity.NOTICE: group.select_growth(notices=True)}
     return [
-        Problem(Code.DEAD_LETTERS_GROW, severity, letters=part, value=part.grown, weight=7 + math.log10(1 + part.grown))
+        Problem(
+            Code.DEAD_LETTERS_GROW, severity, dead_letters=part, value=part.grown, weight=7 + math.log10(1 + part.grown)
+        )
         for severity, part in parts.items()
         if part.growing
     ]

@@ -21,7 +21,7 @@ _SPAN_MS, _LEAST_MS = 600_000, 60_000
 class DeadLetters:
     """The size and growth of one vhost's dead-letter queues. Counts include unacked messages.
 
-    - `letters`: the total number of messages, or NaN if any queue's depth is unknown.
+    - `messages`: the total number of messages, or NaN if any queue's depth is unknown.
     - `known`: the total for only the queues whose depth is known.
     - `queues`: the number of non-empty queues.
     - `growing`: the number of queues that grew in the last `span_s` seconds.
@@ -32,7 +32,7 @@ class DeadLetters:
 
     vhost: str
     queues: int
-    letters: float
+    messages: float
     known: float = 0.0
     growing: int = 0
     grown: float = 0.0
@@ -56,7 +56,7 @@ def summarize_dead_letters(snapshot: LatestSnapshot) -> tuple[DeadLetters, ...]:
     )
     filled = np.flatnonzero(~(total <= 0))
     rows = np.array(
-        [row for row in filled.tolist() if get_queue_traits(table.objects[row]).holds_letters], dtype=np.intp
+        [row for row in filled.tolist() if get_queue_traits(table.objects[row]).holds_dead_letters], dtype=np.intp
     )
     grown, span_s = _compute_recent_queue_growth(snapshot, rows, total[rows])
     vhosts = np.array([table.objects[row].vhost for row in rows.tolist()], dtype=object)
@@ -68,7 +68,7 @@ def summarize_dead_letters(snapshot: LatestSnapshot) -> tuple[DeadLetters, ...]:
             DeadLetters(
                 vhost=vhost,
                 queues=int((total[rows[here]] > 0).sum()),
-                letters=float(total[rows[here]].sum()),
+                messages=float(total[rows[here]].sum()),
                 known=float(np.nansum(total[rows[here]])),
                 growing=int((more > 0).sum()),
                 grown=float(more[more > 0].sum()),

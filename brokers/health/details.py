@@ -25,7 +25,7 @@ _ADDRESS = re.compile(r"@(\d+(\.\d+){3}|[0-9a-fA-F]*:[0-9a-fA-F:.]+)\Z")
 class QueueTraits:
     """The properties of a queue that affect its health checks.
 
-    - `holds_letters`: whether the queue is a dead-letter queue.
+    - `holds_dead_letters`: whether the queue is a dead-letter queue.
     - `needs_consumer`: whether the queue is expected to have consumers.
     - `loses_above`: the length limit above which messages are lost. None if there is no limit, or if the excess
       messages are dead-lettered.
@@ -33,7 +33,7 @@ class QueueTraits:
     - `paused`: whether delivery from the queue was paused on purpose.
     """
 
-    holds_letters: bool
+    holds_dead_letters: bool
     needs_consumer: bool
     loses_above: LengthLimit | None
     broken: bool
@@ -60,7 +60,7 @@ def _decode_traits(raw: bytes) -> QueueTraits:
     detail = decode_object_detail(raw, QueueDetail)
     messages, limit = detail.is_dead_letter_queue, get_length_limit(detail)
     return QueueTraits(
-        holds_letters=messages,
+        holds_dead_letters=messages,
         needs_consumer=not (messages or detail.waits or detail.role_unknown) and detail.type not in {None, "stream"},
         loses_above=None if limit is None or limit.dead_letters else limit,
         broken=detail.state in DOWN or detail.state == "minority",

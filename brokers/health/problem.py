@@ -65,7 +65,7 @@ class Code(StrEnum):
 class Problem:
     """A problem found by a health check.
 
-    - `node`, `vhosts`, `queues` and `letters` identify what is affected, and at most one of them is set. `letters` is
+    - `node`, `vhosts`, `queues` and `dead_letters` identify what is affected. At most one is set. `dead_letters` is
       for dead-letter queues.
     - `value` is the measured value and `limit` is its threshold. They are NaN if they don't apply.
     - `weight` ranks problems of equal severity. A higher weight comes first.
@@ -75,7 +75,7 @@ class Problem:
     severity: Severity
     node: NodeHealth | None = None
     queues: QueueGroup | None = None
-    letters: DeadLetters | None = None
+    dead_letters: DeadLetters | None = None
     vhosts: tuple[str, ...] = ()
     value: float = NAN
     limit: float = NAN

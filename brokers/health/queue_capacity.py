@@ -53,13 +53,13 @@ def get_length_limit(detail: QueueDetail) -> LengthLimit | None:
         # Quorum queues treat this setting as drop-head.
         overflow = "drop-head"
     # An empty name means the default exchange.
-    letters = (
+    dead_letters = (
         get_setting("dead-letter-exchange") is not None
         and overflow != "reject-publish"
         and not _is_dead_letter_exchange_missing(detail)
     )
     refuses = overflow in {"reject-publish", "reject-publish-dlx"}
-    return LengthLimit(messages, refuses, letters, size, headers=detail.type == "quorum")
+    return LengthLimit(messages, refuses, dead_letters, size, headers=detail.type == "quorum")
 
 
 def _to_int_or_none(value: object) -> int | None:
@@ -68,7 +68,7 @@ def _to_int_or_none(value: object) -> int | None:
 
 def _is_dead_letter_exchange_missing(detail: QueueDetail) -> bool:
     """Return whether dead-lettered messages are lost because the queue's dead-letter exchange doesn't exist."""
-    return any(fault.code is Code.NO_EXCHANGE and not fault.kept for fault in detail.letter_faults)
+    return any(fault.code is Code.NO_EXCHANGE and not fault.kept for fault in detail.dead_letter_faults)
 
 
 def find_reached_length_limit(

@@ -119,7 +119,7 @@ def _extract_queue_metrics(snapshot: Snapshot, directory: ObjectIndex) -> QueueP
         snapshot.at_ms,
         table.slots,
         table.columns,
-        roles.letters,
+        roles.dead_letters,
         roles.waits,
         roles.streams,
         uncounted,

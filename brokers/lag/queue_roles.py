@@ -23,7 +23,7 @@ Flags = NDArray[np.bool_]
 class QueueRoles:
     """The classification of a broker's queues. Every field is an array with one element per queue.
 
-    - `letters` marks dead-letter queues.
+    - `dead_letters` marks dead-letter queues.
     - `waits` marks delay queues.
     - `defined` marks queues whose definition and role are known.
     - `counted` marks queues whose consumers are all known to use AMQP 0-9-1.
@@ -32,7 +32,7 @@ class QueueRoles:
     - `expires_s` holds the message TTLs in seconds, or infinity if there is none.
     """
 
-    letters: Flags
+    dead_letters: Flags
     waits: Flags
     streams: Flags
     counted: Flags

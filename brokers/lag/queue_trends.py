@@ -83,7 +83,7 @@ class QueuePoll:
     """The metrics of all of a broker's queues in one poll. Each array has one element per queue.
 
     - `figures` maps each metric name to its values. Unknown values are NaN.
-    - `letters` marks dead-letter queues and `waits` marks delay queues. Neither kind needs consumers.
+    - `dead_letters` marks dead-letter queues and `waits` marks delay queues. Neither kind needs consumers.
     - `uncounted` is nonzero for queues whose counters miss some traffic.
     - `undefined` marks queues whose definition is unknown.
     - `expires` marks queues with a message TTL, which can drain without a consumer.
@@ -92,7 +92,7 @@ class QueuePoll:
     at_ms: int
     slots: Slots
     figures: Mapping[str, Floats]
-    letters: Flags
+    dead_letters: Flags
     waits: Flags
     streams: Flags
     uncounted: Floats | None = None

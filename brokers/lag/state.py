@@ -92,11 +92,11 @@ def _classify_queues(m: dict[str, Floats], now: QueueChanges, pace: PaceVerdict)
     # If the outflow isn't counted, an offline client and a slow one look the same, so the consumer count decides.
     growing = pace.growing & ~(now.blind & alone) & ~(poll.streams & (now.consumers == 0))
     stalled = pace.stalled & ~poll.streams
-    abandoned = pace.abandoned & ~(poll.streams | poll.letters | poll.waits | is_open)
+    abandoned = pace.abandoned & ~(poll.streams | poll.dead_letters | poll.waits | is_open)
     named[growing & (named != ConsumerState.STARVED)] = ConsumerState.FALLING_BEHIND
     named[stalled] = ConsumerState.STALLED
     named[abandoned] = ConsumerState.STOPPED
-    named[(pace.parked & ~poll.streams) | (alone & (poll.letters | poll.waits))] = ConsumerState.IDLE
+    named[(pace.parked & ~poll.streams) | (alone & (poll.dead_letters | poll.waits))] = ConsumerState.IDLE
     if poll.worker_delays is not None:
         named[poll.worker_delays & (now.consumers > 0)] = ConsumerState.IDLE
     is_trouble = is_open | (named >= ConsumerState.FALLING_BEHIND)

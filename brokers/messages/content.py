@@ -125,7 +125,7 @@ class Content:
         If the body contained personal data, it is replaced with uncompressed JSON or text, whatever its original
         encoding.
         """
-        return self._masking_result.letter if self._reader.has_masking_rules else self._original
+        return self._masking_result.message if self._reader.has_masking_rules else self._original
 
     @property
     def body(self) -> Body:

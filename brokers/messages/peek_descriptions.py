@@ -109,7 +109,7 @@ def describe_peek(plan: PeekPlan, facts: QueueProperties, queue: str) -> PeekDes
         "state": facts.state,
         "broker": _format_broker_version(facts),
         "expires": _format_duration(facts.expires_ms or 0),
-        "count": f"{plan.letters:,}",
+        "count": f"{plan.messages:,}",
     }
     if plan.refusal is not None:
         title, detail = (text.format(**values) for text in _REFUSALS[plan.refusal])
@@ -160,8 +160,8 @@ def _describe_requeue(plan: PeekPlan, facts: QueueProperties, queue: str) -> tup
         label = "May reorder"
     if Note.UNTESTED_VERSION in plan.notes:
         label = f"Untested on {_format_minor_version(facts)}"
-    returned = "the message" if plan.letters == 1 else "the messages"
-    order = " in the same order" if plan.changes.order and plan.letters != 1 else ""
+    returned = "the message" if plan.messages == 1 else "the messages"
+    order = " in the same order" if plan.changes.order and plan.messages != 1 else ""
     detail = (
         f"Warren reads {_format_message_count(plan, facts)} from {queue}, then returns {returned} to the queue{order}. "
         f"Consumers can't receive {returned} for up to {HELD_AT_MOST_S} seconds."
@@ -187,10 +187,10 @@ def _describe_archiving(plan: PeekPlan, facts: QueueProperties, queue: str) -> t
 
 
 def _format_message_count(plan: PeekPlan, facts: QueueProperties) -> str:
-    if facts.ready is None or plan.letters < facts.ready:
+    if facts.ready is None or plan.messages < facts.ready:
         of = "" if facts.ready is None else f" of {facts.ready:,}"
-        return f"{plan.letters:,}{of} messages" if plan.letters != 1 or of else "1 message"
-    return f"all {plan.letters:,} messages" if plan.letters != 1 else "the only message"
+        return f"{plan.messages:,}{of} messages" if plan.messages != 1 or of else "1 message"
+    return f"all {plan.messages:,} messages" if plan.messages != 1 else "the only message"
 
 
 def _describe_remaining_redeliveries(left: int, is_exact: bool) -> str:

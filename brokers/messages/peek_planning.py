@@ -179,7 +179,7 @@ class PeekPlan:
     """
 
     method: PeekMethod
-    letters: int = 0
+    messages: int = 0
     give_back: RequeueMethod = RequeueMethod.NACK
     guard: CrashProtection = CrashProtection.NONE
     changes: PeekSideEffects = PeekSideEffects()

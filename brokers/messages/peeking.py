@@ -79,7 +79,7 @@ class PeekedMessage:
     """
 
     position: int
-    letter: RawMessage
+    raw: RawMessage
     redelivered: bool = False
     delivery_count: int | None = None
     offset: int | None = None
@@ -88,7 +88,7 @@ class PeekedMessage:
     @cached_property
     def digest(self) -> str:
         """The hex digest of the message, which is used to select it for a replay."""
-        return hash_message(self.letter).hex()
+        return hash_message(self.raw).hex()
 
 
 @dataclass(slots=True)
@@ -101,7 +101,7 @@ class PeekReport:
 
     facts: QueueProperties
     plan: PeekPlan
-    letters: list[PeekedMessage] = field(default_factory=list)
+    messages: list[PeekedMessage] = field(default_factory=list)
     count: int = 0
     archived: int = 0
     held_s: float = 0.0
@@ -174,7 +174,7 @@ def peek_queue(
                 broker, vhost, queue, info, plan, hold, by_whom, each, is_canceled, raise_limit=raise_limit
             )
     report = PeekReport(info.facts, plan)
-    add = each or report.letters.append
+    add = each or report.messages.append
     most, at_most_s = (None, None) if each else (BYTES_AT_MOST, _READ_AT_MOST_S)
     with connect(facts.get_queue_amqp_address(broker, vhost, info), "Warren: peek") as connection:
         # Reading a stream holds no messages, so an export needs no time limit.
@@ -218,7 +218,7 @@ def _peek_locked_queue(
         report = PeekReport(info.facts, plan)
         most = None if each else BYTES_AT_MOST
         _PeekRun(
-            broker, vhost, queue, info, connection, report, each or report.letters.append, by_whom, most, hold
+            broker, vhost, queue, info, connection, report, each or report.messages.append, by_whom, most, hold
         ).run(is_canceled)
         if ready is not None and not consumers:
             wait_for_requeue(connection, queue, ready - report.archived)
@@ -273,7 +273,7 @@ def _choose_peek_plan(
     """Plan a peek. The plan may use a temporary policy if `raise_limit` is set or if that is much faster."""
     plan = plan_of(info.facts)
     if plan.guard is CrashProtection.ONE_AT_A_TIME and not info.facts.may_write_policies:
-        many = plan.method is PeekMethod.ARCHIVE or max(plan.letters, returned) > _FEW
+        many = plan.method is PeekMethod.ARCHIVE or max(plan.messages, returned) > _FEW
         if (many or raise_limit) and facts.can_set_policies(broker):
             info = replace(info, facts=replace(info.facts, may_write_policies=True, may_raise_limit=raise_limit))
             plan = plan_of(info.facts)
@@ -319,7 +319,7 @@ class _PeekRun:
         If this fails with BrokerError, no messages are lost, because the broker requeues them itself.
         """
         ready = self.info.facts.ready
-        self.to_show = self.report.plan.letters
+        self.to_show = self.report.plan.messages
         before = self.hold.requeued_count if ready is None else min(self.hold.requeued_count, ready)
         if self.guard is CrashProtection.ONE_AT_A_TIME and before > ONE_BY_ONE_AT_MOST:
             reader = self._create_reader(self.to_show)

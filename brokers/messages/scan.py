@@ -48,7 +48,7 @@ class Scan:
 
     peek: PeekReport
     groups: tuple[GroupStats, ...]
-    letters: tuple[PeekedMessage, ...]
+    messages: tuple[PeekedMessage, ...]
     ungrouped: int = 0
     matching: int = 0
 
@@ -121,7 +121,7 @@ def peek_and_group_messages(
     sent_by: Counter[str] = Counter()
 
     def add_message(message: PeekedMessage) -> None:
-        sent_by[dead_lettered_again.read_replay_id(message.letter.properties)] += 1
+        sent_by[dead_lettered_again.read_replay_id(message.raw.properties)] += 1
         scanner.add(message)
 
     peek = peek_queue(
@@ -135,7 +135,7 @@ def peek_and_group_messages(
 def group_peeked_messages(peek: PeekReport, which: PeekFilter, queue: str = "") -> Scan:
     """Filter and group the messages of a finished peek."""
     scanner = _Scanner(which, load_content_reader(queue))
-    for message in peek.letters:
+    for message in peek.messages:
         scanner.add(message)
     return scanner.build_result(peek)
 
@@ -147,21 +147,21 @@ class _Scanner:
         self._reader = reader
         self._which = which
         self._tally = FailureGroupCounter()
-        self._letters: list[PeekedMessage] = []
+        self._messages: list[PeekedMessage] = []
         self._matching = 0
         self._room = _KEPT_BYTES
 
     def add(self, message: PeekedMessage) -> None:
-        letter, which = message.letter, self._which
-        content = self._reader.read(letter)
+        raw, which = message.raw, self._which
+        content = self._reader.read(raw)
         if not which.matches(message, content):
             return
         self._matching += 1
         self._tally.add(message.position, content)
-        if self._matching > which.skip and len(self._letters) < which.keep and self._room > 0:
-            self._letters.append(message)
+        if self._matching > which.skip and len(self._messages) < which.keep and self._room > 0:
+            self._messages.append(message)
             # A message that doesn't fit starts the next page.
-            self._room -= len(letter.properties) + len(letter.body)
+            self._room -= len(raw.properties) + len(raw.body)
 
     def build_result(self, peek: PeekReport) -> Scan:
-        return Scan(peek, self._tally.list_groups(), tuple(self._letters), self._tally.ungrouped, self._matching)
+        return Scan(peek, self._tally.list_groups(), tuple(self._messages), self._tally.ungrouped, self._matching)

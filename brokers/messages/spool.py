@@ -19,7 +19,7 @@ class Spool:
     """
 
     def __init__(self) -> None:
-        self._file = tempfile.SpooledTemporaryFile(_IN_MEMORY, prefix="warren-letters-")  # noqa: SIM115 - see `__exit__`
+        self._file = tempfile.SpooledTemporaryFile(_IN_MEMORY, prefix="warren-messages-")  # noqa: SIM115 - see `__exit__`
         self.count = 0
 
     def __enter__(self) -> Spool:

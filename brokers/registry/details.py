@@ -46,7 +46,7 @@ class QueueDetail(msgspec.Struct, frozen=True, omit_defaults=True):
     # The dead-letter reasons that the source queues' definitions allow.
     dead_letter_reasons: tuple[Reason, ...] = ()
     # Problems with this queue's own dead-letter route, or with its role as a dead-letter queue.
-    letter_faults: tuple[DeadLetterProblem, ...] = ()
+    dead_letter_faults: tuple[DeadLetterProblem, ...] = msgspec.field(default=(), name="letter_faults")
     named_like_dlq: bool = False
     # Its bindings also bring ordinary messages, so receiving dead letters doesn't make it a dead-letter queue.
     fed_by_publishers: bool = False

@@ -35,12 +35,12 @@ class QueueSources:
     """The sources of a queue's messages, not counting the default exchange.
 
     - `inlets`: the routes from exchanges to this queue.
-    - `letters_of`: the queues that dead-letter into this queue.
+    - `dead_letters_of`: the queues that dead-letter into this queue.
     - `complete`: False if either list was truncated.
     """
 
     inlets: tuple[InboundRoute, ...]
-    letters_of: tuple[str, ...]
+    dead_letters_of: tuple[str, ...]
     complete: bool = True
 
 

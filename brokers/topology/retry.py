@@ -50,14 +50,14 @@ class RetryPlan:
     """A plan for adding delayed retries to a queue.
 
     - `steps`: the broker operations to run. The queue's behavior doesn't change until the last step.
-    - `letters`: the name of the dead-letter queue.
+    - `dead_letter_queue`: the name of the dead-letter queue.
     - `rooms`: the names of the delay queues.
     - `before`, `after`: the vhost's topology before and after the plan is applied.
     """
 
     queue: str
     waits_ms: tuple[int, ...]
-    letters: str
+    dead_letter_queue: str
     rooms: tuple[str, ...]
     steps: tuple[Step, ...]
     before: Topology
@@ -86,7 +86,9 @@ class RetryPlan:
 
     def build_overview_graph(self) -> Graph:
         """Return a simplified graph of a failing message's route, with queues but no exchanges."""
-        queue, dead_letter_queue, *rooms = (Node(Kind.QUEUE, name) for name in (self.queue, self.letters, *self.rooms))
+        queue, dead_letter_queue, *rooms = (
+            Node(Kind.QUEUE, name) for name in (self.queue, self.dead_letter_queue, *self.rooms)
+        )
         edges = [Edge(queue, room, Way.DEAD) for room in (*rooms, dead_letter_queue)]
         edges += [Edge(room, queue, Way.RETRY, (str(ms),)) for room, ms in zip(rooms, self.waits_ms, strict=False)]
         nodes = (queue, *rooms, dead_letter_queue)

@@ -66,7 +66,7 @@ def plan_temporary_retry_setup(retry: RetryPlan, vhost: str) -> RetryPlan:
     # Set the policy first. A new queue gets an existing policy immediately, but a later one only after a delay.
     *declared, policy = copy.steps
     of_messages = find_matching_policy(
-        topology.policies.values(), vhost, copy.letters, queue.type, version=topology.version
+        topology.policies.values(), vhost, copy.dead_letter_queue, queue.type, version=topology.version
     )
     keys = (*policy.values["definition"], *(of_messages.keys if of_messages else ()))
     if any(key.startswith("federation-") for key in keys):
@@ -105,7 +105,7 @@ def _delete_temporary_object(calls: OperationCalls, step: Step) -> None:
 def _publish_and_reject_test_message(connection: Connection, copy: RetryPlan) -> Iterator[DeliveredTestMessage]:
     work, messages = connection.channel(), connection.channel()
     work.consume(copy.queue.encode())
-    messages.consume(copy.letters.encode())
+    messages.consume(copy.dead_letter_queue.encode())
     work.publish(b"", copy.queue.encode(), _NO_PROPERTIES, b"Warren's test of a retry")
     for _ in range(len(copy.waits_ms) + 2):
         since = clock.monotonic()

@@ -76,7 +76,9 @@ DEAD_LETTERS = Section(
     "dead",
     "d",
     (
-        _build_list_page("Failures", "dead_letters", "letters", "whole_letter", "scan", "scan_*", "failure_group*"),
+        _build_list_page(
+            "Failures", "dead_letters", "dead_letter_queue", "download_message", "scan", "scan_*", "failure_group*"
+        ),
         _build_list_page("Search", "message_search"),
         Page("Archive", "archive", "broker_archive", ("archived_*",)),
         REPLAYS,

@@ -67,10 +67,10 @@ def _describe_undo(retry: RetryPlan) -> str:
 def _describe_objects_left_after_undo(retry: RetryPlan) -> str:
     """Describe the queues and exchanges that remain on the broker after a retry setup is undone."""
     if not retry.rooms:
-        return f"The queue {retry.letters} is kept."
+        return f"The queue {retry.dead_letter_queue} is kept."
     return (
         f"The queues and exchanges named {retry.queue}.retry… are kept, so delayed messages are still "
-        f"retried. Delete them once the queues are empty. The queue {retry.letters} is also kept."
+        f"retried. Delete them once the queues are empty. The queue {retry.dead_letter_queue} is also kept."
     )
 
 

@@ -229,7 +229,7 @@ def get_sources(request: HttpRequest, broker_id: int, query: Query[SourcesQuery]
             )
             for inlet in feeds.inlets
         ],
-        dead_letters_of=list(feeds.letters_of),
+        dead_letters_of=list(feeds.dead_letters_of),
         whole=feeds.complete,
     )
 

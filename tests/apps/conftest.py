@@ -13,7 +13,7 @@ import pytest
 
 from brokers.registry.models import Broker
 from tests.support.brokers import TestBroker
-from tests.support.letters import Shop, register_test_broker
+from tests.support.messages import Shop, register_test_broker
 from tests.support.npm import install_npm_packages
 
 ROOT = Path(__file__).parents[2]

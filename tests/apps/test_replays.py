@@ -22,7 +22,7 @@ from tests.messages.pages.test_queue_page import client_of
 from tests.messages.replays.dialogs import Dialog
 from tests.messages.replays.test_selections import url
 from tests.support.builders import make_user
-from tests.support.letters import Shop, run_job_inline
+from tests.support.messages import Shop, run_job_inline
 from tests.support.outcomes import wait_for_headline
 from tests.support.scans import scan_queue
 from tests.support.waiting import wait_until

@@ -17,7 +17,7 @@ from dashboard.install.checks import broker_check, process_health
 from tests.brokers.jobs.conftest import make_worker, worker
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 from tests.support.misbehaving import misbehaving_server, respond_with
 from tests.support.waiting import wait_until
 

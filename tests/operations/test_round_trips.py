@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from dashboard.accounts.models import Role
 from tests.support.builders import make_user
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 from tests.support.pages import Page, read_html, signed_in
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]

@@ -92,7 +92,7 @@ def test_unrestricted_viewer_sees_all_broker_data() -> None:
     assert (facts.condition, facts.version, facts.get_metric_total("ready")) == (Condition.LIVE, "4.3.6", 75)
     assert facts.get_metric_total("publish_rate") == pytest.approx(20)
     assert [group.vhost for group in facts.queues] == ["mine", "theirs"]
-    assert [(group.vhost, group.letters) for group in facts.dead_letters] == [("theirs", 10)]
+    assert [(group.vhost, group.messages) for group in facts.dead_letters] == [("theirs", 10)]
 
 
 def test_retry_queues_need_no_consumers() -> None:
@@ -128,7 +128,7 @@ def make_broker_with_full_queue(at_ms: int, arguments: Mapping[str, object] | No
         (
             {
                 "arguments": {"x-dead-letter-exchange": "gone"},
-                "letter_faults": (DeadLetterProblem(Code.NO_EXCHANGE, "gone"),),
+                "dead_letter_faults": (DeadLetterProblem(Code.NO_EXCHANGE, "gone"),),
             },
             True,
         ),

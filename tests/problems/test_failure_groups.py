@@ -35,7 +35,7 @@ from tests.alerts.rows import make_webhook
 from tests.problems.cluster import Cluster
 from tests.problems.support import store_poll
 from tests.support.builders import make_user, snapshot_queue
-from tests.support.letters import Shop, register_test_broker, replay
+from tests.support.messages import Shop, register_test_broker, replay
 from tests.support.outcomes import Application, check_result, wait_for_headline
 from tests.support.pages import Page, read_html, signed_in
 from tests.support.scans import run_scan_jobs, scan_queue

@@ -12,7 +12,7 @@ from playwright.sync_api import BrowserContext, Page, expect
 from tests.support.brokers import TestBroker
 from tests.support.browser import sign_in_page, wait_for_dead_letter_queue
 from tests.support.dashboard_server import DashboardServer
-from tests.support.letters import fill_dead_letter_queue
+from tests.support.messages import fill_dead_letter_queue
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(900)]
 

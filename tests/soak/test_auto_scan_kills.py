@@ -18,7 +18,7 @@ from brokers.by_broker import clear_broker_caches
 from brokers.jobs.models import Job
 from brokers.messages.models import ArchivedMessage, QueueHold
 from tests.messages.auto_scans.site import Site
-from tests.support.letters import run_job_inline
+from tests.support.messages import run_job_inline
 
 CYCLES = 200
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]

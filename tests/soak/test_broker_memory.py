@@ -21,7 +21,7 @@ from brokers.messages.replay.spec import MessageSelection, Spec, Target
 from brokers.messages.spool import Spool
 from tests.soak.size import choose_size
 from tests.support.broker_memory import NodeMemory, consume_positions, fill_queue
-from tests.support.letters import register_test_broker, replay
+from tests.support.messages import register_test_broker, replay
 from tests.support.scans import scan_queue
 from tests.support.waiting import wait_until
 

@@ -27,7 +27,7 @@ from dashboard.problems.detection.advice import collect_configuration_advice
 from tests.soak.size import SOAK_MARKS, choose_size
 from tests.support.brokers import TestBroker
 from tests.support.lag_run import read_definitions, run_poll_now
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 from tests.support.own_broker import OwnBroker
 
 pytestmark = [*SOAK_MARKS, pytest.mark.django_db(transaction=True)]

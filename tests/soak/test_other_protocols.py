@@ -23,7 +23,7 @@ from brokers.series.metrics import Kind
 from tests.soak.size import SOAK_MARKS, choose_size
 from tests.support.dashboard_server import free_port
 from tests.support.lag_run import read_definitions, run_poll_now
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 from tests.support.own_broker import run_own_broker
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ import pytest
 
 from tests.soak.size import SOAK_MARKS, choose_size
 from tests.support.brokers import TestBroker
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 from tests.topology.random_routes import find_wrong_routes
 
 pytestmark = [*SOAK_MARKS, pytest.mark.django_db(transaction=True)]

@@ -16,7 +16,7 @@ from tests.support.brokers import TestBroker
 from tests.support.counted import CounterTotals
 from tests.support.known_load import KnownLoad, Sums, run_load_in_background
 from tests.support.lag_run import run_poll_now
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 from tests.support.own_broker import OwnBroker
 
 pytestmark = [*SOAK_MARKS, pytest.mark.django_db(transaction=True)]

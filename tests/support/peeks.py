@@ -104,10 +104,10 @@ def _await_ready(connection: Connection, queue: str, expected: int) -> None:
 
 def _get_batch_sizes(chosen: PeekPlan) -> list[int]:
     if chosen.guard is CrashProtection.ONE_AT_A_TIME:
-        return [1] * chosen.letters
+        return [1] * chosen.messages
     if chosen.guard is CrashProtection.HEAD_FIRST:
-        return [1, chosen.letters - 1]
-    return [chosen.letters]
+        return [1, chosen.messages - 1]
+    return [chosen.messages]
 
 
 def _ack_or_requeue(channel: Channel, messages: list[Delivery], facts: QueueProperties, found: PeekResult) -> None:

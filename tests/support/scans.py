@@ -14,7 +14,7 @@ from brokers.messages.scans import SCAN, store
 from brokers.messages.scans.job import start_scan
 from brokers.messages.scans.segments import iter_scanned_messages
 from brokers.registry.models import Broker
-from tests.support.letters import Shop, run_job_inline
+from tests.support.messages import Shop, run_job_inline
 
 JAVA_TRACE = """\
 org.springframework.amqp.rabbit.support.ListenerExecutionFailedException: Listener method threw exception

@@ -19,7 +19,7 @@ from dashboard.timeline.queries import TimelineTarget, read_timeline
 from dashboard.timeline.recorder import record_changes
 from tests.brokers.collect.conftest import read
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 from tests.support.waiting import wait_until
 
 __all__ = ["read"]

@@ -70,5 +70,5 @@ def test_unroutable_message_reports_the_closest_binding(
 def test_all_routes_into_a_queue_are_listed() -> None:
     found = find_inbound_routes(SHOP, "lost")
     assert [(one.exchange, one.via) for one in found.inlets] == [("regions", ()), ("orders", ("regions",))]
-    assert find_inbound_routes(SHOP, "dead").letters_of == ("work",)
-    assert find_inbound_routes(SHOP, "work").letters_of == ("wait",)
+    assert find_inbound_routes(SHOP, "dead").dead_letters_of == ("work",)
+    assert find_inbound_routes(SHOP, "work").dead_letters_of == ("wait",)

@@ -213,7 +213,7 @@ def _encode_queue_details(
             dead_letter_reasons=part.sources.reasons,
             dead_letters_to=part.targets,
             role_unknown=name in uncertain and (stored.type is None or stored.role_unknown),
-            letter_faults=part.faults,
+            dead_letter_faults=part.faults,
             waits=part.waits or _delays_for_consumed_queues(name, draft, part.targets, was_consumed),
             prefetch=limit,
             prefetch_consumers=None if limit is None else consumers,
@@ -381,7 +381,11 @@ def _decode_stored_detail(queue: KnownObject | None) -> QueueDetail:
 
 def _get_stored_dead_letter_role(detail: QueueDetail) -> _DeadLetterRole:
     return _DeadLetterRole(
-        detail.all_source_queues, detail.waits, detail.letter_faults, detail.fed_by_publishers, detail.dead_letters_to
+        detail.all_source_queues,
+        detail.waits,
+        detail.dead_letter_faults,
+        detail.fed_by_publishers,
+        detail.dead_letters_to,
     )
 
 

@@ -38,7 +38,7 @@ _TOO_COMPLEX: Final = "The body and headers are hidden because the message has t
 class MaskedMessage:
     """A message with its sensitive values masked. `count` is the number of values that were masked."""
 
-    letter: RawMessage
+    message: RawMessage
     body: Body
     count: int
 

@@ -50,7 +50,7 @@ class ExitSettings:
     @property
     def loses_dead_letters(self) -> bool:
         """Whether RabbitMQ discards every message that is rejected, expires or exceeds a limit."""
-        faults = (fault for fault in self.detail.letter_faults if fault.code in {Code.NO_EXCHANGE, Code.NO_ROUTE})
+        faults = (fault for fault in self.detail.dead_letter_faults if fault.code in {Code.NO_EXCHANGE, Code.NO_ROUTE})
         if self.exchange is None:
             return self.detail.type is not None
         return not self.detail.dead_letters_to and any(not fault.kept for fault in faults)

@@ -90,7 +90,7 @@ class ArchiveSource:
         If a message was replayed or discarded, its body is deleted from the archive.
         """
         rows = []
-        for message in batch.letters:
+        for message in batch.messages:
             row = message.source.row
             if row is None:
                 continue

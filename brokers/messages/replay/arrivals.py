@@ -85,7 +85,7 @@ def _search_queue(
     arrived: list[tuple[int, int]] = []
 
     def record_message_if_expected(message: PeekedMessage) -> None:
-        properties = message.letter.properties
+        properties = message.raw.properties
         if read_replay_id(properties) == token and places.get(read_deduplication_key(properties)):
             arrived.append(places[read_deduplication_key(properties)].pop())
 

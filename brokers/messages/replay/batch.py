@@ -29,7 +29,7 @@ class SourceMessage(msgspec.Struct, frozen=True, gc=False):
     have been sent, `doubt` holds a warning for the user.
     """
 
-    letter: Delivery
+    raw: Delivery
     digest: bytes
     consumer: ConsumerChannel | None = None
     row: ArchivedMessage | None = None
@@ -59,14 +59,14 @@ class Batch:
     """
 
     number: int
-    letters: list[ReplayMessage]
+    messages: list[ReplayMessage]
     published: bool = False
     last_tag: int = 0
 
     @property
     def outcomes(self) -> bytes:
         """The outcomes, encoded as one byte per message."""
-        return bytes([message.outcome for message in self.letters])
+        return bytes([message.outcome for message in self.messages])
 
 
 class MessageSource(Protocol):

@@ -37,7 +37,7 @@ class BatchPublisher:
 
         If this raises BrokerError, no message in the batch was sent.
         """
-        going = [letter for letter in batch.letters if letter.outcome is MessageOutcome.INTENT]
+        going = [message for message in batch.messages if message.outcome is MessageOutcome.INTENT]
         for message in going:
             out, body = message.outgoing, message.body
             batch.last_tag = self.channel.publish(out.exchange, out.routing_key, out.properties, body)
@@ -70,7 +70,7 @@ class BatchPublisher:
         If the channel's error proves that the broker rejected them, mark them as refused instead.
         """
         messages = list(self._under_way.values())
-        error, outgoing = self.channel.error, [letter.outgoing for letter in messages]
+        error, outgoing = self.channel.error, [message.outgoing for message in messages]
         targets = [(one.exchange, one.routing_key) for one in outgoing]
         first_refused = self._refusals.find_first_refused(self.channel.publish_refusal, targets)
         if _was_sole_pending_message_rejected(error, outgoing):

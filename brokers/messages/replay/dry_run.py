@@ -151,9 +151,9 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
         if message.archive_id is not None:
             archived += 1
             return
-        letter = message.letter
+        raw = message.raw
         forecast.add_message(
-            Delivery(0, message.redelivered, letter.exchange, letter.routing_key, letter.properties, letter.body),
+            Delivery(0, message.redelivered, raw.exchange, raw.routing_key, raw.properties, raw.body),
         )
 
     peek = peeking.peek_queue(broker, spec.vhost, spec.queue, max_count, by_whom=by_whom, each=add_to_forecast)

@@ -228,7 +228,7 @@ class MessageMover:
         if self.flight.connection.blocked:
             self._report_blocked_target()
             return 0
-        in_flight, waited_for = sum(len(batch.letters) for batch in self._batches), self._throttle.waits_for
+        in_flight, waited_for = sum(len(batch.messages) for batch in self._batches), self._throttle.waits_for
         allowed = self._throttle.count_messages_allowed_now(self.counts.total(), in_flight)
         if self._throttle.waits_for != waited_for:
             self._saved()
@@ -240,11 +240,11 @@ class MessageMover:
 
     def _process_incoming_message(self, incoming: SourceMessage) -> None:
         """Process a message read from the source, adding it to the send buffer if it should be replayed."""
-        if not self._filter.is_selected(incoming.letter, incoming.row.group_key if incoming.row else ""):
+        if not self._filter.is_selected(incoming.raw, incoming.row.group_key if incoming.row else ""):
             self.examined += 1
             self.source.keep_messages((incoming,), NOT_CHOSEN)
             return
-        verdict = self._departures.classify(incoming.letter, incoming.digest)
+        verdict = self._departures.classify(incoming.raw, incoming.digest)
         outcome, note = verdict.outcome, verdict.note
         if verdict.line is not None:
             # The ledger already lists it as in doubt, undelivered or held back.
@@ -287,27 +287,25 @@ class MessageMover:
     ) -> ReplayMessage:
         self._keys_made += 1
         key = self._keys.pop_key(incoming.digest)
-        outgoing = self._preparer.prepare(incoming.letter, f"{self._first}-{self._keys_made}", key)
+        outgoing = self._preparer.prepare(incoming.raw, f"{self._first}-{self._keys_made}", key)
         if outcome is None:
             outcome, note = self._get_initial_outcome(outgoing.held, outgoing.exchange, outgoing.properties)
         entry = Entry(
             incoming.digest,
             outgoing.exchange,
             outgoing.routing_key,
-            len(incoming.letter.body),
-            incoming.letter.redelivered,
+            len(incoming.raw.body),
+            incoming.raw.redelivered,
             outgoing.delivery_count,
             outgoing.replays,
             note=note,
             key=outgoing.key,
-            message_id=self._filter.mask_message_id(incoming.letter, outgoing.message_id),
+            message_id=self._filter.mask_message_id(incoming.raw, outgoing.message_id),
             lasting=self.source.get_stable_digest(incoming),
-            masked_key=self._filter.mask_routing_key(incoming.letter, outgoing.routing_key)
-            if outgoing.exchange
-            else None,
+            masked_key=self._filter.mask_routing_key(incoming.raw, outgoing.routing_key) if outgoing.exchange else None,
             last_name_rule=self._filter.last_name_rule,
         )
-        body = incoming.letter.body if outgoing.edited_body is None else outgoing.edited_body
+        body = incoming.raw.body if outgoing.edited_body is None else outgoing.edited_body
         return ReplayMessage(incoming, entry, outgoing, outcome, body, len(body) >= LARGE)
 
     def _get_initial_outcome(self, why_held: str, exchange: bytes, properties: bytes) -> tuple[MessageOutcome, str]:
@@ -325,7 +323,7 @@ class MessageMover:
 
     def _can_send_next_batch_early(self, coming: list[ReplayMessage]) -> bool:
         """Return whether the next batch may be sent before the current batch is confirmed."""
-        alone = any(batch.letters[0].is_large for batch in self._batches) or not coming or coming[0].is_large
+        alone = any(batch.messages[0].is_large for batch in self._batches) or not coming or coming[0].is_large
         return self.flight.proved and not alone
 
     def _wait_for_confirms(self, *, beside: bool) -> None:
@@ -381,13 +379,13 @@ class MessageMover:
         self._saved()
 
     def _remove_or_keep_source_messages(self, batch: Batch) -> None:
-        self.counts.update([message.outcome for message in batch.letters])
-        gone = [letter.source for letter in batch.letters if letter.outcome in GONE]
+        self.counts.update([message.outcome for message in batch.messages])
+        gone = [message.source for message in batch.messages if message.outcome in GONE]
         if gone:
             self.sent_at = clock.monotonic()
-            self._monitor.record_sent([letter for letter in batch.letters if letter.outcome is MessageOutcome.SENT])
+            self._monitor.record_sent([message for message in batch.messages if message.outcome is MessageOutcome.SENT])
             self.source.remove_messages(gone)
-        for message in batch.letters:
+        for message in batch.messages:
             if message.outcome not in GONE:
                 why = message.entry.note or f"Replay {self._job_id}: {message.outcome.description}"
                 self.source.keep_messages((message.source,), why)
@@ -413,4 +411,4 @@ class MessageMover:
         with self.running.transaction():
             self.source.record_outcomes(batch)
             ledger.delete_logged_batch(self._job_id, batch.number)
-        self.source.keep_messages([message.source for message in batch.letters], NOT_SENT)
+        self.source.keep_messages([message.source for message in batch.messages], NOT_SENT)

@@ -180,7 +180,7 @@ class QueueSource:
         ]
         if leaving:
             rows = archive_storage.store_messages(
-                self._broker, self._vhost, self.queue, [incoming.letter for incoming in leaving], self._by_whom
+                self._broker, self._vhost, self.queue, [incoming.raw for incoming in leaving], self._by_whom
             )
             self._archived |= {id(incoming): row for incoming, row in zip(leaving, rows, strict=True)}
         return messages
@@ -190,7 +190,7 @@ class QueueSource:
 
         The original messages stay in the queue in that case.
         """
-        rows = [self._archived.pop(id(message.source), None) for message in batch.letters]
+        rows = [self._archived.pop(id(message.source), None) for message in batch.messages]
         ids = [row.pk for row in rows if row is not None and not batch.published]
         if ids:
             ArchivedMessage.objects.filter(pk__in=ids).delete()
@@ -202,10 +202,10 @@ class QueueSource:
         consumers: dict[int, tuple[ConsumerChannel, list[int]]] = {}
         for incoming in messages:
             if incoming.consumer is not None:
-                consumers.setdefault(id(incoming.consumer), (incoming.consumer, []))[1].append(incoming.letter.tag)
+                consumers.setdefault(id(incoming.consumer), (incoming.consumer, []))[1].append(incoming.raw.tag)
         for consumer, tags in consumers.values():
             # After a crash, a sent message is recognized by its ID. Without one, it would be in doubt.
-            can_wait = consumer.would_defer(len(tags)) and all(has_message_id(each.letter) for each in messages)
+            can_wait = consumer.would_defer(len(tags)) and all(has_message_id(each.raw) for each in messages)
             self.reader.acknowledge(consumer, tags, is_urgent=not can_wait)
 
     def keep_messages(self, messages: Sequence[SourceMessage], why: str) -> None:
@@ -215,7 +215,7 @@ class QueueSource:
         """
         for incoming in messages:
             if incoming.consumer is not None:
-                self._hold_or_archive_message(incoming.consumer, incoming.letter, why)
+                self._hold_or_archive_message(incoming.consumer, incoming.raw, why)
 
     def get_stable_digest(self, message: SourceMessage) -> bytes:
         """Return a hash that identifies the message even after it has been dead-lettered.
@@ -225,7 +225,7 @@ class QueueSource:
         """
         if self.plan.guard is not CrashProtection.SAFETY_QUEUE:
             return b""
-        return compute_digest_ignoring_dead_lettering(message.letter.properties, message.letter.body, self.queue)
+        return compute_digest_ignoring_dead_lettering(message.raw.properties, message.raw.body, self.queue)
 
     def stop(self) -> None:
         """Stop reading messages."""

@@ -115,7 +115,7 @@ class _Analyzer:
         entries, analyzed = [], []
         for message, (last_group, added, removal) in zip(messages, before, strict=True):
             running.raise_if_stop_requested()
-            entry = extract_index_entry(self._reader, message.letter)
+            entry = extract_index_entry(self._reader, message.raw)
             if not removal:
                 last_key = index.group_keys[last_group] if added < index.revision else ""
                 self._regrouping.add_message(message, entry.group_key, entry.failed_s, last_key)

@@ -61,8 +61,8 @@ class ScanExport:
 
 def _load_whole_message(message: StoredMessage) -> RawMessage:
     if not message.is_body_truncated:
-        return message.letter
+        return message.raw
     body = get_stored_messages().filter(pk=message.archive_id or 0).values_list("body", flat=True).first()
     if body is None:
         raise ScanUnavailableError("A message left the archive during the export.")
-    return replace(message.letter, body=bytes(body))
+    return replace(message.raw, body=bytes(body))

@@ -40,7 +40,7 @@ def build_scan_groups(scan: Scan, index: ScanIndex, reader: ContentReader) -> li
     numbers, latest = np.unique(index.records["group"][rows], return_index=True)
     groups = []
     for number, message in zip(numbers.tolist(), iter_messages(scan, index, rows[latest]), strict=True):
-        summary = _OTHER_SUMMARY if index.group_keys[number] == OTHER else summarize_group(reader.read(message.letter))
+        summary = _OTHER_SUMMARY if index.group_keys[number] == OTHER else summarize_group(reader.read(message.raw))
         groups.append(ScanGroup(scan=scan, number=number, sealed=store.encrypt_value(scan, summary)))
     update_group_counts(scan, index, groups)
     return groups

@@ -175,7 +175,7 @@ def _map_rescue_digests(scan: Scan, _scanned_ms: int | None) -> dict[bytes, byte
     The time is part of the cache key, because a rescan keeps the scan's row.
     """
     return {
-        compute_rescue_digest(message.letter, scan.queue): bytes.fromhex(message.digest)
+        compute_rescue_digest(message.raw, scan.queue): bytes.fromhex(message.digest)
         for message in iter_scanned_messages(scan)
     }
 

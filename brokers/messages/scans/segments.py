@@ -37,10 +37,10 @@ class SegmentWriter:
         self._pending_bytes = 0
 
     def add(self, message: StoredMessage) -> None:
-        raw = message.letter
+        raw = message.raw
         if len(raw.body) > MAX_BYTES:
             # The decoder reads no further, so masking and grouping give the same result as for the whole body.
-            message = msgspec.structs.replace(message, letter=replace(raw, body=raw.body[: MAX_BYTES + 1]))
+            message = msgspec.structs.replace(message, raw=replace(raw, body=raw.body[: MAX_BYTES + 1]))
         self._pending.append(message)
         self._pending_bytes += len(raw.properties) + len(raw.body)
         if len(self._pending) >= SEGMENT_MESSAGES or self._pending_bytes >= SEGMENT_BYTES:

@@ -41,8 +41,8 @@ def draft_queue_scan(scan: Scan, running: RunningJob) -> Draft:
         if (row := matcher.claim(digest)) is not None or (row := gone.claim(digest)) is not None:
             builder.keep(row, count + 1, found.delivery_count)
         elif builder.stored_bytes < store.MAX_SCAN_BYTES:
-            size = len(found.letter.body)
-            builder.add(store.StoredMessage(count + 1, found.digest, found.letter, size, found.delivery_count))
+            size = len(found.raw.body)
+            builder.add(store.StoredMessage(count + 1, found.digest, found.raw, size, found.delivery_count))
         else:
             is_full = True
             return
@@ -65,7 +65,7 @@ def draft_archive_scan(scan: Scan, running: RunningJob) -> Draft:
         running.raise_if_stop_requested()
         for row in batch:
             position, digest = int(ids.searchsorted(row.pk)) + 1, bytes(row.digest).hex()
-            raw = to_peeked_message(position, row).letter
+            raw = to_peeked_message(position, row).raw
             builder.add(store.StoredMessage(position, digest, raw, row.size, row.delivery_count, row.pk))
         count += len(batch)
         running.save_progress(counts={"read": count})
@@ -87,6 +87,6 @@ def _explain_why_scan_is_incomplete(report: PeekReport, limit: int, *, is_full: 
         return f"A scan reads at most {store.MAX_MESSAGES:,} messages."
     if report.count >= limit:
         return f"The scan was limited to {limit:,} messages."
-    if report.count >= report.plan.letters:
+    if report.count >= report.plan.messages:
         return "Because of the queue’s delivery limit, Warren reads one message at a time and stops early."
     return "The other messages expired or went to consumers during the scan." if ready is not None else ""

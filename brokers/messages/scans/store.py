@@ -51,7 +51,7 @@ class StoredMessage(msgspec.Struct, frozen=True, array_like=True):
 
     position: int
     digest: str
-    letter: RawMessage
+    raw: RawMessage
     size: int
     delivery_count: int | None = None
     archive_id: int | None = None
@@ -59,7 +59,7 @@ class StoredMessage(msgspec.Struct, frozen=True, array_like=True):
     @property
     def is_body_truncated(self) -> bool:
         """Whether the body was too large to store in full."""
-        return self.size > len(self.letter.body)
+        return self.size > len(self.raw.body)
 
 
 def retry_if_rescanned(function: Callable[P, T]) -> Callable[P, T]:

@@ -105,7 +105,7 @@ def find_candidates(
         elif top.measure == "time_lag":
             mask &= ~catalog.get_mask("waiting", lambda objects: map(_is_meant_to_hold_messages, objects))
     if top.skip_dlq:
-        mask &= ~catalog.get_mask("dlq", lambda objects: (get_queue_traits(one).holds_letters for one in objects))
+        mask &= ~catalog.get_mask("dlq", lambda objects: (get_queue_traits(one).holds_dead_letters for one in objects))
     if top.team is not None:
         owners = run_query_once_per_batch("list owners", load_owners)
         mask &= catalog.get_mask(
@@ -132,7 +132,7 @@ def get_vhost(kind: Kind, known: KnownObject) -> str:
 
 def _is_meant_to_hold_messages(queue: KnownObject) -> bool:
     traits = get_queue_traits(queue)
-    return traits.holds_letters or traits.delays
+    return traits.holds_dead_letters or traits.delays
 
 
 def _match_pattern(objects: list[KnownObject], pattern: str) -> Iterable[bool]:

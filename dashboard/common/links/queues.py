@@ -35,7 +35,7 @@ def _quote(text: str) -> str:
 
 def build_dead_letters_url(broker_id: int, vhost: str, name: str) -> str:
     """Return the URL of a queue's dead letters page."""
-    return f"{reverse('pages:letters', args=[broker_id])}?{urlencode({'vhost': vhost, 'name': name})}"
+    return f"{reverse('pages:dead_letter_queue', args=[broker_id])}?{urlencode({'vhost': vhost, 'name': name})}"
 
 
 def build_replay_form_url(broker_id: int, vhost: str, name: str) -> str:

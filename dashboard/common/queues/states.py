@@ -147,7 +147,7 @@ def _rank_queue_states(rows: QueueRows) -> Floats:
             uncounted=rows.get_metric("uncounted") >= MissedTraffic.LEAVING,
             defined=rows.get_text_column("type").build_mask_of_matching_rows(bool)
             & ~rows.get_boolean_column("role_unknown"),
-            letters=rows.get_boolean_column("dead") | rows.get_boolean_column("named"),
+            dead_letters=rows.get_boolean_column("dead") | rows.get_boolean_column("named"),
             waits=rows.get_boolean_column("waits"),
             stream=rows.get_text_column("type").build_mask_of_matching_rows("stream".__eq__),
             flow=word.build_mask_of_matching_rows("flow".__eq__),
@@ -178,7 +178,7 @@ class StateInputs:
     still: Flags
     uncounted: Flags
     defined: Flags
-    letters: Flags
+    dead_letters: Flags
     waits: Flags
     stream: Flags
     flow: Flags
@@ -199,7 +199,7 @@ def compute_state_ranks(facts: StateInputs) -> Floats:
     unnamed = np.isnan(named)
     waiting = ready > 0
     empty = (ready == 0) & (facts.unacked == 0)
-    alone = waiting & (facts.consumers == 0) & ~facts.letters & ~facts.stream
+    alone = waiting & (facts.consumers == 0) & ~facts.dead_letters & ~facts.stream
     # Later assignments take precedence.
     rank = np.full(len(ready), _RANKS[State.OK], dtype=np.float64)
     rank[np.where(unnamed, empty & facts.still, named == ConsumerState.IDLE)] = _RANKS[State.IDLE]
@@ -209,7 +209,7 @@ def compute_state_ranks(facts: StateInputs) -> Floats:
     rank[empty & (facts.held_back > 0)] = _RANKS[State.WAITING]
     # Workers hold delayed tasks until they are due.
     rank[(named == ConsumerState.IDLE) & (facts.consumers > 0) & (facts.unacked > 0)] = _RANKS[State.WAITING]
-    rank[facts.letters & waiting] = _RANKS[State.HOLDING]
+    rank[facts.dead_letters & waiting] = _RANKS[State.HOLDING]
     rank[facts.flow] = _RANKS[State.FLOW]
     for state, consumer_state in _CONSUMER_STATES.items():
         rank[named == consumer_state] = _RANKS[state]
@@ -245,7 +245,7 @@ def determine_queue_state(detail: QueueDetail, figures: Mapping[str, float], *, 
         still=0 in flows and not any(flow > 0 for flow in flows),
         uncounted=figures.get("uncounted", np.nan) >= MissedTraffic.LEAVING,
         defined=detail.type is not None and not detail.role_unknown,
-        letters=detail.is_dead_letter_queue,
+        dead_letters=detail.is_dead_letter_queue,
         waits=detail.waits,
         stream=detail.type == "stream",
         flow=detail.state == "flow",

@@ -19,27 +19,27 @@ def serialize_peeked_messages(
 
     Sensitive values are masked before each body is truncated to `truncate` bytes. `encoding` is "auto" or "base64".
     """
-    ready = peek.facts.ready or len(peek.letters)
-    exported = (replace(found, letter=reader.read(found.letter).export()) for found in peek.letters)
+    ready = peek.facts.ready or len(peek.messages)
+    exported = (replace(found, raw=reader.read(found.raw).export()) for found in peek.messages)
     return [_serialize_message(found, max(0, ready - found.position), encoding, truncate) for found in exported]
 
 
 def _serialize_message(message: PeekedMessage, left: int, encoding: str, truncate: int | None) -> dict[str, Any]:
-    letter = message.letter
-    payload, named = b64encode(letter.body[:truncate]).decode(), "base64"
+    raw = message.raw
+    payload, named = b64encode(raw.body[:truncate]).decode(), "base64"
     if encoding != "base64":
         try:
-            payload, named = letter.body[:truncate].decode(), "string"
+            payload, named = raw.body[:truncate].decode(), "string"
         except UnicodeDecodeError:
             named = "base64"
     return {
-        "payload_bytes": len(letter.body),
+        "payload_bytes": len(raw.body),
         "redelivered": message.redelivered,
-        "exchange": _decode_text(letter.exchange),
-        "routing_key": _decode_text(letter.routing_key),
+        "exchange": _decode_text(raw.exchange),
+        "routing_key": _decode_text(raw.routing_key),
         "message_count": left,
         # RabbitMQ writes no properties as an empty list.
-        "properties": _serialize_properties(decode_properties(letter.properties)) or [],
+        "properties": _serialize_properties(decode_properties(raw.properties)) or [],
         "payload": payload,
         "payload_encoding": named,
     }

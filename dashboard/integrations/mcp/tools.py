@@ -214,10 +214,10 @@ def failed_messages(broker: str, vhost: str, queue: str, count: Count = 500) -> 
     except (ActionRefusedError, RefusedError) as error:
         raise ToolCallError(str(error)) from error
     reader = load_content_reader(queue)
-    examples = {message.position: reader.read(message.letter) for message in scan.letters}
+    examples = {message.position: reader.read(message.raw) for message in scan.messages}
     lines = [f"Messages read: {scan.peek.count}. {scan.peek.warning}"]
     if scan.peek.count > scan.peek.archived and _is_delivery_limit_affected_by_peek(scan.peek.plan):
-        used = 1 + max((message.delivery_count or 0 for message in scan.letters), default=0)
+        used = 1 + max((message.delivery_count or 0 for message in scan.messages), default=0)
         left = max(0, (scan.peek.facts.delivery_limit or 0) - used)
         lines.append(f"This peek counted toward the queue's delivery limit. Peeks left: at most {left}.")
     if scan.peek.archived:

@@ -77,7 +77,7 @@ class _LocalTransport:
             hint = " Use --take to archive the messages." if can_archive else ""
             raise CommandError(f"{error}{hint}") from error
         is_peek = options.verb != "export"
-        messages = (_convert_message(one, reader.read(one.letter), is_peek=is_peek) for one in self.spool)
+        messages = (_convert_message(one, reader.read(one.raw), is_peek=is_peek) for one in self.spool)
         hint = " Use --archive to do that and print them." if report.fewer and report.is_memory_limited else ""
         notes = () if report.fewer or report.order_kept else (REORDERED,)
         return ReadResult(messages, report.archived, f"{report.fewer}{hint}", notes)

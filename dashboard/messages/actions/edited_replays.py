@@ -35,7 +35,7 @@ class OriginalMessage:
     vhost: str
     queue: str
     digest: str
-    letter: RawMessage
+    raw: RawMessage
     is_archived: bool = False
 
 
@@ -58,7 +58,7 @@ def replace_original_with_edited_message(
         from_archive=original.is_archived,
         often=True,
         edit=Edit(edited.properties, edited.body),
-        edited_parts=_list_changes(original.letter, edited),
+        edited_parts=_list_changes(original.raw, edited),
         masked_key=_mask_routing_key(original, key) if exchange else None,
     )
     return replays.start_audited_replay(actor, broker, request)
@@ -76,7 +76,7 @@ def _list_changes(original: RawMessage, edited: RawMessage) -> tuple[str, ...]:
 
 def _mask_routing_key(original: OriginalMessage, key: str) -> str | None:
     """Return the routing key with its sensitive parts masked, or None if there is nothing to mask."""
-    content = load_content_reader(original.queue).read(replace(original.letter, routing_key=key.encode()))
+    content = load_content_reader(original.queue).read(replace(original.raw, routing_key=key.encode()))
     shown = content.masked_message.routing_key.decode(errors="replace")
     return None if shown == key else shown
 
@@ -101,7 +101,7 @@ def publish_edited_copy(
         "to_broker_id": broker.pk,
         "to_vhost": original.vhost,
         "digest": original.digest,
-        "edited": _list_changes(original.letter, edited),
+        "edited": _list_changes(original.raw, edited),
         "original": "kept",
     }
     with (

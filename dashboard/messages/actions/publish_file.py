@@ -90,7 +90,7 @@ def publish_file(actor: Actor, target: PublishTarget, file: IO[bytes], max_bytes
             nonlocal locations
             spool, locations = _spool_messages(check_file(actor, target, file, max_bytes), stack)
             result.total = spool.count
-            return (message.letter for message in spool)
+            return (message.raw for message in spool)
 
         def record(outcome: PublishOutcome) -> None:
             location = next(locations, "").rstrip()

@@ -303,11 +303,11 @@ def _serialize_scan_status(
 
 
 def _serialize_message(message: StoredMessage, reader: ContentReader, *, with_body: bool) -> dict[str, Any]:
-    letter, omitted = message.letter, message.is_body_truncated or not with_body
+    raw, omitted = message.raw, message.is_body_truncated or not with_body
     try:
-        fields = serialize_content(reader.read(letter))
+        fields = serialize_content(reader.read(raw))
     except CodecError:
-        fields = serialize_content(reader.read(RawMessage(letter.exchange, letter.routing_key, body=letter.body)))
+        fields = serialize_content(reader.read(RawMessage(raw.exchange, raw.routing_key, body=raw.body)))
         fields["remark"] = "The message properties can't be read."
     if omitted:
         fields |= {"body": "", "body_encoding": "utf-8", "decoded": None}

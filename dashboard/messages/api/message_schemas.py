@@ -259,7 +259,7 @@ def serialize_content(content: Content) -> dict[str, Any]:
 
 def serialize_peeked_message(message: PeekedMessage, reader: ContentReader) -> dict[str, Any]:
     return {
-        **serialize_content(reader.read(message.letter)),
+        **serialize_content(reader.read(message.raw)),
         "position": message.position,
         "offset": message.offset,
         "digest": message.digest,
@@ -278,7 +278,7 @@ def serialize_archived_message(
     if not with_body and not reader.has_masking_rules:
         row.body = b""
     return {
-        **serialize_content(reader.read(to_peeked_message(0, row).letter)),
+        **serialize_content(reader.read(to_peeked_message(0, row).raw)),
         **({} if with_body else {"body": None, "decoded": None}),
         "size": row.size,
         "id": row.pk,
@@ -297,7 +297,7 @@ def serialize_peek_plan(
         "method": plan.method.value,
         "title": wording.title,
         "detail": wording.detail,
-        "letters": plan.letters,
+        "letters": plan.messages,
         "redelivered": plan.changes.redelivered,
         "delivery_count": plan.changes.delivery_count,
         "returns_left": plan.returns_left,

@@ -75,7 +75,7 @@ def peek_messages(
         reading = acting.peek_at_messages(get_api_actor(request), broker, place, queue, query.count, offset)
     return build_json_response(
         {
-            "messages": [shapes.serialize_peeked_message(message, reader) for message in reading.letters],
+            "messages": [shapes.serialize_peeked_message(message, reader) for message in reading.messages],
             "plan": shapes.serialize_peek_plan(
                 reading.plan, reading.facts, queue, find_leftover_temporary_policy(broker, place, queue)
             ),
@@ -296,15 +296,15 @@ def _publish_messages_from_request(
 
 def _parse_messages(messages: list[dict[str, Any]]) -> list[RawMessage]:
     """Parse the request's messages. Raises ProblemError with an error for each invalid one."""
-    letters, errors = [], {}
+    parsed, errors = [], {}
     for place, value in enumerate(messages):
         try:
-            letters.append(validate_message_is_unmasked(message_from_json(value, ignore=_BESIDE)))
+            parsed.append(validate_message_is_unmasked(message_from_json(value, ignore=_BESIDE)))
         except (InvalidMessageError, CodecError) as error:
             errors[f"messages.{place}"] = str(error)
     if errors:
         raise ProblemError(422, errors=dict(list(errors.items())[:20]))
-    return letters
+    return parsed
 
 
 def _reject_cross_site_request(request: HttpRequest) -> None:

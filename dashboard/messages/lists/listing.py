@@ -53,7 +53,7 @@ OLD_S = 7 * 86_400
 class Show(StrEnum):
     """Which dead-letter queues are listed."""
 
-    LETTERS = "letters"
+    WITH_MESSAGES = "letters"
     ALL = "all"
     GROWING = "growing"
     OLD = "old"
@@ -65,9 +65,9 @@ class LettersQuery(ListQuery):
 
     vhost: str = declare_text_filter("Exact vhost name.", "All vhosts")
     show: Show = declare_choice_filter(
-        Show.LETTERS,
+        Show.WITH_MESSAGES,
         "By default, queues that have messages. `old`: the oldest message arrived over 7 days ago.",
-        QuickFilter(Show.LETTERS, "With messages"),
+        QuickFilter(Show.WITH_MESSAGES, "With messages"),
         QuickFilter(Show.ALL, "All", "Queues that receive dead letters, or are named like a dead-letter queue"),
         QuickFilter(Show.GROWING, "Growing", "More messages than a minute ago"),
         QuickFilter(Show.OLD, "Older than 7 days", "The oldest message arrived more than 7 days ago"),
@@ -199,7 +199,7 @@ COLUMNS: tuple[QueueColumn, ...] = (
         says="Configuration problems found in the definitions.",
         value=lambda line: [
             _serialize_misconfiguration(fault, descriptions.describe_dlq_misconfiguration(fault).full)
-            for fault in line.detail.letter_faults
+            for fault in line.detail.dead_letter_faults
         ],
         kind=list[LetterFault],
     ),
@@ -260,7 +260,7 @@ class DeadLetterQueueRow(Row):
     @property
     def misconfiguration_labels(self) -> tuple[LabelWithTooltip, ...]:
         """Descriptions of the problems in the queue's configuration."""
-        return tuple(descriptions.describe_dlq_misconfiguration(fault) for fault in self.detail.letter_faults)
+        return tuple(descriptions.describe_dlq_misconfiguration(fault) for fault in self.detail.dead_letter_faults)
 
     @property
     def static_content(self) -> object:
@@ -394,7 +394,7 @@ def _build_filter_masks(rows: QueueRows) -> dict[Show, Flags]:
     """
     messages = rows.get_metric("total")
     return {
-        Show.LETTERS: messages > 0,
+        Show.WITH_MESSAGES: messages > 0,
         Show.ALL: np.ones(len(rows), dtype=np.bool_),
         Show.GROWING: rows.get_metric("growth") >= summary.GROWS,
         Show.OLD: (messages > 0) & (rows.get_metric("time_lag") >= OLD_S),

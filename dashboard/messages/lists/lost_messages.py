@@ -113,7 +113,7 @@ def _group_misconfigured_queues(traits: QueueAttributeColumns) -> tuple[_Misconf
         if traits.dead[row] or b'"letter_faults"' not in queue.detail:
             continue
         detail = decode_queue_detail(queue.detail)
-        for fault in detail.letter_faults:
+        for fault in detail.dead_letter_faults:
             key = (
                 queue.vhost,
                 _describe_where_dlx_is_set(fault, detail),

@@ -44,8 +44,8 @@ def list_queues_with_archived_messages(
     brokers = Broker.objects.in_bulk()
     counted = (
         rows.values_list("broker_id", "vhost", "queue")
-        .annotate(letters=Count("id"), bytes=Sum("size"), oldest=Min("archived_ms"))
-        .order_by("-letters", "broker__name", "vhost", "queue")
+        .annotate(messages=Count("id"), bytes=Sum("size"), oldest=Min("archived_ms"))
+        .order_by("-messages", "broker__name", "vhost", "queue")
     )
     return tuple(
         ArchivedQueue(

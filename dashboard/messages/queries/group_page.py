@@ -138,7 +138,7 @@ class DeadLetterGroupDetails:
             return FailureDetails()
         selected = self.selected_messages
         rows = self._list_rows_newest_first(selected.mask if selected.count else self._group_membership_mask)
-        return read_failure_details(self.reader.read(next(iter_messages(self.scan, selected.index, rows)).letter))
+        return read_failure_details(self.reader.read(next(iter_messages(self.scan, selected.index, rows)).raw))
 
     @cached_property
     def histogram(self) -> Histogram | None:

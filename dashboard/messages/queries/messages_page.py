@@ -28,7 +28,7 @@ class MessagesPage:
 
     count: int
     at: dt.datetime
-    letters: tuple[MessageView, ...]
+    messages: tuple[MessageView, ...]
     archived: int = 0
     fewer: str = ""
     is_memory_limited: bool = False
@@ -39,12 +39,12 @@ class MessagesPage:
     @property
     def messages_with_next_number(self) -> tuple[tuple[MessageView, int | None], ...]:
         """Each message on this page, paired with the position of the following message (None for the last)."""
-        return tuple(zip(self.letters, (*(message.number for message in self.letters[1:]), None), strict=False))
+        return tuple(zip(self.messages, (*(message.number for message in self.messages[1:]), None), strict=False))
 
     @property
     def end_offset(self) -> int:
         """The number of messages on this page and all earlier pages."""
-        return self.skipped + len(self.letters)
+        return self.skipped + len(self.messages)
 
     @property
     def previous_page_offset(self) -> int:
@@ -55,18 +55,18 @@ class MessagesPage:
 def build_peek_page(scan: Scan, at: dt.datetime, which: PeekFilter, queue: str) -> MessagesPage:
     """Return the messages that a peek found in a queue."""
     reader = load_content_reader(queue)
-    contents = [reader.read(entry.letter) for entry in scan.letters]
+    contents = [reader.read(entry.raw) for entry in scan.messages]
     views = [
         build_message_view(
             entry.position, content, entry.digest, _build_history_event_for_peek(entry, at), archive_id=entry.archive_id
         )
-        for entry, content in zip(scan.letters, contents, strict=True)
+        for entry, content in zip(scan.messages, contents, strict=True)
     ]
     peek = scan.peek
     return MessagesPage(
         count=scan.matching,
         at=at,
-        letters=_add_previews_of_differing_fields(views, contents),
+        messages=_add_previews_of_differing_fields(views, contents),
         archived=peek.archived,
         fewer=peek.warning,
         is_memory_limited=peek.memory_limit is not None,

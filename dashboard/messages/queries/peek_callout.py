@@ -119,7 +119,7 @@ def build_peek_notice(facts: QueueProperties, plan: PeekPlan, queue: str, missin
         counts=_build_message_count_choices(facts),
         stream=plan.method is PeekMethod.OFFSET,
         harmless=is_peek_harmless(plan),
-        readable=plan.letters if facts.ready is None else min(plan.letters, facts.ready),
+        readable=plan.messages if facts.ready is None else min(plan.messages, facts.ready),
     )
 
 

@@ -77,7 +77,7 @@ class AllowedActions:
 class SampleMessage:
     """One example message from a group of similar dead letters, with a short label that identifies it."""
 
-    letter: MessageView
+    message: MessageView
     label: str
     came_back: bool
 
@@ -105,12 +105,12 @@ def load_messages_for_display(scan: Scan, index: ScanIndex, reader: ContentReade
     Each message's one-line preview shows the body fields that distinguish it from the others.
     """
     messages = list(iter_messages(scan, index, rows))
-    contents = [reader.read(message.letter) for message in messages]
-    letters = [
+    contents = [reader.read(message.raw) for message in messages]
+    views = [
         _build_scanned_message_view(scan, message, content) for message, content in zip(messages, contents, strict=True)
     ]
     texts = describe_distinguishing_fields(contents)
-    return [replace(message, start=text or message.start) for message, text in zip(letters, texts, strict=True)]
+    return [replace(message, start=text or message.start) for message, text in zip(views, texts, strict=True)]
 
 
 def load_sample_messages(scan: Scan, index: ScanIndex, reader: ContentReader, rows: Rows) -> list[SampleMessage]:
@@ -119,13 +119,13 @@ def load_sample_messages(scan: Scan, index: ScanIndex, reader: ContentReader, ro
     Sensitive values are masked.
     """
     messages = list(iter_messages(scan, index, rows))
-    contents = [reader.read(message.letter) for message in messages]
+    contents = [reader.read(message.raw) for message in messages]
     samples = []
     for message, content, fields in zip(messages, contents, find_distinguishing_fields(contents), strict=True):
-        letter = _build_scanned_message_view(scan, message, content)
-        name, value = fields[0] if fields else ("", dict(letter.properties).get("message_id", ""))
+        view = _build_scanned_message_view(scan, message, content)
+        name, value = fields[0] if fields else ("", dict(view.properties).get("message_id", ""))
         label = f"{name} {value}" if name and value.isdigit() else value or f"Message {message.position:,}"
-        samples.append(SampleMessage(letter, label, came_back=bool(read_replay_id(message.letter.properties))))
+        samples.append(SampleMessage(view, label, came_back=bool(read_replay_id(message.raw.properties))))
     return samples
 
 
@@ -141,14 +141,10 @@ def _build_scanned_message_view(scan: Scan, message: StoredMessage, content: Con
             datetime_from_ms(row.archived_ms), "ok", "ok", "Archived by", row.archived_by or "Warren", detail
         )
         note = row.note
-    letter = build_message_view(
-        message.position, content, message.digest, end, archive_id=message.archive_id, note=note
-    )
-    letter = replace(
-        letter, died=parse_header_timestamp(read_failure_time(message.letter.properties, message.letter.body))
-    )
+    view = build_message_view(message.position, content, message.digest, end, archive_id=message.archive_id, note=note)
+    view = replace(view, died=parse_header_timestamp(read_failure_time(message.raw.properties, message.raw.body)))
     if not message.is_body_truncated:
-        return letter
+        return view
     if not scan.is_archive:
         note = "The scan stores only the start of this body. Downloading the message reads the queue again."
-    return replace(letter, size=formats.format_size(message.size), note=note, download="")
+    return replace(view, size=formats.format_size(message.size), note=note, download="")

@@ -133,7 +133,7 @@ class Search:
         last, reader, story = steps[-1], load_content_reader(steps[0].scan.queue), list[StoryEvent]()
         for step in steps:
             message = next(iter_messages(step.scan, step.index, [step.row]))
-            content = reader.read(message.letter)
+            content = reader.read(message.raw)
             story += _describe_step(step, content, message.archive_id, story[-1].kind if story else "")
         url = "" if last.removal else get_scan_messages_url(last.scan, Selection(digests=(message.digest,)))
         state = last.removal.kind.value if last.removal else "archived" if last.scan.is_archive else "queued"

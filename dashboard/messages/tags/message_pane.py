@@ -12,15 +12,15 @@ register = template.Library()
 
 
 @register.simple_tag(takes_context=True)
-def reveal_url(context: template.RequestContext, letter: MessageView) -> str:
+def reveal_url(context: template.RequestContext, message: MessageView) -> str:
     """Return the URL of the dialog that reveals a message's masked content, or "" if the user may not reveal it."""
     broker_id = context["broker"].pk
     vhost, name = (str(template.Variable(f"queue.{part}").resolve(context)) for part in ("vhost", "name"))
     if not get_request_rights(context.request).has_permission(Permission.REVEAL, broker_id, vhost):
         return ""
-    query: dict[str, str | int] = {"vhost": vhost, "name": name, "position": letter.number, "digest": letter.digest}
-    if letter.archive_id:
-        query["archived"] = letter.archive_id
+    query: dict[str, str | int] = {"vhost": vhost, "name": name, "position": message.number, "digest": message.digest}
+    if message.archive_id:
+        query["archived"] = message.archive_id
     elif scan := context.get("scan"):
         query["scan"] = scan.pk
     elif start := context.get("begin"):

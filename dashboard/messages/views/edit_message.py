@@ -67,10 +67,10 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
         back_url = (get_archive_url if original.is_archived else build_dead_letters_url)(
             broker.pk, vhost, original.queue
         )
-        content = load_content_reader(original.queue).read(original.letter)
+        content = load_content_reader(original.queue).read(original.raw)
         form = EditMessageForm(
             request.POST if request.method == "POST" else None,
-            original.letter,
+            original.raw,
             content,
             _infer_source_queue(broker, original, content),
         )
@@ -80,7 +80,7 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
             request, "messages/replays/unavailable.html", {"title": _TITLE, "problem": problem, "back_url": back_url}
         )
     problem = ""
-    json_error = find_json_error_caused_by_edit(original.letter.body, form.message.body) if form.is_valid() else ""
+    json_error = find_json_error_caused_by_edit(original.raw.body, form.message.body) if form.is_valid() else ""
     if json_error and "send_invalid_json" not in request.POST:
         form.add_error("body", json_error)
     if form.is_valid():
@@ -163,7 +163,7 @@ def _load_message_from_queue_scan(request: HttpRequest, broker: Broker) -> Origi
     if message.is_body_truncated:
         raise ActionRefusedError("This message is too large to be stored in a scan. Archive it, then edit it there.")
     record_scan_view_in_audit_log(get_request_actor(request), found.scan)
-    return OriginalMessage(found.scan.vhost, found.scan.queue, message.digest, message.letter)
+    return OriginalMessage(found.scan.vhost, found.scan.queue, message.digest, message.raw)
 
 
 urlpatterns: list[URLPattern] = [path("brokers/<id:broker_id>/dead-letters/edit", edit_message, name="edit_message")]

@@ -123,7 +123,7 @@ def _build_details_context(request: HttpRequest, rights: Rights, details: DeadLe
         "breakdown": build_breakdown(
             scan, details.selection, selected, read_param(request.GET, "by"), read_param(request.GET, "page")
         ),
-        "sample": next((one for one in samples if one.letter.number == wanted), samples[0] if samples else None),
+        "sample": next((one for one in samples if one.message.number == wanted), samples[0] if samples else None),
         "fields": fields,
         "added_fields": request.GET.getlist("show"),
         "other_fields": sorted(

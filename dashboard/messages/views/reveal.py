@@ -63,7 +63,7 @@ def reveal_message(request: HttpRequest, broker_id: int) -> HttpResponse:
             form.add_error(None, str(error))
         else:
             end = MessageEvent(clock.now(), "ok", "ok", "Revealed by", rights.username, "")
-            context["letter"] = build_message_view(_parse_message_position(request), reader.read(message), digest, end)
+            context["message"] = build_message_view(_parse_message_position(request), reader.read(message), digest, end)
             context["download"] = build_download_url(message) if is_complete else ""
     status = HTTPStatus.UNPROCESSABLE_ENTITY if form.errors else HTTPStatus.OK
     return render(request, "messages/content/reveal.html", context, status=status)
@@ -85,7 +85,7 @@ def _find_message(request: HttpRequest, broker: Broker, vhost: str, queue: str, 
         stored = find_message(scan, digest) if scan else None
         if stored is None:
             raise store.ScanUnavailableError
-        return stored.letter, not stored.is_body_truncated
+        return stored.raw, not stored.is_body_truncated
     try:
         start = parse_stream_offset(request.GET.get("from", ""), timezone.get_current_timezone())
     except ValueError as error:
@@ -93,9 +93,9 @@ def _find_message(request: HttpRequest, broker: Broker, vhost: str, queue: str, 
     peek = acting.peek_at_messages(
         get_request_actor(request), broker, vhost, queue, _parse_message_position(request), start, raise_limit=True
     )
-    for found in peek.letters:
+    for found in peek.messages:
         if found.digest == digest:
-            return found.letter, True
+            return found.raw, True
     raise ActionRefusedError("This message is no longer at the same position in the queue. Peek again.")
 
 

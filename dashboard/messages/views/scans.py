@@ -77,8 +77,8 @@ def build_scan_context(broker: Broker, vhost: str, queue: str, status: ScanStatu
         "scan": status.scan,
         "dead": True,
         "found": {"read": status.scan.count if status.scan else 0},
-        "whole_url": reverse("pages:whole_letter", args=[broker.pk], query={"vhost": vhost, "name": queue}),
-        "letters_url": (get_archive_url if status.is_archive else build_dead_letters_url)(broker.pk, vhost, queue),
+        "whole_url": reverse("pages:download_message", args=[broker.pk], query={"vhost": vhost, "name": queue}),
+        "dead_letters_url": (get_archive_url if status.is_archive else build_dead_letters_url)(broker.pk, vhost, queue),
         "place": urlencode(build_place_query(vhost, queue, is_archive=status.is_archive)),
     }
 

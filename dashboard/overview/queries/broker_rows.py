@@ -103,7 +103,7 @@ def build_broker_row_cells(facts: VisibleBrokerState, scoped: VisibleBrokerState
 
 def count_dead_letters(facts: VisibleBrokerState) -> float:
     """Return the number of messages in a broker's dead-letter queues, NaN if unknown."""
-    return sum(group.letters for group in facts.dead_letters)
+    return sum(group.messages for group in facts.dead_letters)
 
 
 def _list_active_problems(facts: VisibleBrokerState, problems: OpenProblems) -> list[Problem]:

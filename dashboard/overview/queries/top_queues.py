@@ -99,8 +99,8 @@ def _compute_ranking_eligibility_masks(snapshot: LatestSnapshot) -> NDArray[np.b
     queues, cached = snapshot.table(Kind.QUEUE).objects, _eligibility.get(snapshot.broker_id)
     if cached is None or (cached[0] is not queues and cached[0] != queues):
         kinds = [get_queue_traits(queue) for queue in queues]
-        for_depth = [not (kind.holds_letters or kind.stream) for kind in kinds]
-        for_lag = [not (kind.holds_letters or kind.delays) for kind in kinds]
+        for_depth = [not (kind.holds_dead_letters or kind.stream) for kind in kinds]
+        for_lag = [not (kind.holds_dead_letters or kind.delays) for kind in kinds]
         flags = np.array([for_depth, for_lag], np.bool_)
         flags[1] &= ~np.array([is_own_queue(queue.name) for queue in queues], np.bool_)
         cached = _eligibility[snapshot.broker_id] = queues, flags

@@ -85,7 +85,7 @@ def build_live_totals(all_facts: Sequence[VisibleBrokerState], zone: dt.tzinfo) 
     messages = [group for facts in fresh for group in facts.dead_letters]
     untold = next((facts for facts in fresh if math.isnan(count_dead_letters(facts))), None)
     cells["page.dead"] = cell_builders.build_count_cell(
-        sum(group.letters for group in messages) if fresh else math.nan,
+        sum(group.messages for group in messages) if fresh else math.nan,
         cell_builders.explain_missing_data(untold) if untold else none,
     )
     cells["page.dead.detail"] = Cell(text=_describe_dead_letter_queues(messages) if fresh else "")
@@ -184,7 +184,7 @@ def describe_peak_in_last_hour(
 
 def _describe_dead_letter_queues(messages: Sequence[DeadLetters]) -> str:
     queues = sum(group.queues for group in messages)
-    is_known = not any(math.isnan(group.letters) for group in messages)
+    is_known = not any(math.isnan(group.messages) for group in messages)
     return f"in {formats.format_queue_count(queues)}" if queues else "none" if is_known else ""
 
 

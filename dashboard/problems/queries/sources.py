@@ -77,7 +77,7 @@ def iter_failed_health_checks(
     if facts.snapshot is None or selection.kind not in {"", Kind.QUEUE}:
         return
     for problem in found:
-        group = problem.queues or problem.letters
+        group = problem.queues or problem.dead_letters
         if group is not None and selection.vhost in {"", group.vhost}:
             yield from _iter_queue_health_reports(facts.snapshot, problem, selection)
 
@@ -90,7 +90,7 @@ def _iter_queue_health_reports(
     snapshot: LatestSnapshot, problem: health.Problem, selection: ProblemSelection
 ) -> Iterator[tuple[ProblemIdentity, HealthReport]]:
     table, check, group = snapshot.table(Kind.QUEUE), problem.code, problem.queues
-    slots = list(group.members if group else problem.letters.grown_by_slot if problem.letters else ())
+    slots = list(group.members if group else problem.dead_letters.grown_by_slot if problem.dead_letters else ())
     rows = np.searchsorted(table.slots, slots)
     # Within a group, the longest queue comes first.
     weights = math.floor(problem.weight) + np.log10(1 + np.nan_to_num(table.get_metric_values("ready")[rows])) / 20

@@ -135,12 +135,12 @@ def _find_untruncated_message(
     scan = find_latest_scan(broker.pk, queue.vhost, queue.name)
     if scan and (stored := find_message(scan, digest)) and not stored.is_body_truncated:
         record_scan_view_in_audit_log(get_request_actor(request), scan)
-        return stored.letter
+        return stored.raw
     which = PeekFilter(digest=digest, keep=1)
     read = _peek_messages(get_request_actor(request), broker, queue, count, request.POST.get("from", ""), which)
-    if not read.letters:
+    if not read.messages:
         raise ActionRefusedError(read.peek.fewer or "This message is no longer in the queue.")
-    return read.letters[0].letter
+    return read.messages[0].raw
 
 
 def _get_default_peek_count(queue: VisibleQueue, *, one_click: bool) -> int:
@@ -196,7 +196,7 @@ def _render_messages_tab(
     broker: Broker,
     queue: VisibleQueue,
     plan: PeekNotice,
-    letters: MessagesPage | None,
+    found: MessagesPage | None,
     problem: str,
 ) -> HttpResponse:
     replay_off = _get_permission_error(get_request_rights(request), Permission.REPLAY, broker, queue.vhost)
@@ -205,15 +205,15 @@ def _render_messages_tab(
     if not queue.detail.is_dead_letter_queue:
         # A message that wasn't dead-lettered has no source queue to return to.
         chosen["to"] = "queue"
-    if letters is not None and letters.text:
-        chosen["text"] = letters.text
+    if found is not None and found.text:
+        chosen["text"] = found.text
     read = get_read_progress(broker, queue.vhost, queue.name)
     context = {
         "broker": broker,
         "queue": queue,
         "plan": plan,
         "read": read,
-        "found": letters,
+        "found": found,
         "archived": archiving.get_archived_messages(broker, queue.vhost, queue.name).count(),
         "begin": (request.POST or request.GET).get("from", ""),
         "text": (request.POST or request.GET).get("text", ""),
@@ -222,9 +222,9 @@ def _render_messages_tab(
         "left": find_leftover_temporary_policy(broker, queue.vhost, queue.name),
         "dead": queue.detail.is_dead_letter_queue,
         "page_url": _build_queue_page_url("pages:messages", broker, queue),
-        "letters_url": _build_queue_page_url("pages:letters", broker, queue),
+        "dead_letters_url": _build_queue_page_url("pages:dead_letter_queue", broker, queue),
         "reading_url": _build_queue_page_url("pages:reading", broker, queue),
-        "whole_url": _build_queue_page_url("pages:whole_letter", broker, queue),
+        "whole_url": _build_queue_page_url("pages:download_message", broker, queue),
         "new_replay_url": new_replay,
         "replay_url": f"{new_replay}?{urlencode(chosen)}",
         "may_purge": get_request_rights(request).has_permission(Permission.PURGE, broker.pk, queue.vhost),
@@ -252,7 +252,7 @@ def _should_show_messages_tab(request: HttpRequest, queue: VisibleQueue) -> bool
 
 def _build_current_page_url(request: HttpRequest, broker: Broker, queue: VisibleQueue) -> str:
     return _build_queue_page_url(
-        "pages:messages" if _should_show_messages_tab(request, queue) else "pages:letters", broker, queue
+        "pages:messages" if _should_show_messages_tab(request, queue) else "pages:dead_letter_queue", broker, queue
     )
 
 
@@ -261,8 +261,8 @@ def _build_queue_page_url(name: str, broker: Broker, queue: VisibleQueue) -> str
 
 
 urlpatterns: list[URLPattern] = [
-    path("brokers/<id:broker_id>/dead-letters/queue", queue_messages_page, name="letters"),
+    path("brokers/<id:broker_id>/dead-letters/queue", queue_messages_page, name="dead_letter_queue"),
     path("brokers/<id:broker_id>/queue/messages", queue_messages_page, name="messages"),
     path("brokers/<id:broker_id>/queue/reading", peek_progress_view, name="reading"),
-    path("brokers/<id:broker_id>/dead-letters/letter", download_message, name="whole_letter"),
+    path("brokers/<id:broker_id>/dead-letters/letter", download_message, name="download_message"),
 ]

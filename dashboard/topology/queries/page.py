@@ -42,14 +42,14 @@ class Answers:
     - `errors` maps each invalid form field to its error message.
     - `route` is the route of the traced message.
     - `sources` lists the routes into the selected queue.
-    - `letters_of` names the queues that dead-letter to the selected queue.
+    - `dead_letters_of` names the queues that dead-letter to the selected queue.
     """
 
     question: RouteQuery
     errors: Mapping[str, str] = field(default_factory=dict)
     route: Route | None = None
     sources: tuple[Source, ...] | None = None
-    letters_of: tuple[str, ...] = ()
+    dead_letters_of: tuple[str, ...] = ()
     complete: bool = True
 
 
@@ -81,7 +81,7 @@ def run_route_query(topology: Topology, question: RouteQuery) -> Answers:
         return Answers(question, errors, message_route)
     into = find_inbound_routes(topology, question.queue)
     return Answers(
-        question, errors, message_route, list_routes_into_queue(topology, into), into.letters_of, into.complete
+        question, errors, message_route, list_routes_into_queue(topology, into), into.dead_letters_of, into.complete
     )
 
 

@@ -130,7 +130,7 @@ def _describe_dead_letter_chain(
         death = deaths.get((name, own))
         if death is None or len(fates) == _STEPS:
             break
-        fates.append(words.describe_dead_letter_outcome(death, letter=message))
+        fates.append(words.describe_dead_letter_outcome(death, is_dead_letter=message))
         for following in death.queues:
             if (following, death.onward_key) not in visited:
                 visited.add((following, death.onward_key))

@@ -39,7 +39,7 @@ def describe_binding(place: Destination, exchange_type: str) -> str:
     return "" if exchange_type == "fanout" else place.key
 
 
-def describe_dead_letter_outcome(fate: DeadLetterStep, *, letter: bool) -> tuple[str, str]:
+def describe_dead_letter_outcome(fate: DeadLetterStep, *, is_dead_letter: bool) -> tuple[str, str]:
     """Describe what happens to a message that fails in a queue.
 
     Return a (severity, text) pair. The severity is "critical" if a misconfiguration would lose the message.
@@ -47,7 +47,7 @@ def describe_dead_letter_outcome(fate: DeadLetterStep, *, letter: bool) -> tuple
     queue = fate.queue
     if fate.end is End.NEVER:
         return "", f"{queue} is a stream, so messages stay until the retention policy removes them."
-    if fate.end is End.DROPPED and letter:
+    if fate.end is End.DROPPED and is_dead_letter:
         if fate.ttl_ms is not None:
             return "", f"{queue} drops the message after {_format_duration(fate.ttl_ms)}."
         return "", f"The message stays in {queue} until it is consumed or replayed."

@@ -35,7 +35,7 @@ document.addEventListener("change", countChecked);
 window.addEventListener("pageshow", countChecked);
 
 function markOpenMessage() {
-  const links = [...document.querySelectorAll(".scan__messages .letters__to")];
+  const links = [...document.querySelectorAll(".scan__messages .messages__to")];
   const open = links.find((link) => link.hash === location.hash) ?? links[0];
   for (const link of links) link.ariaCurrent = link === open ? "true" : null;
 }

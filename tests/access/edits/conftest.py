@@ -20,7 +20,7 @@ from brokers.access.plans.plan_storage import create_access_plan
 from brokers.registry.models import Broker
 from tests.messages.replays.conftest import worker
 from tests.support.brokers import TestBroker
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 
 __all__ = ["worker"]
 

@@ -19,7 +19,7 @@ from dashboard.accounts.models import AuditEntry
 from dashboard.common.confirmations.contract import UNCHECKED
 from tests.access.edits.conftest import describe_plan
 from tests.support.brokers import TestBroker
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 from tests.support.own_broker import OwnBroker
 from tests.support.waiting import wait_until
 

@@ -25,7 +25,7 @@ from tests.access.edits.conftest import apply
 from tests.access.usage.conftest import add_user, connect_as
 from tests.access.usage.test_listener import wait_for_listener
 from tests.support.lag_run import run_poll_now
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 from tests.support.own_broker import run_own_broker
 from tests.support.waiting import wait_until
 

@@ -15,7 +15,7 @@ from brokers.usage.store import ActivityKey
 from dashboard.accounts.models import AuditEntry, Role
 from tests.access.usage.conftest import add_user, connect_as, observe
 from tests.support.builders import make_broker, make_user
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 from tests.support.pages import Page, signed_in
 from tests.support.waiting import wait_until
 

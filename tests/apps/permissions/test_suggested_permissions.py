@@ -28,7 +28,7 @@ from tests.apps.permissions.probing import (
     read_logged_refusals,
 )
 from tests.support.lag_run import read_definitions, run_poll_now
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 from tests.support.own_broker import run_own_broker
 from tests.support.waiting import wait_until
 

@@ -63,7 +63,7 @@ def test_entry_is_in_progress_until_the_job_ends(
     runs: Callable[[RunFunction], None], worker: Worker, client: Client
 ) -> None:
     def run(running: RunningJob) -> None:
-        running.sentence = "3 letters were sent."
+        running.sentence = "3 messages were sent."
 
     runs(run)
     job = replay()
@@ -78,7 +78,7 @@ def test_entry_is_in_progress_until_the_job_ends(
     worker.start_waiting_jobs()
     assert worker.join(20)
     entry = AuditEntry.objects.get()
-    assert (entry.outcome, entry.sentence, entry.intent) == ("done", "3 letters were sent.", {"first": 3})
+    assert (entry.outcome, entry.sentence, entry.intent) == ("done", "3 messages were sent.", {"first": 3})
     assert entry.finished_at is not None
     assert list_entry_states("running") == list_entry_states("doubt") == []
     assert list_entry_states("done") == ["done"]

@@ -48,14 +48,14 @@ def test_worker_runs_job_and_saves_its_counts(runs: Runs, worker: Worker) -> Non
     def run(running: RunningJob) -> None:
         running.save_progress(counts={"sent": running.params["first"]}, progress={"offset": 7})
         running.save_progress(counts={"held": 1})
-        running.sentence = "3 letters were sent."
+        running.sentence = "3 messages were sent."
 
     runs(run)
     job = services.create_job("test", title="Replay", params={"first": 3}, by_whom="anna")
     assert has_waiting_jobs(now_ms())
     assert worker.start_waiting_jobs() == 1
     wait_for(job, JobState.DONE)
-    assert (job.counts, job.progress, job.sentence) == ({"sent": 3, "held": 1}, {"offset": 7}, "3 letters were sent.")
+    assert (job.counts, job.progress, job.sentence) == ({"sent": 3, "held": 1}, {"offset": 7}, "3 messages were sent.")
     assert job.created_ms <= job.started_ms <= job.ended_ms
     assert worker.start_waiting_jobs() == 0
     assert not has_waiting_jobs(now_ms())
@@ -141,12 +141,12 @@ def test_running_job_is_canceled_between_steps(runs: Runs, worker: Worker) -> No
 def test_job_waits_for_confirmation_and_then_continues(runs: Runs, worker: Worker) -> None:
     def run(running: RunningJob) -> None:
         running.save_progress(counts={"sent": running.counts.get("sent", 0) + 3})
-        running.require_confirmation("3 letters were sent. Send the other 97?")
+        running.require_confirmation("3 messages were sent. Send the other 97?")
 
     runs(run)
     job = services.create_job("test", title="Replay")
     worker.start_waiting_jobs()
-    assert wait_for(job, JobState.WAITING).sentence == "3 letters were sent. Send the other 97?"
+    assert wait_for(job, JobState.WAITING).sentence == "3 messages were sent. Send the other 97?"
     assert worker.start_waiting_jobs() == 0
     services.resume_job(job.pk)
     worker.start_waiting_jobs()

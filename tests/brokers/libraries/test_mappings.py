@@ -18,7 +18,7 @@ from tests.brokers.libraries.samples import Sample
 from tests.brokers.libraries.test_messages import MISREAD, RELEASED_KEYS
 from tests.messages.replays.dialogs import Dialog
 from tests.support.builders import make_broker, make_user
-from tests.support.letters import Shop
+from tests.support.messages import Shop
 from tests.support.pages import signed_in
 from tests.support.scans import scan_queue
 

@@ -16,7 +16,7 @@ from tests.messages.pages.test_queue_page import client_of
 from tests.messages.replays.dialogs import Dialog
 from tests.messages.replays.test_selections import url
 from tests.support.builders import make_user
-from tests.support.letters import Shop, replay, run_job_inline
+from tests.support.messages import Shop, replay, run_job_inline
 from tests.support.scans import read_messages, scan_queue
 
 pytestmark = pytest.mark.slow

@@ -11,7 +11,7 @@ from brokers.messages import archiving
 from brokers.messages.errors import DiskFullError
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay.spec import Target
-from tests.support.letters import Shop, enqueue_replay, register_test_broker, run_job_inline
+from tests.support.messages import Shop, enqueue_replay, register_test_broker, run_job_inline
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

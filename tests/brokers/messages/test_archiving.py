@@ -24,7 +24,7 @@ from brokers.registry.models import Broker
 from tests.brokers.messages.test_peek_planning_real import dead_letter_by_delivery_limit
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker
-from tests.support.letters import enqueue_replay, register_test_broker
+from tests.support.messages import enqueue_replay, register_test_broker
 from tests.support.peeks import build_amqp_address, declare_and_fill, receive_unacked, string_field
 
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -194,7 +194,7 @@ def _crash_while_archiving(
         patched.setattr(Reader, "acknowledge", acknowledge_or_crash)
         with pytest.raises(KeyboardInterrupt):
             archiving.archive_messages(here, vhost, "dlq", 100, "")
-    # The first letters can arrive alone: always from a quorum queue on 4.0, and sometimes on a busy machine.
+    # The first messages can arrive alone: always from a quorum queue on 4.0, and sometimes on a busy machine.
     with connect(address, "Warren tests") as connection:
         peeking.wait_for_requeue(connection, "dlq", 300 - len(acknowledged))
         # Only the broker knows which acks it applied before the crash.

@@ -21,7 +21,7 @@ WITH_ID = encode_properties(Properties(message_id=b"7"))
 WITHOUT = encode_properties(Properties())
 
 
-def letter(properties=WITH_ID, redelivered=True):
+def build_message(properties=WITH_ID, redelivered=True):
     return Delivery(1, redelivered, b"", b"dead", properties, b"")
 
 
@@ -56,23 +56,23 @@ def record_replay(broker, outcomes, heard=0, digest=b"a"):
 def test_already_replayed_message_is_recognized_by_its_id(source):
     job = record_replay(source, [MessageOutcome.SENT])
     known = load_redelivery_tracker(source, "/", "dead", job.pk)
-    assert known.classify(letter(), b"a").outcome is MessageOutcome.SENT
+    assert known.classify(build_message(), b"a").outcome is MessageOutcome.SENT
     # The queue may have lost several acknowledgments of the same message.
-    assert known.classify(letter(), b"a").outcome is MessageOutcome.SENT
-    assert known.classify(letter(), b"another") == RedeliveryCheckResult()
+    assert known.classify(build_message(), b"a").outcome is MessageOutcome.SENT
+    assert known.classify(build_message(), b"another") == RedeliveryCheckResult()
 
 
 def test_redelivered_message_without_an_id_may_be_a_duplicate(source):
     job = record_replay(source, [MessageOutcome.SENT, MessageOutcome.SENT])
     known = load_redelivery_tracker(source, "/", "dead", job.pk)
-    told = [known.classify(letter(WITHOUT), b"a") for _ in range(3)]
+    told = [known.classify(build_message(WITHOUT), b"a") for _ in range(3)]
     assert told == [RedeliveryCheckResult(MessageOutcome.DOUBT, CAME_AGAIN)] * 2 + [RedeliveryCheckResult()]
 
 
 def test_message_without_the_redelivered_flag_is_treated_as_new(source):
     job = record_replay(source, [MessageOutcome.SENT])
     assert (
-        load_redelivery_tracker(source, "/", "dead", job.pk).classify(letter(redelivered=False), b"a")
+        load_redelivery_tracker(source, "/", "dead", job.pk).classify(build_message(redelivered=False), b"a")
         == RedeliveryCheckResult()
     )
 
@@ -81,14 +81,14 @@ def test_message_without_the_redelivered_flag_is_treated_as_new(source):
 def test_acked_message_counts_as_duplicate_only_after_broker_restart(source, monkeypatch, restarted_ms, outcome):
     record_replay(source, [MessageOutcome.SENT], heard=1)
     monkeypatch.setattr(found, "fetch_last_restart_ms", lambda _: restarted_ms)
-    assert load_redelivery_tracker(source, "/", "dead").classify(letter(), b"a").outcome == outcome
+    assert load_redelivery_tracker(source, "/", "dead").classify(build_message(), b"a").outcome == outcome
     assert now_ms() < 2**62
 
 
 def test_message_that_another_replay_may_have_sent_is_skipped(source):
     other = record_replay(source, [MessageOutcome.DOUBT], heard=1)
     Job.objects.filter(pk=other.pk).update(counts={"in_doubt": 1})
-    verdict = load_redelivery_tracker(source, "/", "dead").classify(letter(), b"a")
+    verdict = load_redelivery_tracker(source, "/", "dead").classify(build_message(), b"a")
     assert (verdict.outcome, f"Replay {other.pk} " in verdict.note) == (MessageOutcome.HELD, True)
     # In its own replay, the message keeps its ledger line.
-    assert load_redelivery_tracker(source, "/", "dead", other.pk).classify(letter(), b"a").line == (0, 0)
+    assert load_redelivery_tracker(source, "/", "dead", other.pk).classify(build_message(), b"a").line == (0, 0)

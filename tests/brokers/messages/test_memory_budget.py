@@ -10,7 +10,7 @@ from brokers.messages.memory_budget import MINIMUM, RESERVED_MS, MemoryLimit, Sh
 from brokers.messages.peek_planning import QueueProperties
 from brokers.messages.prefetch import PrefetchPlanner
 from brokers.rabbitmq.structs import Node, Queue
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 
 pytestmark = pytest.mark.django_db
 MIB = 1 << 20

@@ -30,9 +30,9 @@ short = st.binary(max_size=20) | st.text(max_size=10).map(str.encode)
         st.binary(max_size=50) | st.text().map(str.encode),
     )
 )
-def test_any_message_round_trips(letter: RawMessage) -> None:
-    line = json.dumps(message_to_json(letter), allow_nan=False)
-    assert message_from_json(json.loads(line)) == letter
+def test_any_message_round_trips(message: RawMessage) -> None:
+    line = json.dumps(message_to_json(message), allow_nan=False)
+    assert message_from_json(json.loads(line)) == message
 
 
 def test_json_includes_header_types() -> None:

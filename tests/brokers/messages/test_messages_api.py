@@ -17,7 +17,7 @@ from tests.brokers.messages.test_archive_interrupted import full_disk
 from tests.shell.api.conftest import assert_matches_openapi, check_problem
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.letters import Shop, register_test_broker
+from tests.support.messages import Shop, register_test_broker
 
 pytestmark = pytest.mark.django_db(transaction=True)
 Call = Callable[..., Any]

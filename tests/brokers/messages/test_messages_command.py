@@ -15,7 +15,7 @@ from brokers.messages.models import ArchivedMessage
 from dashboard.accounts.models import AuditEntry
 from tests.brokers.messages.test_peek_planning_real import dead_letter_by_delivery_limit
 from tests.support.brokers import TestBroker
-from tests.support.letters import Shop, register_test_broker
+from tests.support.messages import Shop, register_test_broker
 from tests.support.peeks import build_amqp_address
 
 pytestmark = pytest.mark.django_db(transaction=True)

@@ -35,7 +35,7 @@ from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 from brokers.topology.reading import Topology
 from tests.support.examples import scale_examples
-from tests.support.letters import enqueue_replay, run_job_inline
+from tests.support.messages import enqueue_replay, run_job_inline
 from tests.support.model_broker import KilledError, ModelBroker, Queue, wait
 
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -156,12 +156,12 @@ class DeadLetterQueueMachine(RuleBasedStateMachine):
         model.dies_in = None
 
     @invariant()
-    def no_letter_is_lost(self):
+    def no_message_is_lost(self):
         there = self.at(b"back") + self.at(b"dead") + self.in_archive() + self.expired
         assert not self.arrived - there
 
     @invariant()
-    def no_letter_is_sent_twice(self):
+    def no_message_is_sent_twice(self):
         assert not self.at(b"back") - self.arrived
 
 
@@ -207,7 +207,7 @@ def test_canceling_a_replay_does_not_cause_duplicates(model):
     people.replay(None, False, [(25, "worker", 0, False)], "cancel")
     assert 0 < people.at(b"back").total() <= 20
     people.replay(None, False, [], "nothing")
-    people.no_letter_is_sent_twice()
+    people.no_message_is_sent_twice()
 
 
 def test_pausing_after_a_lost_connection_causes_no_duplicates(model, monkeypatch):
@@ -231,7 +231,7 @@ def test_pausing_after_a_lost_connection_causes_no_duplicates(model, monkeypatch
     people.replay(None, False, [(32, "broker", 0, False)], "nothing")
     assert len(passes_begun) == 3
     people.replay(None, False, [], "nothing")
-    people.no_letter_is_sent_twice()
+    people.no_message_is_sent_twice()
 
 
 @pytest.mark.hypothesis

@@ -35,7 +35,7 @@ HEADERS = (
 )
 
 
-def letter(headers=HEADERS):
+def build_message(headers=HEADERS):
     properties = encode_properties(
         Properties(headers=headers, delivery_mode=2, expiration=b"5000", user_id=b"shop", priority=3)
     )
@@ -47,7 +47,7 @@ def preparer(target=None, *, impersonates=False):
 
 
 def test_default_target_is_original_exchange_and_key():
-    out = preparer().prepare(letter(), "0-1")
+    out = preparer().prepare(build_message(), "0-1")
     assert (out.exchange, out.routing_key, out.held) == (b"orders", b"order.created", "")
     sent = decode_properties(out.properties)
     names = dict(sent.headers)
@@ -58,7 +58,7 @@ def test_default_target_is_original_exchange_and_key():
 
 
 def test_ordinary_message_keeps_its_ttl():
-    never_died = letter(headers=((REPLAYS, Field("I", 9)), (b"price", Field("f", 1.5))))
+    never_died = build_message(headers=((REPLAYS, Field("I", 9)), (b"price", Field("f", 1.5))))
     out = preparer(Target("queue", queue="parked")).prepare(never_died, "0-1")
     assert (out.held, decode_properties(out.properties).expiration) == ("", b"5000")
 
@@ -79,12 +79,12 @@ def test_moved_message_remembers_its_original_exchange_and_key():
 
 
 def test_user_id_is_kept_if_the_sender_has_the_impersonator_tag():
-    assert decode_properties(preparer(impersonates=True).prepare(letter(), "0-1").properties).user_id == b"shop"
+    assert decode_properties(preparer(impersonates=True).prepare(build_message(), "0-1").properties).user_id == b"shop"
 
 
 def test_replay_key_header_is_kept_on_a_second_replay():
-    first = preparer().prepare(letter(), "0-1")
-    again = preparer().prepare(letter((*HEADERS, (REPLAY_KEY, Field("S", first.key)))), "7-7")
+    first = preparer().prepare(build_message(), "0-1")
+    again = preparer().prepare(build_message((*HEADERS, (REPLAY_KEY, Field("S", first.key)))), "7-7")
     assert read_deduplication_key(again.properties) == first.key == b"token-0-1"
 
 
@@ -98,23 +98,23 @@ def test_replay_key_header_is_kept_on_a_second_replay():
     ],
 )
 def test_explicit_target_sets_exchange_and_key(target, place):
-    out = preparer(target).prepare(letter(), "0-1")
+    out = preparer(target).prepare(build_message(), "0-1")
     assert (out.exchange, out.routing_key) == place
 
 
 def test_unknown_source_queue_never_falls_back_to_the_exchange():
     spring = ((b"x-original-exchange", Field("S", b"orders")), (b"x-original-routingKey", Field("S", b"order.created")))
-    out = preparer(Target("own_queue")).prepare(letter(spring), "0-1")
+    out = preparer(Target("own_queue")).prepare(build_message(spring), "0-1")
     assert "Choose a target queue" in out.held
 
 
 def test_archived_message_is_replayed_to_its_original_exchange():
-    out = preparer().prepare(letter(((b"x-warren-deaths", DEATH),)), "0-1")
+    out = preparer().prepare(build_message(((b"x-warren-deaths", DEATH),)), "0-1")
     assert (out.exchange, out.routing_key) == (b"orders", b"order.created")
 
 
 def test_message_without_headers_is_skipped_as_its_origin_is_unknown():
-    assert "where the message came from" in preparer().prepare(letter(()), "0-1").held
+    assert "where the message came from" in preparer().prepare(build_message(()), "0-1").held
 
 
 @all_cases(
@@ -127,13 +127,13 @@ def test_message_without_headers_is_skipped_as_its_origin_is_unknown():
 )
 def test_target_is_read_from_client_library_headers(headers, place):
     told = tuple((name, Field("S", value)) for name, value in headers.items())
-    out = preparer().prepare(letter(told), "0-1")
+    out = preparer().prepare(build_message(told), "0-1")
     assert (out.exchange, out.routing_key, out.held) == (*place, "")
     assert headers.keys().isdisjoint(dict(decode_properties(out.properties).headers))
 
 
 def test_message_of_unknown_origin_is_not_sent():
-    assert "where the message came from" in preparer().prepare(letter(((b"tenant", Field("u", 7)),)), "0-1").held
+    assert "where the message came from" in preparer().prepare(build_message(((b"tenant", Field("u", 7)),)), "0-1").held
 
 
 def test_limit_of_three_replays_per_message_can_be_overridden() -> None:
@@ -141,6 +141,6 @@ def test_limit_of_three_replays_per_message_can_be_overridden() -> None:
     form = ReplayForm(parse_replay_params(QueryDict("vhost=/&queue=dlq&often=1")))
     assert form.is_valid()
     often = form.to_replay_request(None).job_spec.hold_after
-    assert preparer().prepare(letter((*HEADERS, (REPLAYS, Field("l", 3)))), "1-1").held
+    assert preparer().prepare(build_message((*HEADERS, (REPLAYS, Field("l", 3)))), "1-1").held
     made = MessagePreparer(Target(), "token", hold_after=often, impersonates=False)
-    assert not made.prepare(letter((*HEADERS, (REPLAYS, Field("l", 3)))), "1-1").held
+    assert not made.prepare(build_message((*HEADERS, (REPLAYS, Field("l", 3)))), "1-1").held

@@ -34,7 +34,7 @@ def quorum(version: str, limit: int | None = 20, **more: object) -> QueuePropert
 
 def test_peeking_leaves_a_classic_queue_unchanged() -> None:
     found = build_peek_plan(QueueProperties("4.3.6", "classic", 100, 30))
-    assert (found.method, found.letters, found.guard) == (PeekMethod.RETURN, 30, CrashProtection.NONE)
+    assert (found.method, found.messages, found.guard) == (PeekMethod.RETURN, 30, CrashProtection.NONE)
     assert found.changes.order
     assert not found.changes.delivery_count
 

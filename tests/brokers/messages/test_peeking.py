@@ -26,7 +26,7 @@ from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
 from tests.brokers.messages.test_peek_planning_real import dead_letter_by_delivery_limit
 from tests.support.brokers import TestBroker
-from tests.support.letters import Shop, register_test_broker
+from tests.support.messages import Shop, register_test_broker
 from tests.support.peeks import build_amqp_address, declare_and_fill, receive_unacked, string_field
 
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -76,10 +76,10 @@ def test_repeated_peeks_have_the_predicted_effects(
         plan = peeking.plan_peek(here, vhost, "dlq", 12)[1]
         assert plan.returns_left == (None if returns is None else returns - number)
         found = peeking.peek_queue(here, vhost, "dlq", 12)
-        assert [one.letter.body for one in found.letters] == BODIES[:12]
-        assert [one.position for one in found.letters] == list(range(1, 13))
-        assert {one.redelivered for one in found.letters} == {number > 0}
-        assert {one.delivery_count or 0 for one in found.letters} == {counts}
+        assert [one.raw.body for one in found.messages] == BODIES[:12]
+        assert [one.position for one in found.messages] == list(range(1, 13))
+        assert {one.redelivered for one in found.messages} == {number > 0}
+        assert {one.delivery_count or 0 for one in found.messages} == {counts}
         assert not found.archived
         counts += found.side_effects.delivery_count
     if returns is not None and returns < PEEKS:
@@ -97,7 +97,7 @@ def test_peeking_at_a_stream_changes_nothing(broker: TestBroker, vhost: str) -> 
     here = register_test_broker(broker)
     for _ in range(PEEKS // 10):
         found = peeking.peek_queue(here, vhost, "log", 12, 2)
-        assert [(one.offset, one.letter.body) for one in found.letters] == list(enumerate(BODIES))[2:14]
+        assert [(one.offset, one.raw.body) for one in found.messages] == list(enumerate(BODIES))[2:14]
         assert not found.side_effects.redelivered
 
 
@@ -110,7 +110,7 @@ def test_large_peek_requeues_messages_in_order(broker: TestBroker, vhost: str, q
     register_queue(here, vhost, "dlq")
     for wanted in (2400, 700, 2500):
         found = peeking.peek_queue(here, vhost, "dlq", wanted)
-        assert [one.letter.body for one in found.letters] == bodies[:wanted]
+        assert [one.raw.body for one in found.messages] == bodies[:wanted]
     assert not broker.api("GET", f"policies/{vhost}")
 
 
@@ -121,7 +121,7 @@ def test_peeking_keeps_messages_that_exceed_the_delivery_limit(broker: TestBroke
     here = register_test_broker(broker)
     for _ in range(5):
         found = peeking.peek_queue(here, vhost, "dlq", 10, raise_limit=True)
-        assert [(one.letter.body, one.delivery_count) for one in found.letters] == [(b"0", 21), (b"1", 21), (b"2", 21)]
+        assert [(one.raw.body, one.delivery_count) for one in found.messages] == [(b"0", 21), (b"1", 21), (b"2", 21)]
         assert not broker.api("GET", f"policies/{vhost}")
 
 
@@ -133,14 +133,12 @@ def test_reads_message_with_oversized_headers(broker: TestBroker, vhost: str) ->
     shop.close()
     here = register_test_broker(broker)
     found = peeking.peek_queue(here, vhost, "dead", 3)
-    assert [one.letter.body for one in found.letters] == [b"0", b"1", b"2"]
-    assert len(found.letters[1].letter.properties) > FRAME_MAX
+    assert [one.raw.body for one in found.messages] == [b"0", b"1", b"2"]
+    assert len(found.messages[1].raw.properties) > FRAME_MAX
     assert len(archiving.archive_messages(here, vhost, "dead", 3, "").ids) == 3
     # The full death history doesn't fit in Warren's own header, but the origin does.
     assert archiving.republish_archived_messages(here, vhost, "dead", ArchivedMessage.objects.all()) == 3
-    origin = find_message_origin(
-        decode_headers(peeking.peek_queue(here, vhost, "dead", 3).letters[1].letter.properties)
-    )
+    origin = find_message_origin(decode_headers(peeking.peek_queue(here, vhost, "dead", 3).messages[1].raw.properties))
     assert origin is not None
     assert (origin.exchange, origin.routing_key) == (b"orders", b"order.created")
 

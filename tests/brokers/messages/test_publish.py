@@ -17,7 +17,7 @@ from brokers.rabbitmq.amqp.properties import Properties, decode_properties, enco
 from brokers.rabbitmq.amqp.raw_message import RawMessage, message_from_json, message_to_json
 from brokers.rabbitmq.errors import NotFoundError
 from tests.support.brokers import TestBroker
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 
 MIB = 1 << 20
 QUEUE, EXCHANGE, KEY = "größe ж.dlq", "straße ж", "клю́ч/ä"
@@ -80,7 +80,7 @@ def test_exporting_and_importing_preserves_every_byte(
     assert {one.fate for one in publish_messages(here, vhost, EXCHANGE, sent)} == {PublishStatus.ROUTED}
     for _ in range(2):
         found = peeking.peek_queue(here, vhost, QUEUE, 100)
-        messages = [one.letter for one in found.letters]
+        messages = [one.raw for one in found.messages]
         assert messages == sent
         lines = [json.dumps(message_to_json(one)) for one in messages]
         channel.queue_purge(QUEUE)
@@ -99,19 +99,19 @@ def test_outcome_of_each_message_is_reported(
     channel.queue_bind("full", "by-header", "", {"x-match": "all", "to": "full"})
     here = register_test_broker(broker)
 
-    def letter(headers: Table = (), **more: object) -> RawMessage:
+    def build_message(headers: Table = (), **more: object) -> RawMessage:
         return RawMessage(b"", b"key", encode_properties(Properties(headers=headers, **more)), b"same")
 
-    to_full, nowhere = letter(((b"to", text("full")),)), letter(((b"to", text("nobody")),))
+    to_full, nowhere = build_message(((b"to", text("full")),)), build_message(((b"to", text("nobody")),))
     far_too_large = RawMessage(b"", b"key", b"\0\0", bytes((16 if broker.release >= (4, 0) else 128) * MIB + 1))
     messages = [
         to_full,
         nowhere,
-        letter(((b"CC", text("not an array")),)),
+        build_message(((b"CC", text("not an array")),)),
         far_too_large,
-        letter(expiration=b"soon"),
-        letter(expiration=b"315360000001"),
-        letter(((b"large", text("x" * 140_000)),)),
+        build_message(expiration=b"soon"),
+        build_message(expiration=b"315360000001"),
+        build_message(((b"large", text("x" * 140_000)),)),
         to_full,
         to_full,
         nowhere,

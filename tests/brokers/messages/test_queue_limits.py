@@ -14,7 +14,7 @@ from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.structs import Queue
 from tests.support.brokers import TestBroker
 from tests.support.cases import all_cases
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 from tests.support.peeks import build_amqp_address, declare_and_fill, string_field
 
 FULL = {"x-max-length": 5}

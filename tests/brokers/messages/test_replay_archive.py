@@ -12,7 +12,7 @@ from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.rabbitmq.amqp.errors import build_connection_lost_error
 from brokers.rabbitmq.errors import BrokerError
 from tests.brokers.messages.test_replay import SENT, counts
-from tests.support.letters import Shop, enqueue_replay, register_test_broker, run_job_inline
+from tests.support.messages import Shop, enqueue_replay, register_test_broker, run_job_inline
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

@@ -9,7 +9,7 @@ from brokers.messages.replay import mover, queue_pass
 from brokers.messages.replay.dry_run import dry_run_replay
 from brokers.messages.replay.spec import MessageSelection, Spec, Target
 from brokers.messages.scan import PeekFilter, peek_and_group_messages
-from tests.support.letters import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
+from tests.support.messages import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -19,16 +19,16 @@ MESSAGES = [b"%d" % number for number in range(12)]
 @pytest.fixture
 def shop(broker, vhost):
     """A dead-letter queue of over-limit messages, with arguments that override any guard policy."""
-    yield from full_of_letters(broker, vhost, **{"x-dead-letter-exchange": "nowhere"})
+    yield from full_of_messages(broker, vhost, **{"x-dead-letter-exchange": "nowhere"})
 
 
 @pytest.fixture
 def open_shop(broker, vhost):
     """A dead-letter queue of over-limit messages that a guard policy can protect."""
-    yield from full_of_letters(broker, vhost)
+    yield from full_of_messages(broker, vhost)
 
 
-def full_of_letters(broker, vhost, **arguments):
+def full_of_messages(broker, vhost, **arguments):
     made = Shop(broker, vhost, "quorum", **{"x-delivery-limit": 1, **arguments})
     limited = {"x-queue-type": "quorum", "x-delivery-limit": 1}
     to_dead = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
@@ -92,7 +92,7 @@ def test_replay_stops_before_reaching_the_delivery_limit(broker, vhost, monkeypa
     shop = Shop(broker, vhost, "quorum", **{"x-delivery-limit": 5})
     source = register_test_broker(broker)
     shop.dead_letter(MESSAGES)
-    found = peek_and_group_messages(source, vhost, "dead", 12, which=PeekFilter(keep=12)).letters
+    found = peek_and_group_messages(source, vhost, "dead", 12, which=PeekFilter(keep=12)).messages
     chosen = MessageSelection(digests=tuple(one.digest for one in found[1:]))
     # Make each pass send only one message.
     for module in (mover, queue_pass):

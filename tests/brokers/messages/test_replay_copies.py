@@ -13,7 +13,7 @@ from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.mover import MessageMover
 from brokers.messages.replay.spec import Target
 from tests.brokers.messages.test_replay import SENT, counts
-from tests.support.letters import Shop, enqueue_replay, register_test_broker, run_job_inline
+from tests.support.messages import Shop, enqueue_replay, register_test_broker, run_job_inline
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -83,7 +83,7 @@ def test_slow_replay_acknowledges_promptly(broker, vhost, shop, monkeypatch):
         enqueue_replay(register_test_broker(broker), vhost, target=Target("queue", queue="work"), rate=40)
     )
     assert counts(job) == SENT | {"sent": 80}
-    # Some may wait until the last letters have been read.
+    # Some may wait until the last messages have been read.
     assert sum(owed) < 100
 
 

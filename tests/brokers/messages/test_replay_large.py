@@ -14,23 +14,20 @@ from brokers.messages.replay.batch_publisher import BatchPublisher
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.rabbitmq.amqp.errors import build_close_error
 from tests.brokers.messages.test_replay import SENT, counts
-from tests.support.letters import Shop, register_test_broker, replay
+from tests.support.messages import Shop, register_test_broker, replay
 
 
-@pytest.mark.parametrize(("letters", "outcome"), [(1, MessageOutcome.REFUSED), (2, MessageOutcome.DOUBT)])
-def test_size_error_rejects_a_message_only_if_published_alone(letters, outcome):
+@pytest.mark.parametrize(("count", "outcome"), [(1, MessageOutcome.REFUSED), (2, MessageOutcome.DOUBT)])
+def test_size_error_rejects_a_message_only_if_published_alone(count, outcome):
     tags = iter(range(1, 9))
     channel = SimpleNamespace(connection=None, error=None, publish_refusal=b"", publish=lambda *_: next(tags))
     out = SimpleNamespace(edited_body=None, exchange=b"", routing_key=b"work", properties=b"")
-    source = SimpleNamespace(letter=SimpleNamespace(body=b""))
+    source = SimpleNamespace(raw=SimpleNamespace(body=b""))
     flight, batch = (
         BatchPublisher(channel, lambda _: MessageOutcome.REFUSED),
         Batch(
             0,
-            [
-                ReplayMessage(source, None, out, MessageOutcome.INTENT, source.letter.body, False)
-                for _ in range(letters)
-            ],
+            [ReplayMessage(source, None, out, MessageOutcome.INTENT, source.raw.body, False) for _ in range(count)],
         ),
     )
     flight.publish(batch)
@@ -38,7 +35,7 @@ def test_size_error_rejects_a_message_only_if_published_alone(letters, outcome):
         406, "PRECONDITION_FAILED - message size 17 is larger than 16", "there", connection=False
     )
     flight.stop_waiting_for_confirms()
-    assert {one.outcome for one in batch.letters} == {outcome}
+    assert {one.outcome for one in batch.messages} == {outcome}
 
 
 @pytest.mark.slow
@@ -50,8 +47,8 @@ def test_large_message_is_published_alone(broker, vhost, monkeypatch):
     publish = BatchPublisher.publish
 
     def watch(flight, batch):
-        if any(len(one.source.letter.body) >= 500 for one in batch.letters):
-            alone.append(len(flight) + len(batch.letters))
+        if any(len(one.source.raw.body) >= 500 for one in batch.messages):
+            alone.append(len(flight) + len(batch.messages))
         return publish(flight, batch)
 
     monkeypatch.setattr(mover, "LARGE", 500)

@@ -20,7 +20,7 @@ from brokers.messages.replay.queue_pass import QueueReplayAttempt
 from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.messages.scan import PeekFilter, peek_and_group_messages
 from tests.brokers.messages.test_replay import SENT, counts
-from tests.support.letters import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
+from tests.support.messages import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -64,7 +64,7 @@ def test_only_the_selected_one_of_two_identical_messages_is_sent(broker, vhost, 
     for body in (b"a", b"a", b"b"):
         shop.channel.basic_publish("", "dead", body, pika.BasicProperties(delivery_mode=2))
     shop.wait("dead", 3)
-    found = peek_and_group_messages(source, vhost, "dead", 3, which=PeekFilter(keep=3), raise_limit=True).letters
+    found = peek_and_group_messages(source, vhost, "dead", 3, which=PeekFilter(keep=3), raise_limit=True).messages
     assert found[0].digest == found[1].digest
     chosen = MessageSelection(digests=(found[0].digest, found[2].digest))
     job = run_job_inline(enqueue_replay(source, vhost, canary=1, select=chosen, target=Target("queue", queue="work")))

@@ -24,7 +24,7 @@ from tests.messages.pages.conftest import register_queue
 from tests.messages.pages.test_queue_page import build_queue_url
 from tests.support.broker_memory import NodeMemory, consume_positions, fill_queue
 from tests.support.builders import make_user
-from tests.support.letters import enqueue_replay, register_test_broker, replay
+from tests.support.messages import enqueue_replay, register_test_broker, replay
 from tests.support.own_broker import run_own_broker
 from tests.support.pages import Page, signed_in
 from tests.support.scans import scan_queue
@@ -97,7 +97,7 @@ def test_filtered_replay_sends_what_it_reached_and_requeues_the_rest(any_broker,
 
 
 def test_last_message_that_a_peek_reached_can_be_replayed(row, vhost):
-    last = peek_queue(row, vhost, "dead", COUNT).letters[-1]
+    last = peek_queue(row, vhost, "dead", COUNT).messages[-1]
     job = replay(row, vhost, target=TO_WORK, select=MessageSelection(digests=(last.digest,)))
     assert (job.state, job.counts["sent"]) == ("done", 1), job.sentence
 

@@ -10,7 +10,7 @@ from brokers.rabbitmq.amqp.refusals import RefusalTracker
 from brokers.rabbitmq.connect_check import CheckStatus, run_connection_test
 from brokers.registry.services import get_broker_endpoint
 from tests.brokers.messages.test_replay_failures import add_broker_with_own_user
-from tests.support.letters import Shop, replay
+from tests.support.messages import Shop, replay
 
 
 @pytest.mark.slow

@@ -17,7 +17,7 @@ from brokers.registry.details import QueueDetail
 from tests.brokers.messages.test_peek_planning_real import dead_letter_by_delivery_limit
 from tests.brokers.messages.test_peeking import register_queue
 from tests.support.brokers import TestBroker
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 from tests.support.peeks import build_amqp_address, declare_and_fill, receive_unacked, string_field
 from tests.support.waiting import wait_until
 

@@ -39,7 +39,7 @@ from dashboard.topology import actions as retries
 from tests.shell.api.conftest import make_api_client
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.letters import Shop, replay
+from tests.support.messages import Shop, replay
 from tests.support.pages import read_html
 from tests.support.waiting import wait_until
 

@@ -15,7 +15,7 @@ def simulate_states(
     acts: Sequence[TrafficPhase],
     beats: StatsTiming | None = None,
     *,
-    letters: bool = False,
+    dead_letters: bool = False,
     waits: bool = False,
     stream: bool = False,
     without: Sequence[str] = (),
@@ -41,7 +41,7 @@ def simulate_states(
                 figures[name] = np.array([math.nan])
         if number % consumers_every or "consumers" in gap:
             figures["consumers"] = np.array([math.nan])
-        flags = [np.array([flag]) for flag in (letters, waits, stream)]
+        flags = [np.array([flag]) for flag in (dead_letters, waits, stream)]
         memory, states = update_consumer_states(
             memory, QueuePoll(shown.at_ms, np.array([7], dtype=np.uint32), figures, *flags)
         )

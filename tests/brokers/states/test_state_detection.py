@@ -113,10 +113,13 @@ def test_state_can_be_computed_without_counters() -> None:
     assert set(uncounted[2:]) == {OK}
 
 
-@pytest.mark.parametrize("kind", ["letters", "waits", "stream"])
+@pytest.mark.parametrize("kind", ["dead_letters", "waits", "stream"])
 def test_missing_consumers_are_ignored_for_streams_dlqs_and_delay_queues(kind: str) -> None:
     [states] = simulate_states(
-        [TrafficPhase(60, 5, prefill=100)], letters=kind == "letters", waits=kind == "waits", stream=kind == "stream"
+        [TrafficPhase(60, 5, prefill=100)],
+        dead_letters=kind == "dead_letters",
+        waits=kind == "waits",
+        stream=kind == "stream",
     )
     assert not {STOPPED, BEHIND} & set(states)
 

@@ -22,7 +22,7 @@ from dashboard.accounts.models import Role, User
 from tests.shell.api.conftest import Api, make_api_client
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 from tests.support.pages import Page, read_html, signed_in
 
 PASSWORD = "app-Passw0rd-1"

@@ -9,7 +9,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker, make_user
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 from tests.support.misbehaving import misbehaving_server, respond_with
 from tests.support.pages import Page, signed_in
 

@@ -37,7 +37,7 @@ def test_page_shows_publishing_metrics() -> None:
     assert cells["b.7.unconfirmed"].text == "412"
     assert cells["b.7.drop_rate"].text == "2.0"
     assert cells["b.7.dead_letter_rejected_rate"].text == "1.5"
-    assert [one.label for one in shown.letters] == ["Rejected", "Expired", "Queue full", "Delivery limit"]
+    assert [one.label for one in shown.dead_letters] == ["Rejected", "Expired", "Queue full", "Delivery limit"]
 
 
 def test_missing_rates_have_an_explanation() -> None:
@@ -51,7 +51,7 @@ def test_vhost_viewer_sees_totals_but_no_channels() -> None:
     shown, cells = build_publishing_stats_cards(facts(whole=False), None, dt.UTC)
     assert cells["b.7.confirm_gap"].text == "30.0"
     assert not {"b.7.unconfirmed", "b.7.no_confirm_rate", "b.7.connection_open_rate"} & set(cells)
-    assert (shown.letters, shown.waiting, shown.bare) == ((), (), ())
+    assert (shown.dead_letters, shown.waiting, shown.bare) == ((), (), ())
 
 
 @all_cases("number", [2, 30])

@@ -18,7 +18,7 @@ from brokers.probe.load.settings import LoadTestSettings
 from brokers.probe.load.tally import ClientCounters
 from brokers.registry.connections import get_amqp_address, get_http_clients
 from tests.support.brokers import TestBroker
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.django_db(transaction=True)

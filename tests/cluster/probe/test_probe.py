@@ -22,7 +22,7 @@ from brokers.series.metrics import Kind
 from dashboard.accounts import tokens
 from dashboard.accounts.models import AuditEntry, Role
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 from tests.support.pages import read_html
 from tests.support.waiting import wait_until
 

@@ -22,7 +22,7 @@ from dashboard.integrations.mcp.caller import CALLER, Caller, ToolCallError
 from dashboard.integrations.mcp.write_tools import purge_queue, replay_messages
 from dashboard.management.commands.replay import Command
 from tests.common.confirmations.race import QUEUE, Case, Scene
-from tests.support.letters import run_job_inline
+from tests.support.messages import run_job_inline
 from tests.support.pages import Page
 from tests.support.waiting import wait_until
 
@@ -77,7 +77,7 @@ def dry_run_page(scene: Scene, **fields: str) -> Previewed:
 
 
 def delete_group(scene: Scene) -> Previewed:
-    message = peek_queue(scene.broker, scene.vhost, QUEUE, 1).letters[0].letter
+    message = peek_queue(scene.broker, scene.vhost, QUEUE, 1).messages[0].raw
     return dry_run_page(scene, to="nowhere", group=compute_group(message.properties, message.body).key)
 
 

@@ -14,7 +14,7 @@ from brokers.jobs.models import LIVE, Job
 from dashboard.common.confirmations.preview import DestructiveAction
 from dashboard.operations.actions import step_report
 from tests.common.confirmations.race import QUEUE, Case, Scene
-from tests.support.letters import run_job_inline
+from tests.support.messages import run_job_inline
 from tests.support.pages import Page
 from tests.support.waiting import wait_until
 

@@ -25,7 +25,7 @@ from dashboard.operations.queries.queue_counter import QueueCounter
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import append_snapshot, make_user, snapshot_queue
 from tests.support.dashboard_server import free_port
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 from tests.support.pages import Page, signed_in
 from tests.support.waiting import wait_until
 

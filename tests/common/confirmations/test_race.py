@@ -13,7 +13,7 @@ from dashboard.common.confirmations.preview import DestructiveAction
 from tests.common.confirmations.race import QUEUE, Scene
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 from tests.support.pages import signed_in
 from tests.support.waiting import wait_until
 

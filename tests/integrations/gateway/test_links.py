@@ -9,7 +9,7 @@ from dashboard.accounts.models import AuditEntry, Role
 from tests.integrations.gateway.test_permissions import GatewayClient
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 from tests.support.pages import read_html
 from tests.support.waiting import wait_until
 

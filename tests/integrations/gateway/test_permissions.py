@@ -16,7 +16,7 @@ from dashboard.accounts.rights import load_rights
 from dashboard.integrations.gateway.routes import _ROUTES, RouteRequirement
 from dashboard.operations.actions import operations
 from tests.support.builders import make_user
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 from tests.support.pages import read_html
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.timeout(200)]

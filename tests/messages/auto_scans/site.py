@@ -20,7 +20,7 @@ from brokers.messages.scans.store import find_latest_scan
 from brokers.series.latest_snapshot import get_latest_snapshot
 from brokers.series.metrics import Kind
 from tests.support.brokers import TestBroker
-from tests.support.letters import register_test_broker, run_job_inline
+from tests.support.messages import register_test_broker, run_job_inline
 from tests.support.waiting import wait_until
 
 

@@ -9,7 +9,7 @@ from brokers.auto_scans import budget
 from brokers.auto_scans.models import AutoScanQueue, AutoScanSchedule
 from tests.messages.auto_scans.site import Site
 from tests.support.broker_memory import NodeMemory
-from tests.support.letters import run_job_inline
+from tests.support.messages import run_job_inline
 from tests.support.own_broker import OwnBroker
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]

@@ -25,7 +25,7 @@ from dashboard.operations.queries.losses import count_messages_at_risk
 from tests.integrations.gateway.test_permissions import GatewayClient
 from tests.messages.auto_scans.site import Site
 from tests.support.builders import make_user
-from tests.support.letters import replay, run_job_inline
+from tests.support.messages import replay, run_job_inline
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
@@ -65,7 +65,7 @@ def test_actions_during_a_scan_see_every_message(broker, site: Site, kind):
     place, values = (site.broker, site.vhost, QUEUE), {"vhost": site.vhost, "name": QUEUE}
     with hold_messages(site):
         facts, plan = plan_peek(*place, 100)
-        assert (facts.ready, facts.consumers, plan.letters) == (30, 0, 30)
+        assert (facts.ready, facts.consumers, plan.messages) == (30, 0, 30)
     with hold_messages(site):
         # This list feeds the timeline and the check for stuck consumers.
         consumers = get_api_as_management_user(site.broker).list_consumers_with_prefetch()

@@ -14,7 +14,7 @@ from brokers.lag.state import ConsumerState
 from brokers.series.latest_snapshot import get_latest_snapshot
 from brokers.series.metrics import Kind
 from tests.messages.auto_scans.site import Site
-from tests.support.letters import run_job_inline
+from tests.support.messages import run_job_inline
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 

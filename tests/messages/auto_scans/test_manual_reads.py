@@ -13,7 +13,7 @@ from brokers.messages import peeking
 from brokers.messages.scans.job import start_scan
 from brokers.messages.scans.queue_read import read_queue
 from tests.messages.auto_scans.site import Site
-from tests.support.letters import replay
+from tests.support.messages import replay
 
 pytestmark = pytest.mark.slow
 

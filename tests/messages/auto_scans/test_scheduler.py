@@ -11,7 +11,7 @@ from brokers.auto_scans.models import AutoScanQueue, AutoScanRule
 from brokers.jobs.models import Job
 from dashboard.accounts.models import AuditEntry
 from tests.messages.auto_scans.site import Site
-from tests.support.letters import enqueue_replay, run_job_inline
+from tests.support.messages import enqueue_replay, run_job_inline
 
 pytestmark = pytest.mark.slow
 

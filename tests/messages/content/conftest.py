@@ -15,7 +15,7 @@ from tests.messages.pages.conftest import here
 from tests.shell.api.conftest import assert_matches_openapi
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.letters import Shop
+from tests.support.messages import Shop
 
 __all__ = ["here"]
 

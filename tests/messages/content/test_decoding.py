@@ -140,8 +140,8 @@ def test_pickle_is_never_loaded(tmp_path: Path) -> None:
         def __reduce__(self) -> tuple[Any, ...]:
             return Path.touch, (tmp_path / "executed",)
 
-    letter = build_sample_message(pickle.dumps(Payload()), content_type="application/x-python-serialize")
-    assert "does not decode Python pickle" in build_content_reader().read(letter).body.remark
+    message = build_sample_message(pickle.dumps(Payload()), content_type="application/x-python-serialize")
+    assert "does not decode Python pickle" in build_content_reader().read(message).body.remark
     assert not list(tmp_path.iterdir())
 
 

@@ -80,12 +80,12 @@ def test_secret_is_masked_in_every_format_and_in_headers() -> None:
         build_sample_message(text[:-1] + ', "customer": null}'),
         build_sample_message({"customer": {"name": SECRET}, "by_name": {SECRET: 1}, "error": f"KeyError: {SECRET}"}),
     ]
-    for number, letter in enumerate(messages):
-        content = build_content_reader(NAME).read(letter)
+    for number, message in enumerate(messages):
+        content = build_content_reader(NAME).read(message)
         assert "Zebulon" not in dump_visible_content(content), number
         assert content.masked_value_count, number
         assert not content.contains_text("Zebulon"), number
-        assert content.group_key == build_content_reader().read(letter).group_key, number
+        assert content.group_key == build_content_reader().read(message).group_key, number
 
 
 def test_uninspectable_bodies_are_hidden() -> None:
@@ -110,20 +110,20 @@ def test_unreadable_properties_are_hidden() -> None:
 
 
 def test_message_with_nothing_to_mask_is_unchanged() -> None:
-    for letter in (
+    for message in (
         build_sample_message('{ "price": 1.10, "a\\u00e9": 1 }', ERROR),
         build_sample_message(encode_protobuf_order(id=7), type="shop.Order"),
     ):
-        content = build_content_reader(*RECOMMENDED).read(letter)
-        assert (content.export(), content.masked_value_count) == (letter, 0)
+        content = build_content_reader(*RECOMMENDED).read(message)
+        assert (content.export(), content.masked_value_count) == (message, 0)
 
 
 def test_masking_keeps_other_fields_and_x_death_readable() -> None:
     death = {"queue": "orders", "reason": "rejected", "count": 2, "routing-keys": ["to.ada@example.com"]}
-    letter = build_sample_message(
+    message = build_sample_message(
         '{"reason": "orders", "price": 1.10}', {"x-death": [death], "x-first-death-queue": "orders"}
     )
-    content = build_content_reader(("field", "reason"), ("detector", "email")).read(letter)
+    content = build_content_reader(("field", "reason"), ("detector", "email")).read(message)
     assert content.masked_message.body.decode() == f'{{"reason":"{MASK}","price":1.10}}'
     assert (content.failure_group.source_queue, content.masked_value_count) == ("orders", 2)
     assert (
@@ -154,9 +154,9 @@ def test_path_rules_mask_matching_values(path: str, expected: object) -> None:
 
 
 def test_headers_and_properties_are_masked_by_name_and_path() -> None:
-    letter = build_sample_message("", {"X-Auth-Token": "a", "user": {"id": 5, "role": "b"}}, user_id="c")
+    message = build_sample_message("", {"X-Auth-Token": "a", "user": {"id": 5, "role": "b"}}, user_id="c")
     rules = ("field", "*token"), ("path", "headers.user.id"), ("path", "properties.user_id")
-    exported = message_to_json(build_content_reader(*rules).read(letter).masked_message)
+    exported = message_to_json(build_content_reader(*rules).read(message).masked_message)
     assert exported["headers"]["X-Auth-Token"]["value"] == exported["properties"]["user_id"] == MASK
     assert [field["value"] for field in exported["headers"]["user"]["value"].values()] == [MASK, "b"]
 
@@ -180,16 +180,16 @@ def test_path_rule_matches_a_header_name_with_dots() -> None:
 
 @all_cases("path", ["properties", "headers", "*", "[*]", "headers.*", "headers[0]", "properties.*"])
 def test_broad_rules_do_not_mask_death_headers(path: str) -> None:
-    letter = build_sample_message(
+    message = build_sample_message(
         {"properties": {"a": 1}}, {"a": {"b": [1]}, "x-first-death-queue": "orders"}, message_id="m"
     )
-    assert build_content_reader(("path", path)).read(letter).failure_group.source_queue == "orders"
+    assert build_content_reader(("path", path)).read(message).failure_group.source_queue == "orders"
 
 
 def test_protobuf_fields_marked_debug_redact_are_masked() -> None:
-    letter = build_sample_message(encode_protobuf_order(customer={"pin": "1234"}), type="shop.Order")
-    assert build_content_reader().read(letter).body.value == {"customer": {"pin": "1234"}}
-    assert build_content_reader(NAME).read(letter).body.value == {"customer": {"pin": MASK}}
+    message = build_sample_message(encode_protobuf_order(customer={"pin": "1234"}), type="shop.Order")
+    assert build_content_reader().read(message).body.value == {"customer": {"pin": "1234"}}
+    assert build_content_reader(NAME).read(message).body.value == {"customer": {"pin": MASK}}
 
 
 @all_cases(
@@ -268,5 +268,5 @@ def test_masked_field_name_may_contain_spaces_and_dots(name: str) -> None:
 def test_concatenated_compressed_bodies_are_masked() -> None:
     lines = (b"id=7\n", f"name={SECRET}\n".encode())
     for encoding, compress in (("gzip", gzip.compress), ("zstd", zstandard.compress)):
-        letter = build_sample_message(b"".join(map(compress, lines)), content_encoding=encoding)
-        assert build_content_reader(NAME).read(letter).export().body.decode() == f"id=7\nname={MASK}\n"
+        message = build_sample_message(b"".join(map(compress, lines)), content_encoding=encoding)
+        assert build_content_reader(NAME).read(message).export().body.decode() == f"id=7\nname={MASK}\n"

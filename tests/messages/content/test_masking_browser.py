@@ -14,7 +14,7 @@ from tests.shell.test_accessibility_browser import find_axe_violations
 from tests.support.brokers import TestBroker
 from tests.support.browser import sign_in_page, wait_for_dead_letter_queue
 from tests.support.dashboard_server import DashboardServer
-from tests.support.letters import Shop
+from tests.support.messages import Shop
 
 pytestmark = pytest.mark.browser
 

@@ -25,7 +25,7 @@ def build_dead_letter_queue(
         dead_letters_of=of,
         dead_letter_sources=len(of),
         dead_letter_reasons=(Reason.REJECTED, Reason.EXPIRED) if of else (),
-        letter_faults=faults,
+        dead_letter_faults=faults,
         named_like_dlq=not of,
     )
     return snapshot_queue(vhost, name, detail=detail, **{"unacked": 0.0, "consumers": 0.0, **figures})
@@ -34,7 +34,7 @@ def build_dead_letter_queue(
 def build_misrouted_queue(vhost: str, name: str, fault: DeadLetterProblem, policy: str | None = None) -> SnapshotObject:
     """Return a work queue that loses its dead letters."""
     return snapshot_queue(
-        vhost, name, detail=QueueDetail(type="classic", policy=policy, letter_faults=(fault,)), ready=0
+        vhost, name, detail=QueueDetail(type="classic", policy=policy, dead_letter_faults=(fault,)), ready=0
     )
 
 

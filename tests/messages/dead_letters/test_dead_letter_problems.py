@@ -182,8 +182,8 @@ def test_broker_drops_messages_in_a_dead_letter_cycle_as_predicted(
     channel.queue_declare("orders.retry", durable=True, arguments=back)
     known = poll_queue_details(broker, vhost, read, "orders", "orders.retry")
     lost = DeadLetterProblem(Code.CYCLE, queues=("orders", "orders.retry"), reasons=(Reason.DELIVERY_LIMIT,))
-    assert known["orders"].letter_faults == (lost,)
-    assert (known["orders.retry"].letter_faults, known["orders.retry"].waits) == ((), True)
+    assert known["orders"].dead_letter_faults == (lost,)
+    assert (known["orders.retry"].dead_letter_faults, known["orders.retry"].waits) == ((), True)
 
     channel.confirm_delivery()
     # Publish one at a time, because a requeued message can end up behind the next one.
@@ -203,12 +203,12 @@ def test_broker_drops_messages_in_a_dead_letter_cycle_as_predicted(
 def test_poll_detects_ttl_policy_on_dlq(broker: TestBroker, vhost: str, read: Poll) -> None:
     broker.api("POST", f"definitions/{vhost}", CAUGHT_BY_POLICY)
     known = poll_queue_details(broker, vhost, read, "jobs.one", "jobs.dlq")
-    assert known["jobs.dlq"].letter_faults == (
+    assert known["jobs.dlq"].dead_letter_faults == (
         DeadLetterProblem(Code.EVAPORATES, ttl_ms=WEEK_MS),
         DeadLetterProblem(Code.CAUGHT, policy="jobs"),
     )
     assert known["jobs.dlq"].dead_letter_reasons == (Reason.REJECTED, Reason.EXPIRED)
-    assert known["jobs.one"].letter_faults == ()
+    assert known["jobs.one"].dead_letter_faults == ()
 
 
 def _get_message(channel: Any, queue: str) -> Any:

@@ -214,5 +214,5 @@ def test_detected_dlq_matches_real_broker_routing(
         channel.basic_publish("", name, name.encode(), mandatory=True)
         method = wait_until(lambda name=name: channel.basic_get(name)[0], 10, f"a message in {name}")  # type: ignore[misc]
         channel.basic_reject(method.delivery_tag, requeue=False)
-    arrived = {wait_until(lambda: channel.basic_get(grave, auto_ack=True)[2], 10, f"letters in {grave}") for _ in work}
+    arrived = {wait_until(lambda: channel.basic_get(grave, auto_ack=True)[2], 10, f"messages in {grave}") for _ in work}
     assert arrived == {name.encode() for name in work}

@@ -14,7 +14,7 @@ from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
 from tests.support.brokers import TestBroker
-from tests.support.letters import Shop, register_test_broker
+from tests.support.messages import Shop, register_test_broker
 
 ERRORS = ("ProviderTimeout: no answer for order {}", "CardRefused: card {} is not valid")
 

@@ -12,7 +12,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
 from tests.messages.pages.test_queue_page import client_of
 from tests.support.builders import make_user
-from tests.support.letters import Shop
+from tests.support.messages import Shop
 from tests.support.pages import Page, read_html
 from tests.support.scans import scan_queue
 

@@ -11,7 +11,7 @@ from playwright.sync_api import Page, expect
 from tests.support.brokers import TestBroker
 from tests.support.browser import BrowserErrors, sign_in_page, wait_for_dead_letter_queue
 from tests.support.dashboard_server import DashboardServer
-from tests.support.letters import Shop
+from tests.support.messages import Shop
 
 pytestmark = pytest.mark.browser
 
@@ -39,10 +39,10 @@ def test_user_can_browse_messages_and_select_some_for_replay(
     page.goto(address.replace("/dead-letters/queue?", "/queue/messages?"))
     page.get_by_role("button", name="Peek at 102").click()
     page.get_by_role("link", name="Next message").first.click()
-    expect(page.locator(".letter:visible")).to_contain_text("<script> 1")
+    expect(page.locator(".message-card:visible")).to_contain_text("<script> 1")
     page.get_by_role("button", name="Next 100").click()
     expect(page.get_by_text("101 to 102 of 102, in queue order")).to_be_visible()
-    expect(page.locator(".letter:visible")).to_contain_text("<script> 100")
+    expect(page.locator(".message-card:visible")).to_contain_text("<script> 100")
     page.get_by_role("button", name="Replay selected messages…").click()
     expect(page.get_by_text("Select at least one message first.")).to_be_visible()
     page.get_by_role("checkbox", name="Select message 102").check()
@@ -82,7 +82,7 @@ def test_user_can_publish_and_peek_from_the_queue_page(
     expect(dialog).to_have_count(0)
     assert page.url == url
     page.get_by_role("button", name="Peek at messages").click()
-    expect(page.locator(".letter:visible")).to_contain_text("one two")
+    expect(page.locator(".message-card:visible")).to_contain_text("one two")
     expect(page.get_by_role("link", name="Messages", exact=True)).to_have_attribute("aria-current", "page")
     assert shop.bodies("dead") == [b"one\ntwo"]
     shop.close()

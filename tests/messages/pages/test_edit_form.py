@@ -14,7 +14,7 @@ from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.properties import Properties, decode_properties, encode_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from dashboard.messages.forms.edit_message import EditMessageForm
-from tests.brokers.messages.test_outgoing import letter
+from tests.brokers.messages.test_outgoing import build_message
 from tests.support.cases import all_cases
 
 UNUSUAL = Properties(
@@ -56,7 +56,7 @@ def submit(original: RawMessage, reader: ContentReader = ContentReader(), **chan
 
 
 def test_form_hides_the_dead_letter_headers() -> None:
-    dead = letter()
+    dead = build_message()
     original = RawMessage(dead.exchange, dead.routing_key, dead.properties, dead.body)
     values = open_form(original)
     assert (values["to"], values["queue"], values["body"], values["priority"]) == ("queue", "work", "body", "3")

@@ -11,7 +11,7 @@ from brokers.rabbitmq.structs import Queue
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Role
 from tests.messages.pages.test_queue_page import build_queue_url, client_of, make_user
-from tests.support.letters import Shop, replay
+from tests.support.messages import Shop, replay
 from tests.support.pages import read_html
 from tests.support.waiting import wait_until
 

@@ -17,7 +17,7 @@ from tests.messages.pages.test_queue_page import client_of
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
 from tests.support.cases import all_cases
-from tests.support.letters import Shop
+from tests.support.messages import Shop
 from tests.support.pages import read_html
 
 

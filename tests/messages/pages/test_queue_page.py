@@ -19,7 +19,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role, User
 from tests.messages.pages.conftest import register_queue
 from tests.support.builders import make_user
-from tests.support.letters import Shop
+from tests.support.messages import Shop
 from tests.support.pages import Page, read_html
 
 
@@ -74,7 +74,7 @@ def test_peek_shows_messages_and_requeues_them(here: Broker, vhost: str, shop: S
     assert "CardRefused" in page
     assert '<span class="s">&quot;&lt;b&gt;&amp;&quot;</span>' in page
     assert "<b>&" not in page
-    assert page.count('class="card card--flush letter"') == 9
+    assert page.count('class="card card--flush message-card"') == 9
     ids = re.findall(r'\sid="([^"]+)"', page)
     assert len(ids) == len(set(ids))
     assert shop.count("dead") == 9
@@ -85,7 +85,7 @@ def test_peek_shows_messages_and_requeues_them(here: Broker, vhost: str, shop: S
 def test_peek_filters_by_text(here: Broker, vhost: str, shop: Shop) -> None:
     client = client_of(make_user("a", Role.ADMINISTRATOR))
     page = read_html(client.post(build_queue_url(here, vhost), {"do": "look", "text": "order 4"}))
-    assert page.count('class="card card--flush letter"') == 1
+    assert page.count('class="card card--flush message-card"') == 1
     assert "Message 5 of 9" in page
     archived = client.post(build_queue_url(here, vhost), {"do": "take", "text": "order 4"})
     assert "whatever they contain. Clear the text filter first." in read_html(archived)

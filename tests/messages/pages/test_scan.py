@@ -22,7 +22,7 @@ from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.amqp.properties import Properties, encode_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from tests.support.brokers import TestBroker
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 from tests.support.peeks import build_amqp_address, declare_and_fill
 
 
@@ -79,7 +79,7 @@ def test_pagination_covers_every_message_regardless_of_size(monkeypatch: pytest.
     facts = QueueProperties("4.0.5", "classic", 10)
     peeked = PeekReport(facts, build_peek_plan(facts), messages)
     shown: list[int] = []
-    while page := group_peeked_messages(peeked, PeekFilter(skip=len(shown), keep=4)).letters:
+    while page := group_peeked_messages(peeked, PeekFilter(skip=len(shown), keep=4)).messages:
         shown += [one.position for one in page]
     assert shown == list(range(1, 11))
 
@@ -94,15 +94,15 @@ def test_scan_leaves_messages_in_the_queue(broker: TestBroker, vhost: str) -> No
     here = register_test_broker(broker)
     found = peek_and_group_messages(here, vhost, "dlq", 1000, which=PeekFilter(keep=20))
     (group,) = found.groups
-    assert (group.count, found.peek.count, len(found.letters)) == (300, 300, 20)
-    assert [one.letter.body for one in peek_queue(here, vhost, "dlq", 1000).letters] == bodies
-    assert group.key == groups.compute_group((first := _delivery(found.letters[0])).properties, first.body).key
+    assert (group.count, found.peek.count, len(found.messages)) == (300, 300, 20)
+    assert [one.raw.body for one in peek_queue(here, vhost, "dlq", 1000).messages] == bodies
+    assert group.key == groups.compute_group((first := _delivery(found.messages[0])).properties, first.body).key
     # Filter by text and request the second page.
     found = peek_and_group_messages(here, vhost, "dlq", 1000, which=PeekFilter("29", skip=3, keep=5))
     assert (found.peek.count, found.matching, found.groups[0].count) == (300, 13, 13)
-    assert [one.position for one in found.letters] == [291, 292, 293, 294, 295]
+    assert [one.position for one in found.messages] == [291, 292, 293, 294, 295]
 
 
 def _delivery(found: PeekedMessage) -> Delivery:
-    message = found.letter
+    message = found.raw
     return Delivery(1, False, message.exchange, message.routing_key, message.properties, message.body)

@@ -8,7 +8,7 @@ from playwright.sync_api import Page, expect
 from tests.support.brokers import TestBroker
 from tests.support.browser import sign_in_page
 from tests.support.dashboard_server import DashboardServer
-from tests.support.letters import Shop
+from tests.support.messages import Shop
 
 pytestmark = [pytest.mark.browser, pytest.mark.promise, pytest.mark.timeout(400)]
 

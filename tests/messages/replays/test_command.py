@@ -10,7 +10,7 @@ import brokers.clock
 from brokers.jobs.models import Job
 from brokers.messages.replay.watch.follow_up import run_due_checks
 from dashboard.accounts.models import AuditEntry
-from tests.support.letters import enqueue_replay, register_test_broker
+from tests.support.messages import enqueue_replay, register_test_broker
 from tests.support.outcomes import Application, expire_numbers
 
 pytestmark = pytest.mark.django_db(transaction=True)

@@ -13,7 +13,7 @@ from brokers.messages.replay.queue_source import QueueSource
 from dashboard.accounts.models import Role
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
-from tests.support.letters import run_job_inline
+from tests.support.messages import run_job_inline
 from tests.support.pages import Page, signed_in
 
 pytestmark = pytest.mark.django_db(transaction=True)

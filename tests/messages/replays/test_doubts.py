@@ -29,7 +29,7 @@ from tests.messages.pages.test_queue_page import client_of
 from tests.messages.replays.dialogs import Dialog
 from tests.messages.replays.test_deletions import create_ended_job
 from tests.support.builders import make_broker, make_user
-from tests.support.letters import Shop, enqueue_replay, run_job_inline
+from tests.support.messages import Shop, enqueue_replay, run_job_inline
 
 COUNT = 30
 

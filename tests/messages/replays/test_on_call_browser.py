@@ -11,7 +11,7 @@ from brokers.lag.pauses import FIRST_GRACE_S
 from tests.support.brokers import TestBroker
 from tests.support.browser import sign_in_page
 from tests.support.dashboard_server import DashboardServer
-from tests.support.letters import Shop
+from tests.support.messages import Shop
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(900)]
 

@@ -15,7 +15,7 @@ from dashboard.shell.live.topics import TOPICS
 from dashboard.web.time_zone import parse_time_zone
 from tests.messages.replays.dialogs import Dialog
 from tests.support.builders import make_user
-from tests.support.letters import enqueue_replay, replay, run_job_inline
+from tests.support.messages import enqueue_replay, replay, run_job_inline
 from tests.support.pages import read_html
 from tests.support.waiting import wait_until
 
@@ -136,7 +136,7 @@ def test_replay_pages_enforce_permissions(watched_broker, vhost, shop, admin):
 def test_replay_can_resume_at_a_different_rate(watched_broker, vhost, shop, admin, worker):
     shop.dead_letter([b"%d" % number for number in range(60)])
     job = enqueue_replay(watched_broker, vhost, canary=1, rate=1)
-    wait_until(lambda: Job.objects.get(pk=job.pk).state == "waiting", 60, "it waits after the first letter")
+    wait_until(lambda: Job.objects.get(pk=job.pk).state == "waiting", 60, "it waits after the first message")
     steer = f"/replays/{job.pk}/steer"
     admin.post(steer, {"do": "resume", "rate": "fast"})
     job.refresh_from_db()

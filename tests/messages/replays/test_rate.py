@@ -29,7 +29,7 @@ def test_charted_rate_stays_within_the_limit(rate: float) -> None:
     sent = estimate_batch_time_spans(simulate_replay(rate, stalls=frozenset({7, 20, 21, 22, 30})), rate)
     values = compute_rate_series(sent, 0, 40_000, ended=True)
     assert max(values) <= rate * 1.001
-    assert sum(values) == pytest.approx(sum(stretch.letters for stretch in sent), rel=0.03)
+    assert sum(values) == pytest.approx(sum(stretch.messages for stretch in sent), rel=0.03)
 
 
 def test_chart_keeps_earlier_rates_after_the_limit_is_lowered() -> None:

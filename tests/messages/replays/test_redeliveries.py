@@ -20,7 +20,7 @@ from tests.messages.replays.dialogs import Dialog
 from tests.messages.replays.test_selections import run_job, url
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.letters import Shop, register_test_broker
+from tests.support.messages import Shop, register_test_broker
 from tests.support.scans import read_messages, scan_queue
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]

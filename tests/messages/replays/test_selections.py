@@ -24,7 +24,7 @@ from tests.messages.pages.conftest import here  # noqa: F401 - a fixture
 from tests.messages.pages.test_queue_page import client_of
 from tests.messages.replays.dialogs import Dialog
 from tests.support.builders import make_user
-from tests.support.letters import Shop, run_job_inline
+from tests.support.messages import Shop, run_job_inline
 from tests.support.pages import read_html
 from tests.support.scans import fill_with_failures, generate_spring_failures, scan_queue
 

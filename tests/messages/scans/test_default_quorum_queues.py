@@ -9,7 +9,7 @@ import pytest
 
 from brokers.messages.models import ArchivedMessage
 from tests.support.brokers import TestBroker
-from tests.support.letters import Shop, register_test_broker
+from tests.support.messages import Shop, register_test_broker
 from tests.support.scans import scan_queue
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]

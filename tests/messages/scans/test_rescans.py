@@ -16,7 +16,7 @@ from brokers.messages.scans.job import start_scan
 from brokers.messages.scans.segments import iter_scanned_messages
 from brokers.messages.scans.selection import Selection, select_messages
 from tests.messages.pages.test_queue_page import build_queue_url
-from tests.support.letters import replay, run_job_inline
+from tests.support.messages import replay, run_job_inline
 from tests.support.pages import Page
 from tests.support.scans import publish_failures, run_replay_job, run_scan_jobs, scan_queue
 
@@ -51,9 +51,7 @@ def test_scan_matches_the_queue_after_any_changes(here, vhost, shop, monkeypatch
         if chance.random() < 0.3:
             scan_queue(here, vhost, limit=1)
         scan = scan_queue(here, vhost)
-        assert [(one.position, int(one.letter.body)) for one in iter_scanned_messages(scan)] == list(
-            enumerate(queue, 1)
-        )
+        assert [(one.position, int(one.raw.body)) for one in iter_scanned_messages(scan)] == list(enumerate(queue, 1))
         assert select_messages(scan, Selection(query="aerror")).count == sum(number % 3 == 0 for number in queue)
         if chance.random() < 0.5:
             replay(here, vhost, target=Target("nowhere"), first=1)

@@ -8,7 +8,7 @@ from playwright.sync_api import expect
 
 from tests.shell.test_accessibility_browser import find_axe_violations
 from tests.support.browser import sign_in_page, wait_for_dead_letter_queue
-from tests.support.letters import Shop
+from tests.support.messages import Shop
 from tests.support.scans import publish_failures
 from tests.support.waiting import wait_until
 

@@ -20,7 +20,7 @@ from brokers.messages.scans.job import delete_old_scans, refresh_scan, start_sca
 from brokers.messages.scans.selection import Selection, select_messages
 from brokers.registry.models import Broker
 from tests.messages.pages.conftest import register_queue
-from tests.support.letters import Shop, replay, run_job_inline
+from tests.support.messages import Shop, replay, run_job_inline
 from tests.support.scans import read_messages, scan_queue
 
 
@@ -42,7 +42,7 @@ def test_content_is_encrypted_and_survives_key_rotation(
     settings.WARREN_SECRET_KEYS = [new_key, *old_keys]
     call_command("rotate_keys", stdout=StringIO())
     settings.WARREN_SECRET_KEYS = [new_key]
-    assert [one.letter.body for one in read_messages(Scan.objects.get(), range(1, 10))] == shop.bodies("dead")
+    assert [one.raw.body for one in read_messages(Scan.objects.get(), range(1, 10))] == shop.bodies("dead")
 
 
 def test_expired_scan_is_deleted_but_its_history_remains(here: Broker, vhost: str, shop: Shop) -> None:
@@ -94,7 +94,7 @@ def test_scan_leaves_messages_in_the_queue(here: Broker, vhost: str, shop: Shop,
     assert "limited to 2" in scan_queue(here, vhost, kind, limit=2).limit_reason
     scan = scan_queue(here, vhost, kind)
     assert scan.limit_reason == ""
-    assert [one.letter.body for one in read_messages(scan, range(1, 9))] == [b"0", b"1", b"2", b"3", b"4"]
+    assert [one.raw.body for one in read_messages(scan, range(1, 9))] == [b"0", b"1", b"2", b"3", b"4"]
 
 
 def test_interrupted_scan_does_not_read_the_queue_twice(

@@ -69,9 +69,7 @@ def _read_scan(row: Scan) -> list[list[tuple[object, ...]]]:
     """Return the fields that format 4 stores for each message."""
     chunks = row.chunks.filter(kind=ScanChunk.Kind.MESSAGES).order_by("first")
     segments = (store.decrypt_value(row, chunk.sealed, list[store.StoredMessage]) for chunk in chunks)
-    return [
-        [(one.position, one.digest, one.letter, one.size, one.delivery_count) for one in found] for found in segments
-    ]
+    return [[(one.position, one.digest, one.raw, one.size, one.delivery_count) for one in found] for found in segments]
 
 
 def _read_second_factor(row: Authenticator) -> str | list[str]:

@@ -8,7 +8,7 @@ from dashboard.accounts.models import Role
 from tests.shell.api.conftest import make_api_client
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user
-from tests.support.letters import register_test_broker
+from tests.support.messages import register_test_broker
 
 pytestmark = pytest.mark.django_db
 

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pika.adapters.utils.connection_workflow import AMQPConnectorException
 from pika.exceptions import AMQPError
 
-from tests.soak.kills.letters import count_ready, parse_message_name
+from tests.soak.kills.messages import count_ready, parse_message_name
 from tests.support.brokers import TestBroker
 
 # A message's name, the replay that sent it, and its replay key.
@@ -59,7 +59,7 @@ class TargetConsumer:
                         return
                     continue
                 headers = properties.headers
-                name = parse_message_name(body, headers.get("x-letter"))
+                name = parse_message_name(body, headers.get("x-message"))
                 publication = name, headers["x-warren-replay"], headers["x-warren-replay-key"]
                 if method.redelivered and earlier[publication]:
                     earlier[publication] -= 1

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 class Replay:
     """The messages in one dead-letter queue, and the options for replaying them."""
 
-    letters: int
+    messages: int
     queue_type: str
     target_type: str
     # rejected, expired or delivery_limit
@@ -27,14 +27,14 @@ class Replay:
     @property
     def expected(self) -> int:
         """The number of messages that the replay should send."""
-        return min(self.letters, self.options.get("first", self.letters))
+        return min(self.messages, self.options.get("first", self.messages))
 
     def __str__(self) -> str:
         shape = [f"{name} {value}" for name, value in self.options.items()] or ["all"]
         way = " to a queue" if self.to_queue else ""
         way += " with a consumer" if self.has_consumer else ""
         ttl = f", expire in {self.ttl_s} s" if self.ttl_s else ""
-        return f"{self.letters} {self.death} {self.queue_type}→{self.target_type}, {' '.join(shape)}{way}{ttl}"
+        return f"{self.messages} {self.death} {self.queue_type}→{self.target_type}, {' '.join(shape)}{way}{ttl}"
 
 
 @dataclass(frozen=True)
@@ -101,7 +101,7 @@ def _generate_replay(chance: random.Random) -> Replay:
         case "canary":
             options["canary"] = chance.randint(1, 500)
     return Replay(
-        letters=messages,
+        messages=messages,
         queue_type=chance.choice(["classic", "quorum"]),
         target_type=chance.choice(["classic", "quorum"]),
         death=death,

@@ -19,7 +19,7 @@ from tests.soak.kills.count import (
     count_outcomes,
     reconcile_messages,
 )
-from tests.soak.kills.letters import (
+from tests.soak.kills.messages import (
     Queues,
     count_ready,
     create_dead_letters,
@@ -42,7 +42,7 @@ class Case:
 
     replay: Replay
     queues: Queues
-    letters: list[PublishedMessage]
+    messages: list[PublishedMessage]
     consumer: TargetConsumer | None = None
     recommendations: int = 0
     ids: list[int] = field(default_factory=list)
@@ -206,10 +206,10 @@ class Round:
         source, target, expired = (drain_queue(self.broker, self.vhost, name) for name in names)
         target += consumed
         archive = Counter(
-            parse_message_name(message["body"], message["headers"]["x-letter"]["value"])
+            parse_message_name(message["body"], message["headers"]["x-message"]["value"])
             for message in self._warren.iter_archived_messages(self.vhost, case.queues.dead)
         )
-        if sum(found.total() for found in (source, target, archive, expired)) < case.replay.letters:
+        if sum(found.total() for found in (source, target, archive, expired)) < case.replay.messages:
             # Another connection may still have had some messages unacked.
             time.sleep(6)
             for name, found in zip(names, (source, target, expired), strict=True):
@@ -219,10 +219,10 @@ class Round:
         case.places = FoundCounts(target, source, archive, expired)
         items = case.items.values()
         said = ReportedOutcomes(
-            count_outcomes(case.letters, [line for ledger in case.ledgers.values() for line in ledger]),
+            count_outcomes(case.messages, [line for ledger in case.ledgers.values() for line in ledger]),
             missing=sum(item["counts"]["missing"] + item["counts"]["in_doubt_gone"] for item in items),
             total=max(item["counts"]["total"] or 0 for item in items),
         )
         killed = any(kill.what == "broker" for kill in self.plan.kills)
-        case.verdict = reconcile_messages(case.letters, case.places, said, broker_killed=killed)
+        case.verdict = reconcile_messages(case.messages, case.places, said, broker_killed=killed)
         case.verdict.recommendations = case.recommendations

@@ -74,9 +74,7 @@ def read_failure_queue(broker: Broker, vhost: str, name: str, counter: FailureCo
     queue, began_ms = counter.queue, clock.now_ms()
     try:
         if counter.depth and is_harmless_to_read(broker, vhost, name, counter.depth):
-            peeking.peek_queue(
-                broker, vhost, name, counter.depth, each=lambda one: counter.add(one.letter), job_id=job_id
-            )
+            peeking.peek_queue(broker, vhost, name, counter.depth, each=lambda one: counter.add(one.raw), job_id=job_id)
     except (ForbiddenError, peeking.PeekRefusedError) as error:
         logger.info("Can't check %s for replayed messages: %s", name, error.sentence)
     queue.peeks, queue.peeked_ms = queue.peeks + 1, clock.now_ms()

@@ -46,6 +46,6 @@ def classify_arrivals_in_scan(scan: Scan) -> None:
         removed = count_removed_messages(*place, queue.since_ms) - count_removed_messages(*place, scan.scanned_ms + 1)
         counter = FailureCounter(queue, job.params["token"], scan.count, scan.count + removed)
         for message in iter_scanned_messages(scan):
-            counter.add(message.letter)
+            counter.add(message.raw)
         counter.save(*place, scan.scanned_ms)
         save_watch(job, watch, job.follow_up_ms)

@@ -273,7 +273,7 @@ def _build_metric_cells(facts: VisibleBrokerState) -> Cells:
         f"{key}.redeliver": cell_builders.build_total_rate_cell(facts, "redeliver_rate"),
         f"{key}.redeliver.detail": Cell(text=again if facts.has_fresh_data else ""),
     }
-    messages = sum(group.letters for group in facts.dead_letters)
+    messages = sum(group.messages for group in facts.dead_letters)
     queues = sum(group.queues for group in facts.dead_letters)
     cells[f"{key}.dead"] = cell_builders.build_count_cell(messages if facts.at_ms else math.nan, why)
     where = f"in {formats.format_queue_count(queues)}" if queues else "" if math.isnan(messages) else "none"

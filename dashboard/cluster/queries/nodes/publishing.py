@@ -56,7 +56,7 @@ class PublishingCards:
     """The data for the publishing cards. If channel data is unavailable, `why` gives the reason."""
 
     figures: tuple[MetricRow, ...]
-    letters: tuple[MetricRow, ...]
+    dead_letters: tuple[MetricRow, ...]
     churn: tuple[MetricRow, ...]
     waiting: tuple[ListedChannel, ...] = ()
     bare: tuple[ListedChannel, ...] = ()
@@ -104,7 +104,7 @@ def build_publishing_stats_cards(
     waiting, bare = publishers.waiting[:CHANNELS_SHOWN], publishers.without_confirms[:CHANNELS_SHOWN]
     cards = PublishingCards(
         figures=groups[0],
-        letters=groups[1],
+        dead_letters=groups[1],
         churn=groups[2],
         waiting=tuple(map(_build_row_for_channel_awaiting_confirms, waiting)),
         bare=tuple(map(_build_row_for_channel_without_confirms, bare)),

@@ -122,9 +122,9 @@ def read_ledger_messages(
                 break
         skip = 0
     lines = (
-        letter
+        message
         for number, first in numbers
-        for letter in _decode_ledger_batch(
+        for message in _decode_ledger_batch(
             _get_ledger_batches(job_id).get(number=number), chosen, newest_first=newest_first
         )[first:]
     )

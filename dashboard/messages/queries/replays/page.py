@@ -73,7 +73,7 @@ class ReplayStep:
 class LedgerRow:
     """An entry in a replay's message log, prepared for display."""
 
-    letter: LedgerMessage
+    message: LedgerMessage
     at: dt.datetime | None
     word: str
     icon: str
@@ -82,12 +82,12 @@ class LedgerRow:
     @property
     def attempt_number(self) -> str:
         """The number of times the message has been replayed, including this replay."""
-        return formats.format_count(self.letter.replays + 1)
+        return formats.format_count(self.message.replays + 1)
 
     @property
     def formatted_size(self) -> str:
         """The formatted body size."""
-        return formats.format_size(self.letter.size)
+        return formats.format_size(self.message.size)
 
 
 @dataclass(frozen=True, slots=True)

@@ -26,7 +26,7 @@ class SendInterval:
 
     begin_ms: float
     end_ms: float
-    letters: int
+    messages: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,7 +152,7 @@ def compute_current_rate(sent: Sequence[SendInterval], now_ms: int) -> float:
     for stretch in reversed(sent):
         if end_ms - begin_ms >= _PACE_MS or begin_ms - stretch.end_ms >= _BREAK_MS:
             break
-        begin_ms, messages = min(begin_ms, stretch.begin_ms), messages + stretch.letters
+        begin_ms, messages = min(begin_ms, stretch.begin_ms), messages + stretch.messages
     took_ms = max(1000, end_ms - begin_ms)
     return messages * 1000 / took_ms if now_ms - end_ms < max(_PACE_MS, 2 * took_ms) else 0.0
 
@@ -169,5 +169,5 @@ def compute_rate_series(sent: Sequence[SendInterval], start_ms: int, end_ms: int
         begin, end = ((at_ms - start_ms) / step_ms for at_ms in (stretch.begin_ms, stretch.end_ms))
         for place in range(max(0, int(begin)), min(len(counted), int(end) + 1)):
             share = (min(end, place + 1) - max(begin, place)) / (end - begin) if end > begin else 1.0
-            counted[place] += stretch.letters * share
+            counted[place] += stretch.messages * share
     return [count * 1000 / step_ms for count in counted]

@@ -23,7 +23,7 @@ def build_broker_notices(facts: VisibleBrokerState, problems: Iterable[Problem])
     return [
         build_node_notice(facts, problem, problem.node) if problem.node else _BROKER[problem.code](facts, problem)
         for problem in problems
-        if problem.queues is None and problem.letters is None
+        if problem.queues is None and problem.dead_letters is None
     ]
 
 

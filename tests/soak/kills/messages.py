@@ -32,7 +32,7 @@ def create_dead_letters(
     broker: TestBroker, vhost: str, queues: Queues, replay: Replay, seed: int
 ) -> list[PublishedMessage]:
     """Publish and dead-letter messages, and return them once all are in the dead-letter queue."""
-    messages = _generate_messages(replay.letters, random.Random(seed))
+    messages = _generate_messages(replay.messages, random.Random(seed))
     arguments: dict[str, Any] = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queues.dead}
     if replay.death == "expired":
         arguments["x-message-ttl"] = 1
@@ -51,18 +51,18 @@ def create_dead_letters(
     channel.queue_declare(queues.work, durable=True, arguments=arguments)
     channel.queue_bind(queues.work, queues.exchange, "#")
     for message in messages:
-        body = json.dumps({"letter": message.name, "pad": ""})
-        body = json.dumps({"letter": message.name, "pad": "." * (message.size - len(body))})
+        body = json.dumps({"message": message.name, "pad": ""})
+        body = json.dumps({"message": message.name, "pad": "." * (message.size - len(body))})
         properties = pika.BasicProperties(
-            delivery_mode=2, message_id=message.message_id, headers={"x-letter": message.name, "x-try": 1}
+            delivery_mode=2, message_id=message.message_id, headers={"x-message": message.name, "x-try": 1}
         )
         for _ in range(message.copies):
             channel.basic_publish(queues.exchange, f"order.{message.name}", body.encode(), properties)
     if replay.death != "expired":
         _reject_messages(channel, queues, replay)
     end = time.monotonic() + 30
-    while (died := count_ready(channel, queues.dead) + count_ready(channel, queues.expired)) < replay.letters:
-        assert time.monotonic() < end, f"Only {died} of {replay.letters} letters died."
+    while (died := count_ready(channel, queues.dead) + count_ready(channel, queues.expired)) < replay.messages:
+        assert time.monotonic() < end, f"Only {died} of {replay.messages} messages died."
         time.sleep(0.02)
     # Otherwise a killed broker could restore dead-lettered messages to their original queue.
     channel.queue_delete(queues.work)
@@ -82,7 +82,7 @@ def drain_queue(broker: TestBroker, vhost: str, queue: str) -> Counter[str]:
         for method, properties, body in channel.consume(queue, inactivity_timeout=0.2):
             if method is None:
                 break
-            found[parse_message_name(body, (properties.headers or {}).get("x-letter"))] += 1
+            found[parse_message_name(body, (properties.headers or {}).get("x-message"))] += 1
             channel.basic_ack(method.delivery_tag)
         channel.cancel()
         if not count_ready(channel, queue):
@@ -93,7 +93,7 @@ def drain_queue(broker: TestBroker, vhost: str, queue: str) -> Counter[str]:
 
 def parse_message_name(body: bytes | str, header: object) -> str:
     """Return the name in a message's body, marked if the header has a different name."""
-    name: str = json.loads(body)["letter"]
+    name: str = json.loads(body)["message"]
     return name if name == header else f"{name} with the header of {header}"
 
 
@@ -126,7 +126,7 @@ def _generate_messages(count: int, chance: random.Random) -> list[PublishedMessa
 def _reject_messages(channel: Any, queues: Queues, replay: Replay) -> None:
     """Reject each message once, or until it reaches the delivery limit."""
     again = replay.death == "delivery_limit"
-    left = replay.letters * (_DELIVERY_LIMIT + 1 if again else 1)
+    left = replay.messages * (_DELIVERY_LIMIT + 1 if again else 1)
     channel.basic_qos(prefetch_count=500)
     for method, _, _ in channel.consume(queues.work, inactivity_timeout=5):
         assert method is not None, f"{queues.work} delivers nothing more, {left} rejections before the end."
