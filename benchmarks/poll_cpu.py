@@ -115,7 +115,8 @@ def _measure_polls(folder: str, queues: int, polls: int, is_plain: bool) -> list
                 spent_ms = (time.process_time() - began) * 1000
                 if outcome is not poll.PollOutcome.STORED:
                     # On a busy machine, building a response for the first time can exceed the poll's timeout.
-                    failures.append((outcome, PollState.objects.get(broker=broker).error_sentence))
+                    state = vars(PollState.objects.get(broker=broker))  # 1.0 calls the field `error_sentence`.
+                    failures.append((outcome, state.get("error_detail", state.get("error_sentence"))))
                     assert len(failures) < 5, failures
                 elif not cluster.unprepared:
                     took.append(spent_ms)

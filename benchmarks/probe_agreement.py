@@ -35,7 +35,7 @@ class Times(NamedTuple):
 
 def _time_probe(address: Address, queue_type: str) -> tuple[float, float]:
     result = flow.run_probe(address, queue_type)
-    assert not result.failed, result.sentence
+    assert not result.failed, result.detail
     return result.took_ms, sum(step.took_ms for step in result.steps if step.step in {"publish", "confirm"})
 
 

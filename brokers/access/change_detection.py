@@ -43,9 +43,9 @@ def detect_access_changes(broker_id: int, **_: Any) -> None:
         wait_ms = max(_EVERY_MS, int((clock.monotonic() - began) * 1000 / _SHARE))
         history.record_access_changes(broker, records, began_ms=began_ms)
     except (ForbiddenError, UnauthorizedError) as error:
-        wait_ms, problem = _REFUSED_MS, f"{error.sentence} {error.remedy}".strip()
+        wait_ms, problem = _REFUSED_MS, f"{error.detail} {error.remedy}".strip()
     except BrokerError as error:
-        problem = error.sentence
+        problem = error.detail
     except DatabaseError as error:
         logger.warning("Broker %s: could not store access changes: %s", broker_id, error)
         return

@@ -34,8 +34,8 @@ def fetch_users_and_permissions(broker: Broker) -> AccessIndex:
     try:
         definitions = msgspec.json.decode(answer.body, type=Definitions)
     except msgspec.MsgspecError as error:
-        sentence = f"{broker.name} returned invalid definitions."
-        raise ResponseError(ErrorKind.NOT_RABBITMQ, sentence, "Check the response of GET /api/definitions.") from error
+        detail = f"{broker.name} returned invalid definitions."
+        raise ResponseError(ErrorKind.NOT_RABBITMQ, detail, "Check the response of GET /api/definitions.") from error
     if not definitions.vhosts:
         raise _build_error_for_empty_definitions(broker, management)
     exchanges = (*definitions.exchanges, *_list_internal_exchanges(broker, definitions))
@@ -66,16 +66,16 @@ def _build_error_for_empty_definitions(broker: Broker, management: Management) -
     """
     user = management.whoami()
     if "administrator" in user.tag_set:
-        sentence = f"The definitions from {broker.name} contain no permissions."
-        return BrokerError(ErrorKind.NOT_RABBITMQ, sentence, "Check the response of GET /api/definitions.")
+        detail = f"The definitions from {broker.name} contain no permissions."
+        return BrokerError(ErrorKind.NOT_RABBITMQ, detail, "Check the response of GET /api/definitions.")
     return build_admin_tag_required_error(broker, user.name)
 
 
 def build_admin_tag_required_error(broker: Broker, user: str) -> ForbiddenError:
     """Return the error for a management user that lacks the administrator tag."""
-    sentence = f"{user} needs the administrator tag to read permissions on {broker.name}."
+    detail = f"{user} needs the administrator tag to read permissions on {broker.name}."
     remedy = f"In the broker settings, enter a management user that has this tag. {NOT_ON_SHARED_PLANS}"
-    return ForbiddenError(sentence, remedy, missing_tag="administrator")
+    return ForbiddenError(detail, remedy, missing_tag="administrator")
 
 
 def parse_access_file(data: bytes, rabbitmq: str, erlang: str) -> AccessIndex:

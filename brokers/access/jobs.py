@@ -23,9 +23,9 @@ LONGEST_STEP_S = 180
 class PlanStoppedError(Exception):
     """A plan stopped early. The error message gives the reason and the number of changes applied."""
 
-    def __init__(self, sentence: str) -> None:
-        super().__init__(sentence)
-        self.sentence = sentence
+    def __init__(self, detail: str) -> None:
+        super().__init__(detail)
+        self.detail = detail
 
 
 def connect_signals() -> None:
@@ -80,6 +80,6 @@ def apply_plan(running: RunningJob, plan: Plan, before_delete: Callable[[Key], N
         raise
     plan_runner.finish_plan(plan, lease, result.problem)
     running.save_progress(counts={"done": plan.steps.filter(outcome="done").count(), "total": total})
-    running.sentence = plan.sentence
+    running.detail = plan.detail
     if plan.state != PlanState.APPLIED:
-        raise PlanStoppedError(plan.sentence)
+        raise PlanStoppedError(plan.detail)

@@ -49,7 +49,7 @@ class Plan(models.Model):
     made_ms = models.BigIntegerField()
     applied_ms = models.BigIntegerField(null=True)
     ended_ms = models.BigIntegerField(null=True)
-    sentence = models.TextField(blank=True, default="")
+    detail = models.TextField(blank=True, default="", db_column="sentence")
     claim = models.CharField(max_length=16, blank=True, default="")
     claimed_until_ms = models.BigIntegerField(default=0)
 
@@ -104,7 +104,7 @@ class PlanStep(RecordChange):
     # The broker makes this change automatically as a side effect of another step.
     follows = models.BooleanField(default=False)
     outcome = models.CharField(max_length=6, choices=StepOutcome.choices, blank=True, default=StepOutcome.NONE)
-    sentence = models.TextField(blank=True, default="")
+    detail = models.TextField(blank=True, default="", db_column="sentence")
     # When the step ended. If there is no outcome, when an unanswered request with a new password was sent.
     at_ms = models.BigIntegerField(null=True)
     # The user who applied this step. A different user can resume a stopped plan.

@@ -41,7 +41,7 @@ LONG_FAILURE_MS = 30_000
 CHANNELS_AT_ONCE = 16
 # While new masking rules are applied to a scan, a notification waits this long. Then it is sent without exceptions.
 _MASKING_WAIT_MS, _MASKING_RETRY_MS = 60_000, 3000
-_SENTENCE_MOST = 1000
+_MAX_DETAIL = 1000
 Outcome = Notification.Outcome
 
 
@@ -59,7 +59,7 @@ class DeliveryResult:
     requested, or 0.
     """
 
-    sentence: str
+    detail: str
     is_delivered: bool
     is_refused: bool = False
     missing: tuple[str, ...] = ()
@@ -203,11 +203,11 @@ def _deliver_notification(notification: Notification, lease: Lease, *, once: boo
         except ScanOutdatedError as error:
             if abs(began - notification.created_ms) < _MASKING_WAIT_MS:
                 lease.release(next_try_ms=began + _MASKING_RETRY_MS)
-                return DeliveryResult(error.sentence, is_delivered=False)
+                return DeliveryResult(error.detail, is_delivered=False)
     receipt = attempt_delivery(notification.channel, message, notification.key)
-    if any(subject.exception for subject in message.objects) and ": " in receipt.sentence:
+    if any(subject.exception for subject in message.objects) and ": " in receipt.detail:
         # The receiver's response follows the colon. It may quote the exception, and errors are stored and forwarded.
-        receipt = replace(receipt, sentence=f"{receipt.sentence.partition(': ')[0]}. Send a test for details.")
+        receipt = replace(receipt, detail=f"{receipt.detail.partition(': ')[0]}. Send a test for details.")
     with transaction.atomic():
         _record_attempt(notification, lease, receipt, began, once=once)
     return receipt
@@ -217,11 +217,11 @@ def attempt_delivery(channel: Channel, message: Message, key: str) -> DeliveryRe
     """Send a message through a channel and return the result without recording it."""
     try:
         return DeliveryResult(
-            KINDS[channel.kind].send(decrypt_settings(channel), message, key)[:_SENTENCE_MOST], is_delivered=True
+            KINDS[channel.kind].send(decrypt_settings(channel), message, key)[:_MAX_DETAIL], is_delivered=True
         )
     except DeliveryError as error:
         return DeliveryResult(
-            error.sentence[:_SENTENCE_MOST],
+            error.detail[:_MAX_DETAIL],
             is_delivered=False,
             is_refused=error.refused,
             missing=error.missing,
@@ -262,7 +262,7 @@ def _record_attempt(
             notification=notification,
             at_ms=began_ms,
             took_ms=max(0, now - began_ms),
-            error="" if receipt.is_delivered else receipt.sentence,
+            error="" if receipt.is_delivered else receipt.detail,
         )
     channel = Channel.objects.filter(pk=notification.channel_id)
     if receipt.is_delivered:
@@ -275,7 +275,7 @@ def _record_attempt(
         if not is_repeated and notification.kind != Notification.Kind.CHANNEL:
             requeue_undelivered_alerts(notification.channel_id)
         return
-    channel.update(last_ms=now, last_error=receipt.sentence)
+    channel.update(last_ms=now, last_error=receipt.detail)
     channel.filter(failing_since_ms=None).update(failing_since_ms=began_ms)
     again_ms = now + (receipt.again_ms or compute_backoff_ms(1 if is_repeated else tries))
     if is_repeated:

@@ -128,8 +128,8 @@ def save_rule_errors(rules: Iterable[CompiledRule], errors: dict[int, str]) -> N
     """Save each rule's evaluation error, and clear the errors of rules that succeeded."""
     ids = [rule.id for rule in rules]
     Rule.objects.filter(id__in=[rule_id for rule_id in ids if rule_id not in errors]).exclude(error="").update(error="")
-    for rule_id, sentence in errors.items():
-        Rule.objects.filter(id=rule_id).exclude(error=sentence).update(error=sentence)
+    for rule_id, detail in errors.items():
+        Rule.objects.filter(id=rule_id).exclude(error=detail).update(error=detail)
 
 
 def _build_alert(broker: Broker, directory: ObjectIndex, rule: CompiledRule, slot: int, at_ms: int) -> Alert:

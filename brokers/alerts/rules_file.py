@@ -115,8 +115,8 @@ def report_yaml_errors(text: str, *, allows_aliases: bool = False) -> Iterator[N
         mark = error.problem_mark or error.context_mark
         where = f"Line {mark.line + 1}: " if mark else ""
         if not allows_aliases and "alias" in f"{error.context} {error.problem}":
-            sentence = 'aliases (*name) are not supported. Put quotes around text that begins with *, as in "*.dlq".'
-            raise RulesFileError([f"{where}{sentence}"]) from None
+            detail = 'aliases (*name) are not supported. Put quotes around text that begins with *, as in "*.dlq".'
+            raise RulesFileError([f"{where}{detail}"]) from None
         place = f" at line {mark.line + 1}, column {mark.column + 1}" if mark else ""
         raise RulesFileError([f"Invalid YAML{place}: {error.problem or error.context}."]) from None
     except yaml.reader.ReaderError as error:
@@ -189,12 +189,12 @@ def _describe_nested_field(path: Sequence[int | str]) -> str:
 
 def get_field_errors(error: ValidationError) -> dict[str, str]:
     """Return an error message for each invalid field. Non-field errors use the empty key."""
-    sentences: dict[str, str] = {}
+    errors: dict[str, str] = {}
     for detail in error.errors(include_url=False):
         name = str(detail["loc"][0]) if detail["loc"] else ""
         where = _describe_nested_field(detail["loc"][1:])
-        sentences.setdefault(name, f"{where}{_format_validation_error(detail)}")
-    return sentences
+        errors.setdefault(name, f"{where}{_format_validation_error(detail)}")
+    return errors
 
 
 def _format_validation_error(error: Mapping[str, Any]) -> str:
@@ -203,10 +203,10 @@ def _format_validation_error(error: Mapping[str, Any]) -> str:
         return str(context.get("error") or error["msg"])
     if kind == "enum":
         return f"Use one of: {context['expected']}."
-    return _SENTENCES.get(kind, f"{error['msg']}.")
+    return _DETAILS.get(kind, f"{error['msg']}.")
 
 
-_SENTENCES = {
+_DETAILS = {
     "missing": "Required.",
     "extra_forbidden": "Unknown field.",
     "string_type": "Enter text. Put quotes around text that looks like a number.",

@@ -85,7 +85,7 @@ def validate_silence(
         if len(pattern) > (200 if name == "broker" else NAME_LENGTH):
             problems[name] = "This pattern is too long."
     if any(problems.values()):
-        raise SilenceError({name: sentence for name, sentence in problems.items() if sentence})
+        raise SilenceError({name: detail for name, detail in problems.items() if detail})
 
 
 def end_silence(silence: Silence) -> None:

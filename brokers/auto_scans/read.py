@@ -64,7 +64,7 @@ def read_whole_queue(
         raise StopJob(Reason.CANCELLED) from error
     except BrokerError as error:
         # A broker's error can name its host, which not every user may see.
-        logger.warning("Could not scan %s on %s automatically: %s", queue, broker.name, error.sentence)
+        logger.warning("Could not scan %s on %s automatically: %s", queue, broker.name, error.detail)
         is_denied = isinstance(error, (ForbiddenError, NoVhostPermissionsError))
         outcome = safety.FORBIDDEN._asdict() if is_denied else outcome | safety.FAILED._asdict()
         raise StopJob(Reason.CANCELLED) from error

@@ -153,7 +153,7 @@ def release_claim(broker_id: int, token: str, poll_type: PollType = PollType.MET
 
 
 def release_claim_after_storage_error(
-    broker_id: int, token: str, now_ms: int, kind: str, sentence: str, remedy: str
+    broker_id: int, token: str, now_ms: int, kind: str, detail: str, remedy: str
 ) -> None:
     """Release the claim of a poll whose results could not be stored, and record the error."""
     PollState.objects.filter(broker_id=broker_id, claim=token).update(
@@ -165,7 +165,7 @@ def release_claim_after_storage_error(
         failures=Case(When(failures__gte=2, then=F("failures")), default=1),
         failing_since_ms=Coalesce("failing_since_ms", now_ms),
         error_kind=kind,
-        error_sentence=sentence,
+        error_detail=detail,
         error_remedy=remedy,
     )
 

@@ -50,7 +50,7 @@ class DiskSpace:
         return self.free is not None and (self.free < LOG_BYTES or self.free + self.reusable < self.least)
 
     @property
-    def sentence(self) -> str:
+    def detail(self) -> str:
         """A warning about low disk space, or "" if there is enough.
 
         The warning reveals the path of the data directory, so be careful who sees it.
@@ -95,8 +95,8 @@ def record_disk_full_error(broker_id: int, token: str, error: DatabaseError, now
         return
     clear_disk_space_cache()
     try:
-        sentence = f"{ON_SERVER}, so the latest metrics could not be stored."
-        release_claim_after_storage_error(broker_id, token, now_ms, "storage", sentence, REMEDY)
+        detail = f"{ON_SERVER}, so the latest metrics could not be stored."
+        release_claim_after_storage_error(broker_id, token, now_ms, "storage", detail, REMEDY)
     except DatabaseError as again:
         logger.error("Broker %s: the storage error could not be recorded either: %s", broker_id, again)
 

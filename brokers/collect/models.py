@@ -30,7 +30,7 @@ class PollState(models.Model):
     failures = models.PositiveIntegerField(default=0)  # consecutive failed polls
     failing_since_ms = models.BigIntegerField(null=True)
     error_kind = models.CharField(max_length=30, blank=True, default="")
-    error_sentence = models.TextField(blank=True, default="")
+    error_detail = models.TextField(blank=True, default="", db_column="error_sentence")
     error_remedy = models.TextField(blank=True, default="")
 
     # The encoded result of brokers.collect.fetching.capabilities, detected at `capabilities_ms`.
@@ -72,7 +72,7 @@ class BrokerEvent(models.Model):
     kind = models.CharField(max_length=30)  # unreachable, back, memory_alarm, memory_alarm_over, node_down, …
     severity = models.CharField(max_length=10)  # critical, warning, notice, ok
     node = models.CharField(max_length=255, blank=True, default="")
-    sentence = models.TextField()
+    title = models.TextField(db_column="sentence")
     detail = models.TextField(blank=True, default="")
 
     class Meta:

@@ -52,7 +52,7 @@ class PollFailure:
     """The error kind, message and suggested remedy of a failed poll."""
 
     kind: str
-    sentence: str
+    detail: str
     remedy: str = ""
 
 
@@ -81,7 +81,7 @@ def store_snapshot(poll: PollContext, built: BuiltSnapshot) -> int | None:
                 failures=0,
                 failing_since_ms=None,
                 error_kind="",
-                error_sentence="",
+                error_detail="",
                 error_remedy="",
                 facts=msgspec.json.encode(events.merge_broker_status(before, built.facts)),
                 unknown=poll.unknown,
@@ -146,7 +146,7 @@ def store_failure(poll: PollContext, failure: PollFailure) -> PollOutcome:
     unasked = _has_polling_gap(poll)
     # The broker's state during the gap is unknown, so report the outage again.
     before = 0 if unasked else state.failures
-    happened = events.detect_reachability_events(broker.name, before, failures, failure.sentence, 0)
+    happened = events.detect_reachability_events(broker.name, before, failures, failure.detail, 0)
     try:
         with transaction.atomic():
             _update_state_and_release_claim(
@@ -155,7 +155,7 @@ def store_failure(poll: PollContext, failure: PollFailure) -> PollOutcome:
                 failures=failures,
                 failing_since_ms=state.failing_since_ms or ended_ms,
                 error_kind=failure.kind,
-                error_sentence=failure.sentence,
+                error_detail=failure.detail,
                 error_remedy=remedy,
                 **_get_capability_fields_after_failure(poll, failure.kind),
                 measures=costs.encode_costs(poll.summarize_poll_costs(None, None)),
@@ -236,7 +236,7 @@ def _write_events(broker_id: int, at_ms: int, happened: Iterable[Event]) -> None
                 kind=event.kind,
                 severity=event.severity,
                 node=event.node[:255],
-                sentence=event.sentence,
+                title=event.title,
                 detail=event.detail,
             )
             for event in happened

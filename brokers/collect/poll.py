@@ -72,7 +72,7 @@ def _build_poll_failure(poll: PollContext, error: BrokerError) -> PollFailure:
     if poll.broker.poll_state.last_ok_ms is None:
         # The configured URL may point to one of the broker's other ports.
         error = diagnose_wrong_port_or_scheme(error, clients_of(poll.broker).entered, _PROBE_S)
-    return PollFailure(str(error.kind), error.sentence, error.remedy)
+    return PollFailure(str(error.kind), error.detail, error.remedy)
 
 
 def poll_broker_and_log_errors(broker_id: int, token: str) -> PollOutcome:
@@ -90,5 +90,5 @@ def poll_broker_and_log_errors(broker_id: int, token: str) -> PollOutcome:
         if broker is None:
             return PollOutcome.LOST
         tick = PollContext(broker, token, clock.now_ms(), time.thread_time())
-        sentence = f"Polling {broker.name} failed with an internal error ({type(error).__name__})."
-        return store_failure(tick, PollFailure("fault", sentence, "Check the worker's log for details."))
+        detail = f"Polling {broker.name} failed with an internal error ({type(error).__name__})."
+        return store_failure(tick, PollFailure("fault", detail, "Check the worker's log for details."))

@@ -122,7 +122,7 @@ class PollContext:
         """
         rows = {str(kind): len(table.slots) for kind, table in built.frame.tables.items()} if built else {}
         return PollCosts(
-            plan=self.plan.sentences if self.plan else (),
+            plan=self.plan.details if self.plan else (),
             calls=tuple(self.calls),
             began_ms=self.began_ms,
             cpu_s=time.thread_time() - self.cpu_started + self.cpu_elsewhere_s,

@@ -41,7 +41,7 @@ class PollStatusInputs:
     failures: int = 0
     failing_since_ms: int | None = None
     claimed_until_ms: int = 0
-    error_sentence: str = ""
+    error_detail: str = ""
     error_remedy: str = ""
     error_kind: str = ""
     # The low disk space message. Empty if there is enough space.
@@ -98,7 +98,7 @@ def determine_broker_state(facts: PollStatusInputs, now_ms: int) -> BrokerState:
         return BrokerState(
             Condition.UNREACHABLE,
             facts.failing_since_ms,
-            f"{stopped} Last error: {facts.error_sentence}" if overdue else facts.error_sentence,
+            f"{stopped} Last error: {facts.error_detail}" if overdue else facts.error_detail,
             remedy or facts.error_remedy,
             overdue,
             full,
@@ -108,7 +108,7 @@ def determine_broker_state(facts: PollStatusInputs, now_ms: int) -> BrokerState:
     if facts.failures:
         full = facts.error_kind == "storage"
         ours = full or facts.error_kind == clock_reset.ERROR_KIND
-        return BrokerState(Condition.LATE, facts.failing_since_ms, facts.error_sentence, facts.error_remedy, ours, full)
+        return BrokerState(Condition.LATE, facts.failing_since_ms, facts.error_detail, facts.error_remedy, ours, full)
     if facts.last_ok_ms is not None and is_data_late(facts.last_ok_ms, facts.cadence_ms, now_ms):
         return BrokerState(
             Condition.LATE, facts.last_tick_ms, f"{facts.name} has not responded for {_format_duration(waited_ms)}."
@@ -129,7 +129,7 @@ def build_poll_status_inputs(broker: Broker) -> PollStatusInputs:
     try:
         poll = broker.poll_state
     except PollState.DoesNotExist:
-        return PollStatusInputs(broker.name, broker.paused, cadence_ms, created_ms, no_room=get_disk_space().sentence)
+        return PollStatusInputs(broker.name, broker.paused, cadence_ms, created_ms, no_room=get_disk_space().detail)
     return PollStatusInputs(
         name=broker.name,
         paused=broker.paused,
@@ -141,9 +141,9 @@ def build_poll_status_inputs(broker: Broker) -> PollStatusInputs:
         failing_since_ms=poll.failing_since_ms,
         claimed_until_ms=poll.claimed_until_ms,
         error_kind=poll.error_kind,
-        error_sentence=poll.error_sentence,
+        error_detail=poll.error_detail,
         error_remedy=poll.error_remedy,
-        no_room=get_disk_space().sentence,
+        no_room=get_disk_space().detail,
     )
 
 

@@ -41,7 +41,7 @@ def dispatch() -> int:
 
     Nothing is enqueued while the disk is full.
     """
-    short = disk.get_disk_space().sentence
+    short = disk.get_disk_space().detail
     if short:
         logger.error("%s %s", short, disk.REMEDY)
         return 0

@@ -51,7 +51,7 @@ class Job(models.Model):
     counts = models.JSONField(default=dict)
     progress = models.JSONField(default=dict)
     # A message that describes the outcome, or the confirmation that the job is waiting for.
-    sentence = models.TextField(blank=True, default="")
+    detail = models.TextField(blank=True, default="", db_column="sentence")
     created_ms = models.BigIntegerField()
     started_ms = models.BigIntegerField(null=True)
     ended_ms = models.BigIntegerField(null=True)

@@ -50,7 +50,7 @@ class RunningJob:
 
     - `counts`: the totals that are shown to users.
     - `progress`: the state that another worker needs to resume the job.
-    - `sentence`: the result message for the job's page.
+    - `detail`: the result message for the job's page.
     """
 
     def __init__(self, job: Job, lease: Lease, ending: threading.Event) -> None:
@@ -58,7 +58,7 @@ class RunningJob:
         self.params: Mapping[str, Any] = job.params
         self.counts: dict[str, Any] = dict(job.counts)
         self.progress: dict[str, Any] = dict(job.progress)
-        self.sentence = ""
+        self.detail = ""
         self._lease = lease
         self._ending = ending
         self._request = ""
@@ -102,20 +102,20 @@ class RunningJob:
             due = {"follow_up_ms": clock.now_ms()} if follow_up else {}
             Job.objects.filter(pk=self.job.pk).update(progress=self.progress, **due)
 
-    def pause(self, sentence: str) -> NoReturn:
-        """Pause the job until a user resumes it. `sentence` gives the reason."""
+    def pause(self, detail: str) -> NoReturn:
+        """Pause the job until a user resumes it. `detail` gives the reason."""
         with self.transaction():
             Job.objects.filter(pk=self.job.pk, asked=JobRequest.NOTHING).update(asked=JobRequest.PAUSE)
-        self.sentence = sentence
+        self.detail = detail
         raise StopJob(Reason.PAUSED)
 
-    def require_confirmation(self, sentence: str) -> None:
+    def require_confirmation(self, detail: str) -> None:
         """Suspend the job until a user confirms it. Do nothing if a user has already confirmed it.
 
-        `sentence` is the prompt that the user sees.
+        `detail` is the prompt that the user sees.
         """
         if not self.job.confirmed:
-            self.sentence = sentence
+            self.detail = detail
             raise StopJob(Reason.WAITING)
 
     @contextmanager

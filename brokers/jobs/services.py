@@ -18,11 +18,11 @@ _CLOCKS_DIFFER_MS = 15_000
 
 
 class JobError(Exception):
-    """An operation on a job failed. `sentence` is the error message and `job` is the job concerned."""
+    """An operation on a job failed. `detail` is the error message and `job` is the job concerned."""
 
-    def __init__(self, sentence: str, job: Job) -> None:
-        super().__init__(sentence)
-        self.sentence = sentence
+    def __init__(self, detail: str, job: Job) -> None:
+        super().__init__(detail)
+        self.detail = detail
         self.job = job
 
 
@@ -92,7 +92,7 @@ def resume_job(job_id: int) -> Job:
     with _lock_unfinished_job(job_id) as job:
         if job.state in {JobState.PAUSED, JobState.WAITING}:
             job.confirmed = job.confirmed or job.state == JobState.WAITING
-            job.state, job.sentence = JobState.QUEUED, ""
+            job.state, job.detail = JobState.QUEUED, ""
         elif job.asked == JobRequest.PAUSE:
             job.asked = JobRequest.NOTHING
     return job
@@ -108,9 +108,9 @@ def cancel_job(job_id: int) -> Job:
     return job
 
 
-def end_job(job: Job, state: JobState, sentence: str) -> None:
+def end_job(job: Job, state: JobState, detail: str) -> None:
     """Set a job's final state and send the `job_ended` signal. The caller must lock and save the row."""
-    job.state, job.sentence, job.ended_ms = state, sentence, clock.now_ms()
+    job.state, job.detail, job.ended_ms = state, detail, clock.now_ms()
     job.asked = JobRequest.NOTHING
     job_ended.send(sender=Job, job=job)
 
@@ -143,4 +143,4 @@ def _lock_unfinished_job(job_id: int) -> Iterator[Job]:
         if not job.is_live:
             raise JobEndedError(f"Job {job.pk} has already ended ({job.state}).", job)
         yield job
-        job.save(update_fields=["state", "asked", "confirmed", "sentence", "ended_ms"])
+        job.save(update_fields=["state", "asked", "confirmed", "detail", "ended_ms"])

@@ -100,11 +100,11 @@ def run_job(job_id: int, lease: Lease, ending: threading.Event) -> None:
     """
     job = Job.objects.select_related("broker").get(pk=job_id)
     if job.interruptions > MOST_INTERRUPTIONS:
-        sentence = (
+        detail = (
             f"The job was interrupted {job.interruptions} times in a row without making progress. Check the worker's "
             "log."
         )
-        _save_outcome(job_id, lease, JobState.FAILED, sentence)
+        _save_outcome(job_id, lease, JobState.FAILED, detail)
         return
     kind = kinds.get_job_kind(job.kind)
     running = RunningJob(job, lease, ending)
@@ -120,11 +120,11 @@ def run_job(job_id: int, lease: Lease, ending: threading.Event) -> None:
         except (OperationalError, InterfaceError):
             raise
         except JobFailedError as error:
-            state, running.sentence = JobState.FAILED, str(error)
+            state, running.detail = JobState.FAILED, str(error)
         except Exception as error:
             logger.exception("Job %s (%s) failed.", job_id, job.title)
-            state, running.sentence = JobState.FAILED, _describe_failure(error)
-        _save_outcome(job_id, lease, state, running.sentence, counts=running.counts, progress=running.progress)
+            state, running.detail = JobState.FAILED, _describe_failure(error)
+        _save_outcome(job_id, lease, state, running.detail, counts=running.counts, progress=running.progress)
 
 
 _STOPPED = {
@@ -157,7 +157,7 @@ def _acquire_job_lease(job_id: int) -> Lease | None:
     )
 
 
-def _save_outcome(job_id: int, lease: Lease, state: JobState, sentence: str, **saved: object) -> None:
+def _save_outcome(job_id: int, lease: Lease, state: JobState, detail: str, **saved: object) -> None:
     """Save the job's state after a run and release its lease. Do nothing if the lease was lost."""
     with transaction.atomic():
         job = Job.objects.select_for_update().filter(pk=job_id, claim=lease.token).first()
@@ -169,9 +169,9 @@ def _save_outcome(job_id: int, lease: Lease, state: JobState, sentence: str, **s
         state = resolve_final_state(state, JobRequest(job.asked))
         job.asked = JobRequest.NOTHING
         if state in {JobState.DONE, JobState.FAILED, JobState.CANCELLED}:
-            end_job(job, state, sentence or ("The job was canceled." if state is JobState.CANCELLED else ""))
+            end_job(job, state, detail or ("The job was canceled." if state is JobState.CANCELLED else ""))
         else:
-            job.state, job.sentence = state, sentence
+            job.state, job.detail = state, detail
         job.save()
 
 
@@ -187,7 +187,7 @@ def resolve_final_state(state: JobState, request: JobRequest) -> JobState:
 
 
 def _describe_failure(error: Exception) -> str:
-    sentence = getattr(error, "sentence", None)
-    if isinstance(sentence, str) and sentence:
-        return sentence
+    detail = getattr(error, "detail", None)
+    if isinstance(detail, str) and detail:
+        return detail
     return f"The job failed with {type(error).__name__}. See the worker's log for details."

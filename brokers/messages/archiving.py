@@ -134,7 +134,7 @@ def republish_archived_messages(
         _republish_in_batches(broker, vhost, queue, messages, count)
     except (BrokerError, queue_lock.QueueBusyError, QueueFullError) as error:
         if count.recorded:
-            error.sentence += (
+            error.detail += (
                 f" {count.recorded:,} message{' was' if count.recorded == 1 else 's were'} put back before the error."
             )
         raise
@@ -154,13 +154,13 @@ class _RepublishProgress:
     recorded: int = 0
 
     def build_disk_full_error(self) -> DiskFullError:
-        sentence = f"Warren's disk is full. Messages put back so far: {self.confirmed:,}."
+        detail = f"Warren's disk is full. Messages put back so far: {self.confirmed:,}."
         if self.confirmed > self.recorded:
-            sentence += (
+            detail += (
                 f" The last {self.confirmed - self.recorded:,} of them could not be removed from the archive and will "
                 "be marked as possible duplicates."
             )
-        return DiskFullError(sentence, "Free up disk space, then put back the remaining messages.")
+        return DiskFullError(detail, "Free up disk space, then put back the remaining messages.")
 
 
 def _republish_in_batches(

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 
 class MessagesError(Exception):
-    """A message operation failed. `sentence` is the error message, and `remedy` is an optional fix."""
+    """A message operation failed. `detail` is the error message, and `remedy` is an optional fix."""
 
-    def __init__(self, sentence: str, remedy: str = "") -> None:
-        super().__init__(sentence)
-        self.sentence = sentence
+    def __init__(self, detail: str, remedy: str = "") -> None:
+        super().__init__(detail)
+        self.detail = detail
         self.remedy = remedy
 
 

@@ -185,7 +185,7 @@ class SharedMemoryBudget(MemoryBudget):
         try:
             nodes = fetch_nodes(self._broker)
         except BrokerError as error:
-            logger.info("Could not fetch the memory use of %s: %s", self._broker.name, error.sentence)
+            logger.info("Could not fetch the memory use of %s: %s", self._broker.name, error.detail)
             # A request that times out would stall the read if it were repeated at once.
             self._fetched_at = clock.monotonic() + _RENEW_S
             if clock.monotonic() - self._known_at > _STALE_S:

@@ -489,7 +489,7 @@ def fetch_live_counts(broker: Broker, vhost: str, queue: str, info: facts.QueueI
         with connect(address, "Warren: count messages", timeout=_COUNT_WITHIN_S) as connection:
             ready, consumers = fetch_queue_counts(connection, queue)
     except BrokerError as error:
-        logger.info("Could not count the messages in %s: %s", queue, error.sentence)
+        logger.info("Could not count the messages in %s: %s", queue, error.detail)
         return info
     return info if ready is None else replace(info, facts=replace(info.facts, ready=ready, consumers=consumers))
 
@@ -509,7 +509,7 @@ def wait_for_requeue(connection: Connection, queue: str, expected: int) -> None:
                 return
             clock.sleep(0.01)
     except BrokerError as error:
-        logger.info("Could not verify that the messages were requeued to %s: %s", queue, error.sentence)
+        logger.info("Could not verify that the messages were requeued to %s: %s", queue, error.detail)
 
 
 def build_peeked_message(

@@ -158,7 +158,7 @@ class _Publisher:
             if self._in_flight and clock.monotonic() - self._heard_at > _CONFIRMED_WITHIN_S:
                 raise self._build_timeout_error()
         except BrokerError as error:
-            self._fail_unconfirmed_messages(PublishStatus.UNCONFIRMED, error.sentence)
+            self._fail_unconfirmed_messages(PublishStatus.UNCONFIRMED, error.detail)
             yield from self._drain_completed_outcomes()
             raise
         yield from self._drain_completed_outcomes()
@@ -214,9 +214,9 @@ class _Publisher:
         first_refused = self._refusals.find_first_refused(self._channel.publish_refusal, targets)
         for index, tag in enumerate(list(self._in_flight)[first_refused:]):
             number = self._in_flight.pop(tag).number
-            reason = f"Not sent, because an earlier message was refused: {error.sentence}" if index else error.sentence
+            reason = f"Not sent, because an earlier message was refused: {error.detail}" if index else error.detail
             self._unreported[number] = PublishOutcome(number, PublishStatus.REFUSED, reason, by_broker=True)
-        self._fail_unconfirmed_messages(fate, error.sentence)
+        self._fail_unconfirmed_messages(fate, error.detail)
         self._closed += 1
         if self._closed >= _MOST_CLOSED or self._connection.error is not None:
             raise error

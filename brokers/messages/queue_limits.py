@@ -108,9 +108,9 @@ class QueueCapacity:
             return
         size = self._compute_size(messages) if "max-length-bytes" in self.limits else 0
         more = {"max-length": count, "max-length-bytes": size}
-        sentence = describe_overflow(self.queue, self.limits, self._fetch_current_usage(size / count), more)
-        if sentence:
-            raise QueueFullError(sentence)
+        detail = describe_overflow(self.queue, self.limits, self._fetch_current_usage(size / count), more)
+        if detail:
+            raise QueueFullError(detail)
 
     def _compute_size(self, messages: QuerySet[ArchivedMessage]) -> int:
         """Return the total size of the messages in bytes, as RabbitMQ measures it for max-length-bytes."""

@@ -146,9 +146,7 @@ class QueueLock:
         try:
             safety_net.create_temporary_policy_and_queue(self.broker, row, guard, in_force)
         except ResponseError as error:
-            logger.info(
-                "No policy protects the messages in %s while they are being read: %s", row.queue, error.sentence
-            )
+            logger.info("No policy protects the messages in %s while they are being read: %s", row.queue, error.detail)
             self.remove_temporary_policy()
             return False
         return True
@@ -167,9 +165,9 @@ class QueueLock:
                 self.broker, row, lambda messages: stored.extend(self._archive_dead_lettered_messages(messages))
             )
         except BrokerError as error:
-            row.guard_problem = error.sentence
+            row.guard_problem = error.detail
             logger.warning(
-                "Could not remove %s from the broker yet: %s", row.temporary_objects_description, error.sentence
+                "Could not remove %s from the broker yet: %s", row.temporary_objects_description, error.detail
             )
         else:
             row.policy = row.safety_queue = row.guard_problem = ""
@@ -279,7 +277,7 @@ class LeftoverGuard:
     `reason` is the error message, which may reveal the broker's address.
     """
 
-    sentence: str
+    detail: str
     reason: str
 
 

@@ -75,14 +75,14 @@ class StepTime:
 class Round:
     """The result of sending one test message through a broker.
 
-    `steps` holds the completed steps. If the probe failed, `failed` is the failing step, `sentence` is the error
+    `steps` holds the completed steps. If the probe failed, `failed` is the failing step, `detail` is the error
     message and `remedy` is the suggested fix.
     """
 
     steps: tuple[StepTime, ...]
     took_ms: float
     failed: Step | None = None
-    sentence: str = ""
+    detail: str = ""
     remedy: str = ""
     # The round failed because of Warren's settings or permissions, so the broker's health is unknown.
     not_set_up: bool = False
@@ -137,11 +137,11 @@ def run_probe(address: Address, queue_type: str, within_s: float = _WITHIN_S, pr
         else:
             _probe_amqp_0_9_1(watch, connection, address, queue_type, within_s)
     except BrokerError as error:
-        sentence, remedy = error.sentence, error.remedy
+        detail, remedy = error.detail, error.remedy
         if connection is not None and connection.blocked and error.kind is ErrorKind.TOO_SLOW:
-            sentence = f"{address.host_and_port} is blocking publishers: {clean_broker_error_text(connection.blocked)}."
+            detail = f"{address.host_and_port} is blocking publishers: {clean_broker_error_text(connection.blocked)}."
             remedy = "Free memory or disk space on the node with the alarm, or wait for the consumers."
-        return Round(tuple(watch.steps), watch.elapsed_ms, watch.now, sentence, remedy, is_setup_error(error))
+        return Round(tuple(watch.steps), watch.elapsed_ms, watch.now, detail, remedy, is_setup_error(error))
     else:
         passed = Round(tuple(watch.steps), watch.elapsed_ms)
         # Close cleanly, because RabbitMQ logs a warning for each dropped connection.

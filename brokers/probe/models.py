@@ -38,7 +38,7 @@ class ProbeRound(models.Model):
     steps = models.JSONField(default=list)
     took_ms = models.FloatField()
     failed = models.CharField(max_length=12, blank=True, default="")
-    sentence = models.TextField(blank=True, default="")
+    detail = models.TextField(blank=True, default="", db_column="sentence")
     remedy = models.TextField(blank=True, default="")
     # The step failed because of Warren's settings or permissions. That is not an outage.
     not_set_up = models.BooleanField(default=False, db_default=False)

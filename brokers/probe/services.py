@@ -43,7 +43,7 @@ def probe_broker(broker: Broker, request: ProbeSettings) -> list[ProbeRound]:
         addresses, down = find_listeners_to_probe(broker, request.vhost, tls=request.tls)
     except BrokerError as error:
         result = replace(
-            _build_connection_failure_result(error.sentence, error.remedy), not_set_up=flow.is_setup_error(error)
+            _build_connection_failure_result(error.detail, error.remedy), not_set_up=flow.is_setup_error(error)
         )
         rows = [_build_probe_result_row(broker, at_ms, request, "", result)]
     else:
@@ -108,8 +108,8 @@ def delete_old_probe_results() -> int:
     return delete_in_batches(ProbeRound.objects.filter(at_ms__lt=clock.now_ms() - KEEPS_MS))
 
 
-def _build_connection_failure_result(sentence: str, remedy: str) -> flow.Round:
-    return flow.Round((), 0.0, flow.Step.CONNECT, sentence, remedy)
+def _build_connection_failure_result(detail: str, remedy: str) -> flow.Round:
+    return flow.Round((), 0.0, flow.Step.CONNECT, detail, remedy)
 
 
 def _build_probe_result_row(
@@ -123,7 +123,7 @@ def _build_probe_result_row(
         steps=[[step.step.value, round(step.began_ms, 3), round(step.took_ms, 3)] for step in result.steps],
         took_ms=result.took_ms,
         failed=result.failed or "",
-        sentence=result.sentence,
+        detail=result.detail,
         remedy=result.remedy,
         not_set_up=result.not_set_up,
     )

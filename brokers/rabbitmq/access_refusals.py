@@ -38,8 +38,8 @@ def build_access_error(url: str, reason: str, endpoint: Endpoint) -> ResponseErr
         return None
     resource, needs = _describe_required_permissions(collection, rest[1:])
     if collection in _KINDS and len(rest) == 2 and rest[1].startswith("amq."):
-        sentence = f"{where} refused to change {resource}: names that start with amq. are reserved."
-        return ResponseError(ErrorKind.REFUSED_REQUEST, sentence, "Use another name.", status=401)
+        detail = f"{where} refused to change {resource}: names that start with amq. are reserved."
+        return ResponseError(ErrorKind.REFUSED_REQUEST, detail, "Use another name.", status=401)
     remedy = f"{GRANT_LEVEL} {GRANT_TOPICS}" if collection == "bindings" else GRANT_LEVEL
     return PermissionRefusedError(user, needs, resource, vhost, where, status=401, remedy=remedy)
 

@@ -154,7 +154,7 @@ def choose_prometheus_urls(
             failed[node] = next((error for error in errors if error.kind not in _FOR_A_WHILE), errors[0])
             if node and failed[node].kind is ErrorKind.DNS:
                 # The host comes from the node's name, so there is no spelling to check.
-                failed[node] = UnreachableError(ErrorKind.DNS, failed[node].sentence, ENTER_NODE_URLS)
+                failed[node] = UnreachableError(ErrorKind.DNS, failed[node].detail, ENTER_NODE_URLS)
     if reached:
         reached |= {node: addresses[node][0] for node, error in failed.items() if node and error.kind in _FOR_A_WHILE}
     return reached, failed

@@ -48,12 +48,12 @@ def run_amqp_checks(
     try:
         address = find_amqp_address(endpoint, lambda: overview, vhosts[0])
     except BrokerError as error:
-        return [ConnectionCheck("AMQP", CheckStatus.CRITICAL, error.sentence, error.remedy)], {}
+        return [ConnectionCheck("AMQP", CheckStatus.CRITICAL, error.detail, error.remedy)], {}
     try:
         return _check_amqp_login(address, vhosts, left)
     except BrokerError as error:
         return [
-            ConnectionCheck("AMQP", CheckStatus.CRITICAL, error.sentence, _REMEDIES.get(error.kind, error.remedy))
+            ConnectionCheck("AMQP", CheckStatus.CRITICAL, error.detail, _REMEDIES.get(error.kind, error.remedy))
         ], {}
 
 
@@ -67,7 +67,7 @@ def _check_amqp_login(
     except BrokerError as error:
         if error.kind is not ErrorKind.UNAUTHORISED:
             raise
-        refused = ConnectionCheck(name, CheckStatus.CRITICAL, error.sentence, error.remedy)
+        refused = ConnectionCheck(name, CheckStatus.CRITICAL, error.detail, error.remedy)
         return [_check_amqp_listener(address, left(_RESOLVE_S), verified=False), refused], {}
     steps = [_check_amqp_listener(address, left(_RESOLVE_S), verified=any(by_vhost.values()))]
     if endpoint.amqp_external:

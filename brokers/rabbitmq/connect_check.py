@@ -99,7 +99,7 @@ class _ConnectionTest:
                 error = self.diagnose_wrong_port(failure)
                 took = clock.monotonic() - began
                 yield ConnectionCheck(
-                    name, CheckStatus.CRITICAL, error.sentence, error.remedy, seconds=took, kind=error.kind
+                    name, CheckStatus.CRITICAL, error.detail, error.remedy, seconds=took, kind=error.kind
                 )
                 for later, _ in stages[index + 1 :]:
                     yield ConnectionCheck(later, CheckStatus.IDLE, "Skipped.")
@@ -169,11 +169,11 @@ class _ConnectionTest:
         self.vhosts = vhosts = [vhost.name for vhost in self.call_api(Management.list_vhosts)]
         self.is_tenant = is_shared_hosting_user(self.endpoint, self.user, vhosts)
         if "administrator" in self.user.tag_set:
-            sentence = (
+            detail = (
                 f"{verdicts.format_user_name(self.user)} is an administrator. "
                 "The monitoring tag would be enough for this user."
             )
-            yield ConnectionCheck("Permissions", CheckStatus.OK, sentence)
+            yield ConnectionCheck("Permissions", CheckStatus.OK, detail)
             return
         if "monitoring" not in self.user.tag_set:
             yield verdicts.report_missing_monitoring_tag(self.user, vhosts, is_tenant=self.is_tenant)
@@ -199,7 +199,7 @@ class _ConnectionTest:
         except ResponseError as error:
             if error.kind is not ErrorKind.SLASHES_CHANGED:
                 raise
-            yield ConnectionCheck("Permissions", CheckStatus.WARNING, error.sentence, error.remedy)
+            yield ConnectionCheck("Permissions", CheckStatus.WARNING, error.detail, error.remedy)
             return
         yield verdicts.report_vhost_access(self.user, len(vhosts), looked)
 
@@ -239,7 +239,7 @@ class _ConnectionTest:
             )
         except BrokerError as error:
             if all(step.name != "Management user" or step.verdict is CheckStatus.OK for step in steps):
-                yield ConnectionCheck("Management user", CheckStatus.CRITICAL, error.sentence, error.remedy)
+                yield ConnectionCheck("Management user", CheckStatus.CRITICAL, error.detail, error.remedy)
             return
         granted = GrantedPermissions(endpoint.acting_username, self.user.tag_set, tags, by_vhost, len(vhosts))
         if endpoint.uses_token and not endpoint.acting_username:

@@ -58,12 +58,10 @@ def check_available_features(granted: GrantedPermissions) -> ConnectionCheck:
         "Features", CheckStatus.OK, f"{working} in all tested vhosts.", features=tuple(checks.values())
     )
     if not granted.by_vhost:
-        sentence = "Warren needs an AMQP connection to test the features that depend on permissions in a vhost."
-        return replace(step, verdict=CheckStatus.IDLE, sentence=sentence)
+        detail = "Warren needs an AMQP connection to test the features that depend on permissions in a vhost."
+        return replace(step, verdict=CheckStatus.IDLE, detail=detail)
     if len(granted.by_vhost) < granted.vhost_count:
-        step = replace(
-            step, sentence=f"{step.sentence} Tested {len(granted.by_vhost)} of {granted.vhost_count} vhosts."
-        )
+        step = replace(step, detail=f"{step.detail} Tested {len(granted.by_vhost)} of {granted.vhost_count} vhosts.")
     # The step "Permissions" has the advice for the monitoring user.
     lacking = (feature for feature in missing if feature is not MONITOR and checks[feature].missing != _NO_STATUS)
     level = next(map(get_required_level, lacking), None)

@@ -32,8 +32,8 @@ def report_missing_prometheus_listener(user: Whoami, overview: Overview, *, is_t
     if is_tenant:
         return ConnectionCheck("Prometheus", CheckStatus.IDLE, f"Not available to this user. {_FALLBACK}")
     if not user.tag_set & {"monitoring", "administrator"}:
-        sentence = f"The broker reports its listeners only to users with the monitoring tag. {_FALLBACK}"
-        return ConnectionCheck("Prometheus", CheckStatus.IDLE, sentence, "Add the tag, or enter the Prometheus URLs.")
+        detail = f"The broker reports its listeners only to users with the monitoring tag. {_FALLBACK}"
+        return ConnectionCheck("Prometheus", CheckStatus.IDLE, detail, "Add the tag, or enter the Prometheus URLs.")
     return ConnectionCheck(
         "Prometheus",
         CheckStatus.WARNING,
@@ -69,13 +69,13 @@ def check_prometheus_endpoints(
             yield ConnectionCheck(_format_check_title(node), CheckStatus.WARNING, "The node is down.", remedy)
         elif node not in hidden:
             verdict = CheckStatus.WARNING if node else CheckStatus.CRITICAL
-            yield ConnectionCheck(_format_check_title(node), verdict, f"{error.sentence} {_FALLBACK}", error.remedy)
+            yield ConnectionCheck(_format_check_title(node), verdict, f"{error.detail} {_FALLBACK}", error.remedy)
     if hidden:
         yield ConnectionCheck(
             "Prometheus",
             CheckStatus.WARNING,
             f"Warren can't connect to {format_node_names(hidden)} directly, which is common behind a load balancer. "
-            f"{failed[hidden[0]].sentence} {_FALLBACK} All queues are monitored, but polling adds more load.",
+            f"{failed[hidden[0]].detail} {_FALLBACK} All queues are monitored, but polling adds more load.",
             ENTER_NODE_URLS,
         )
     if "" in capabilities.addresses and reached:
@@ -88,12 +88,10 @@ def _check_configured_urls(
     for address in urls:
         answer = answers.get(address)
         if isinstance(answer, BrokerError):
-            yield ConnectionCheck(f"Prometheus at {address}", CheckStatus.CRITICAL, answer.sentence, answer.remedy)
+            yield ConnectionCheck(f"Prometheus at {address}", CheckStatus.CRITICAL, answer.detail, answer.remedy)
     for name in sorted(node.name for node in nodes if node.running and node.name not in reached):
-        sentence = f"None of the Prometheus URLs belongs to this node. {_FALLBACK}"
-        yield ConnectionCheck(
-            _format_check_title(name), CheckStatus.WARNING, sentence, "Add the node's Prometheus URL."
-        )
+        detail = f"None of the Prometheus URLs belongs to this node. {_FALLBACK}"
+        yield ConnectionCheck(_format_check_title(name), CheckStatus.WARNING, detail, "Add the node's Prometheus URL.")
 
 
 def _format_check_title(node: str) -> str:

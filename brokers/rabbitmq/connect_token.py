@@ -20,14 +20,14 @@ def check_oauth_token(endpoint: Endpoint) -> ConnectionCheck:
         return _check_static_token_expiry(endpoint)
     seconds = get_token_cache(client).renew().lifetime_s
     lifetime = f"{seconds:.0f} s" if seconds < 120 else f"{seconds / 60:,.0f} minutes"
-    sentence = (
+    detail = (
         f"{format_host_port(client.url)} issued a token that is valid for {lifetime}. Warren renews it automatically."
     )
     parts = urlsplit(client.url)
     if parts.scheme == "https" or is_loopback(parts.hostname or ""):
-        return ConnectionCheck("Token", CheckStatus.OK, sentence)
+        return ConnectionCheck("Token", CheckStatus.OK, detail)
     remedy = "Unless you trust the network, use an https:// token URL."
-    return ConnectionCheck("Token", CheckStatus.WARNING, f"{sentence} The client secret is sent unencrypted.", remedy)
+    return ConnectionCheck("Token", CheckStatus.WARNING, f"{detail} The client secret is sent unencrypted.", remedy)
 
 
 def _check_static_token_expiry(endpoint: Endpoint) -> ConnectionCheck:

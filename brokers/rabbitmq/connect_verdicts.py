@@ -44,7 +44,7 @@ class FeatureCheck:
 class ConnectionCheck:
     """The result of one check in the connection test.
 
-    - `sentence`: the message for the user.
+    - `detail`: the message for the user.
     - `remedy`: the suggested fix.
     - `commands`: shell commands that apply the fix.
     - `seconds`: how long the check took.
@@ -52,7 +52,7 @@ class ConnectionCheck:
 
     name: str
     verdict: CheckStatus
-    sentence: str
+    detail: str
     remedy: str = ""
     commands: tuple[str, ...] = ()
     seconds: float = 0.0
@@ -92,7 +92,7 @@ def report_valid_certificate(handshake: Handshake, now: datetime) -> ConnectionC
     days = certificate.count_days_until_expiry(now)
     signer = "itself" if certificate.self_signed else quote_name(certificate.issuer, 80)
     until = f"valid until {certificate.ends:%Y-%m-%d}"
-    sentence = (
+    detail = (
         f"{handshake.protocol}. The certificate is for {certificate.format_host_names()}, signed by {signer}, {until}."
     )
     if days < _SOON_DAYS:
@@ -100,10 +100,10 @@ def report_valid_certificate(handshake: Handshake, now: datetime) -> ConnectionC
         return ConnectionCheck(
             "TLS",
             CheckStatus.WARNING,
-            f"{sentence} {left}",
+            f"{detail} {left}",
             "Renew the certificate before it expires, or requests will fail.",
         )
-    return ConnectionCheck("TLS", CheckStatus.OK, sentence)
+    return ConnectionCheck("TLS", CheckStatus.OK, detail)
 
 
 def report_tls_verification_disabled(handshake: Handshake, refusal: BrokerError | None) -> ConnectionCheck:
@@ -122,7 +122,7 @@ def report_tls_verification_disabled(handshake: Handshake, refusal: BrokerError 
         "TLS",
         CheckStatus.WARNING,
         f"{handshake.protocol}. Certificate verification is disabled, so an attacker could intercept the password. "
-        f"Verification would fail: {refusal.sentence}",
+        f"Verification would fail: {refusal.detail}",
         refusal.remedy,
     )
 
@@ -231,7 +231,7 @@ def mark_amqp_check_optional(step: ConnectionCheck) -> ConnectionCheck:
     """Mark a failed AMQP check as optional, because monitoring works without AMQP."""
     if step.verdict in {CheckStatus.OK, CheckStatus.IDLE}:
         return step
-    return replace(step, verdict=CheckStatus.IDLE, sentence=f"{step.sentence} Monitoring works without AMQP.")
+    return replace(step, verdict=CheckStatus.IDLE, detail=f"{step.detail} Monitoring works without AMQP.")
 
 
 def format_user_name(user: Whoami) -> str:

@@ -169,8 +169,8 @@ def parse_http_url(
         raise _build_url_error(f"The {what} is empty.")
     place = text.partition("://")[2]
     if _ENDS_CREDENTIALS.search(place.rpartition("@")[0]) and not _NAMED.fullmatch(place):
-        sentence = f"The {what} contains a character before the last @ that must be percent-encoded."
-        raise BadEndpointError(ErrorKind.BAD_URL, sentence, _ENCODE)
+        detail = f"The {what} contains a character before the last @ that must be percent-encoded."
+        raise BadEndpointError(ErrorKind.BAD_URL, detail, _ENCODE)
     parts = _split_and_validate_url(text, what)
     username, password = unquote(parts.username or ""), unquote(parts.password or "")
     if parts.query:
@@ -276,5 +276,5 @@ def _describe_url_error(error: ValueError) -> str:
     return "it can't be parsed"
 
 
-def _build_url_error(sentence: str, example: str = _EXAMPLE) -> BadEndpointError:
-    return BadEndpointError(ErrorKind.BAD_URL, sentence, example)
+def _build_url_error(detail: str, example: str = _EXAMPLE) -> BadEndpointError:
+    return BadEndpointError(ErrorKind.BAD_URL, detail, example)

@@ -59,18 +59,18 @@ class ErrorKind(StrEnum):
 class BrokerError(Exception):
     """A request to the broker failed.
 
-    `sentence` is the error message, and `remedy` is a suggested fix. Neither contains credentials.
+    `detail` is the error message, and `remedy` is a suggested fix. Neither contains credentials.
     """
 
-    def __init__(self, kind: ErrorKind, sentence: str, remedy: str, *, status: int | None = None) -> None:
-        super().__init__(sentence)
+    def __init__(self, kind: ErrorKind, detail: str, remedy: str, *, status: int | None = None) -> None:
+        super().__init__(detail)
         self.kind = kind
-        self.sentence = sentence
+        self.detail = detail
         self.remedy = remedy
         self.status = status
 
     def __repr__(self) -> str:
-        return f"{type(self).__name__}({self.kind.value}: {self.sentence})"
+        return f"{type(self).__name__}({self.kind.value}: {self.detail})"
 
     def __reduce__(self) -> tuple[object, ...]:
         return (_unpickle_error, (type(self), self.__dict__.copy()))
@@ -99,8 +99,8 @@ class UnauthorizedError(ResponseError):
 class ForbiddenError(ResponseError):
     """The user is not allowed to make the request. `missing_tag` is the RabbitMQ user tag required."""
 
-    def __init__(self, sentence: str, remedy: str, *, missing_tag: str, status: int | None = None) -> None:
-        super().__init__(ErrorKind.FORBIDDEN, sentence, remedy, status=status)
+    def __init__(self, detail: str, remedy: str, *, missing_tag: str, status: int | None = None) -> None:
+        super().__init__(ErrorKind.FORBIDDEN, detail, remedy, status=status)
         self.missing_tag = missing_tag
 
 
@@ -223,6 +223,6 @@ def _quote_for_shell(text: str) -> str:
 
 def _unpickle_error(cls: type[BrokerError], state: dict[str, object]) -> BrokerError:
     error = cls.__new__(cls)
-    Exception.__init__(error, state.get("sentence", ""))
+    Exception.__init__(error, state.get("detail", ""))
     error.__dict__.update(state)
     return error

@@ -84,11 +84,11 @@ def add_certificate_details(error: TLSError, certificate: Certificate, endpoint:
     """Return a more specific TLS error that includes certificate details, such as the expiry date."""
     address, now = endpoint.address, clock.now()
     if error.kind is ErrorKind.TLS_EXPIRED and certificate.ends < now:
-        sentence = f"The certificate of {address} expired on {certificate.ends:%Y-%m-%d}."
-        return TLSError(error.kind, sentence, error.remedy)
+        detail = f"The certificate of {address} expired on {certificate.ends:%Y-%m-%d}."
+        return TLSError(error.kind, detail, error.remedy)
     if error.kind is ErrorKind.TLS_EXPIRED and certificate.starts > now:
-        sentence = f"The certificate of {address} is not valid until {certificate.starts:%Y-%m-%d %H:%M} UTC."
-        return TLSError(error.kind, sentence, error.remedy)
+        detail = f"The certificate of {address} is not valid until {certificate.starts:%Y-%m-%d %H:%M} UTC."
+        return TLSError(error.kind, detail, error.remedy)
     if error.kind is ErrorKind.TLS_WRONG_HOST:
         named = next((name for name in certificate.names if "*" not in name), "")
         way = f"Enter {named} as the host" if named else "Use a host name that the certificate covers"

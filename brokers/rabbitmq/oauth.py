@@ -90,8 +90,8 @@ def request_token(client: OAuthClient, post: Post) -> Token:
     except BrokerError as error:
         untrusted = error.kind is ErrorKind.TLS_UNTRUSTED
         remedy = "Enter the provider's CA certificate." if untrusted else "Check the token URL and the provider."
-        sentence = f"Warren can't get a token from the OAuth 2 provider. {error.sentence}"
-        raise TokenError(ErrorKind.OAUTH_PROVIDER, sentence, remedy) from error
+        detail = f"Warren can't get a token from the OAuth 2 provider. {error.detail}"
+        raise TokenError(ErrorKind.OAUTH_PROVIDER, detail, remedy) from error
     response = _parse_json_object(body)
     if status != HTTPStatus.OK:
         raise _build_token_error(client, status, response, (basic, client.secret, quote_plus(client.secret)))
@@ -128,8 +128,8 @@ def _build_token_error(
 ) -> TokenError:
     code = str(response.get("error") or "")
     if status >= HTTPStatus.INTERNAL_SERVER_ERROR or status == HTTPStatus.TOO_MANY_REQUESTS:
-        sentence = f"The OAuth 2 provider returned HTTP {status}."
-        return TokenError(ErrorKind.OAUTH_PROVIDER, sentence, "Check the provider's status and its rate limits.")
+        detail = f"The OAuth 2 provider returned HTTP {status}."
+        return TokenError(ErrorKind.OAUTH_PROVIDER, detail, "Check the provider's status and its rate limits.")
     if not code:
         return TokenError(ErrorKind.OAUTH_PROVIDER, f"The token URL returned HTTP {status}.", _CHECK_URL)
     reason = f"{response['error_description']} ({code})" if response.get("error_description") else code

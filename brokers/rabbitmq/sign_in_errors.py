@@ -10,9 +10,9 @@ from brokers.rabbitmq.oauth import decode_jwt_claims, get_token_expiry
 def build_token_rejected_error(where: str, token: str) -> UnauthorizedError:
     expiry = get_token_expiry(token)
     if expiry is not None and expiry <= clock.now():
-        sentence = f"The token for {where} expired on {expiry:%Y-%m-%d at %H:%M} UTC."
+        detail = f"The token for {where} expired on {expiry:%Y-%m-%d at %H:%M} UTC."
         remedy = "Enter a new token, or use OAuth 2 client credentials so that Warren renews the token."
-        return UnauthorizedError(ErrorKind.UNAUTHORISED, sentence, remedy, status=401)
+        return UnauthorizedError(ErrorKind.UNAUTHORISED, detail, remedy, status=401)
     audience = decode_jwt_claims(token).get("aud")
     names = ", ".join(map(str, audience)) if isinstance(audience, list) else str(audience or "")
     return UnauthorizedError(

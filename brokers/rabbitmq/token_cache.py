@@ -93,6 +93,6 @@ class TokenCache:
             self._renew()
         except BrokerError as error:
             level = logging.WARNING if is_first_try else logging.DEBUG
-            logger.log(level, "%s Warren uses the current token and keeps trying.", error.sentence)
+            logger.log(level, "%s Warren uses the current token and keeps trying.", error.detail)
         finally:
             self._fetching.release()

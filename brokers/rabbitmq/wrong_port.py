@@ -28,5 +28,5 @@ def build_amqp_port_error(address: str) -> ResponseError:
 
 def build_prometheus_port_error(address: str, node: str) -> ResponseError:
     """Return the error for a management URL that points to a Prometheus port."""
-    sentence = f"{address} is the Prometheus port of {truncate_as_single_line(node, 80)}, not the management API."
-    return ResponseError(ErrorKind.NOT_RABBITMQ, sentence, _ENTER)
+    detail = f"{address} is the Prometheus port of {truncate_as_single_line(node, 80)}, not the management API."
+    return ResponseError(ErrorKind.NOT_RABBITMQ, detail, _ENTER)

@@ -96,7 +96,7 @@ def read_inventory(api: Management, management: Management) -> Inventory:
         try:
             return fetch()
         except ResponseError as error:
-            inventory.gaps.append(UncheckedItem(subject, f"{error.sentence} {error.remedy}".strip()))
+            inventory.gaps.append(UncheckedItem(subject, f"{error.detail} {error.remedy}".strip()))
             return []
 
     inventory.nodes = fetch_list_or_record_failure("Nodes and plugins", api.list_nodes)

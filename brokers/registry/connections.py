@@ -121,8 +121,8 @@ def get_http_clients_or_raise(broker: Broker) -> BrokerClients:
     try:
         return get_http_clients(broker)
     except DecryptionError as error:
-        sentence, _, remedy = str(error).partition(". ")
-        raise UnauthorizedError(ErrorKind.UNAUTHORISED, f"{sentence}.", remedy) from error
+        detail, _, remedy = str(error).partition(". ")
+        raise UnauthorizedError(ErrorKind.UNAUTHORISED, f"{detail}.", remedy) from error
 
 
 def _is_loopback_endpoint(endpoint: Endpoint) -> bool:

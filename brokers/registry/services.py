@@ -54,8 +54,8 @@ class InvalidBrokerError(Exception):
     """A broker's settings are invalid. `errors` maps each invalid field to an error message."""
 
     def __init__(self, errors: dict[str, str]) -> None:
-        self.sentence = " ".join(errors.values())
-        super().__init__(self.sentence)
+        self.detail = " ".join(errors.values())
+        super().__init__(self.detail)
         self.errors = errors
 
 
@@ -72,12 +72,12 @@ class RegistrationOutcome(StrEnum):
 class Registration:
     """The result of registering a broker that is configured in an environment variable.
 
-    If the registration failed, `sentence` holds the error message.
+    If the registration failed, `detail` holds the error message.
     """
 
     name: str
     outcome: RegistrationOutcome
-    sentence: str = ""
+    detail: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,7 +119,7 @@ def validate_broker(settings: BrokerInput, broker_id: int | None = None) -> dict
         problems["budget_kb_s"] = f"Enter {KB_S[0]} to {KB_S[-1]:,} kB/s."
     if settings.cadence_s not in CADENCES_S:
         problems["cadence_s"] = f"Enter a whole number of seconds from 1 to {CADENCES_S[-1]}."
-    return errors | {field: sentence for field, sentence in problems.items() if sentence}
+    return errors | {field: detail for field, detail in problems.items() if detail}
 
 
 @transaction.atomic
@@ -208,8 +208,8 @@ def _register_broker_from_url(
     try:
         url, username, password = parse_http_url(address)
     except BrokerError as error:
-        sentence = f"URL {number} in WARREN_BROKERS is invalid. {error.sentence} {error.remedy}"
-        return Registration("", RegistrationOutcome.REFUSED, sentence)
+        detail = f"URL {number} in WARREN_BROKERS is invalid. {error.detail} {error.remedy}"
+        return Registration("", RegistrationOutcome.REFUSED, detail)
     name = derive_broker_name(address, url)
     settings = BrokerInput(name=name, management_url=url, username=username, password=password)
     broker = Broker.objects.filter(name=name).first() or Broker.objects.filter(management_url=url).first()
@@ -264,7 +264,7 @@ def _describe_url_error(address: str, what: str, read: Callable[[str, str], obje
     try:
         read(address, what)
     except BrokerError as error:
-        return f"{error.sentence} {error.remedy}"
+        return f"{error.detail} {error.remedy}"
     return ""
 
 

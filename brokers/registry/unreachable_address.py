@@ -10,7 +10,7 @@ from brokers.registry.models import Broker
 class UnreachableAddress(msgspec.Struct, frozen=True):
     """Records that a broker's management URL is unreachable, and which node Warren uses instead.
 
-    - `sentence`: the error message.
+    - `detail`: the error message.
     - `node`: the name of the unreachable node, if known.
     - `instead`: the name of the fallback node, if there is one.
     - `url`: the management URL of the fallback node.
@@ -19,7 +19,7 @@ class UnreachableAddress(msgspec.Struct, frozen=True):
     """
 
     since_ms: int
-    sentence: str
+    detail: str = msgspec.field(name="sentence")
     node: str = ""
     url: str = ""
     instead: str = ""

@@ -53,7 +53,7 @@ def run_due_backups() -> int:
                 save_backup(broker, export_broker_definitions(broker))
                 done += 1
             except BrokerError as error:
-                logger.info("Could not back up the definitions of %s: %s", broker.name, error.sentence)
+                logger.info("Could not back up the definitions of %s: %s", broker.name, error.detail)
     return done
 
 

@@ -28,11 +28,11 @@ def check_event_exchange_plugin(api: Management, vhost: str) -> None:
     missing = sorted(node.name for node in nodes if PLUGIN not in (node.enabled_plugins or ()))
     # If no node lists the plugin, the exchange decides: the management API refreshes the list only periodically.
     if 0 < len(missing) < len(nodes):
-        sentence = f"The event exchange plugin is not enabled on {', '.join(missing)}."
-        raise ResponseError(ErrorKind.PLUGIN_OFF, sentence, ENABLE_PLUGIN)
+        detail = f"The event exchange plugin is not enabled on {', '.join(missing)}."
+        raise ResponseError(ErrorKind.PLUGIN_OFF, detail, ENABLE_PLUGIN)
     if not has_exchange(api, vhost, EVENT_EXCHANGE):
-        sentence = f"The exchange {EVENT_EXCHANGE} was not found in vhost {quote_name(vhost)}."
-        raise ResponseError(ErrorKind.PLUGIN_OFF, sentence, ENABLE_PLUGIN)
+        detail = f"The exchange {EVENT_EXCHANGE} was not found in vhost {quote_name(vhost)}."
+        raise ResponseError(ErrorKind.PLUGIN_OFF, detail, ENABLE_PLUGIN)
 
 
 def has_exchange(api: Management, vhost: str, name: str) -> bool:

@@ -86,7 +86,7 @@ def run_listener(broker_id: int, lease: Lease, stop: threading.Event) -> None:
         # the queue's node may be down instead, while clients keep using the other nodes.
         nodes = BrokerObject.objects.filter(broker_id=broker_id, kind="node", gone_ms=None).count()
         lossless = isinstance(error, UnreachableError) and nodes <= 1
-        _record_failure(broker_id, lease, f"{error.sentence} {error.remedy}", lossless=lossless)
+        _record_failure(broker_id, lease, f"{error.detail} {error.remedy}", lossless=lossless)
     except (DatabaseError, InterfaceError):
         raise
     except Exception as error:

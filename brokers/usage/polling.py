@@ -50,7 +50,7 @@ def record_user_activity_after_poll(broker: Broker, definitions: BrokerDefinitio
         try:
             _record_connections_and_consumers(broker, state, definitions, now)
         except BrokerError as failure:
-            error = failure.sentence
+            error = failure.detail
     if error:
         coverage.mark_data_source_stopped(broker.pk, UsageSource.POLLING, error)
     if error != state.polling_error:

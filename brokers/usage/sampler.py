@@ -71,7 +71,7 @@ class ChannelSampler:
                     _FAMILIES, (_PUBLISHED, *_GETS)
                 )
             except BrokerError as failure:
-                error = failure.sentence
+                error = failure.detail
             else:
                 self._channels.record_counter_increases(
                     node, _parse_counters(metrics, escaped=capabilities.escapes_labels), began_ms, batch

@@ -220,7 +220,7 @@ class ListenerSession:
                 event_queue.bind_queue_to_log_exchange(channel, self._queue)
                 self._log_error = ""
             except ResponseError as error:
-                self._log_error = error.sentence
+                self._log_error = error.detail
             channel.close()
             del self._connection.takers[channel.number]
 

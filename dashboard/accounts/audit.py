@@ -4,7 +4,7 @@ The pages, the API and the command line all use `act`:
 
     with act(get_request_actor(request), "broker.pause", needs=Role.ADMINISTRATOR, broker=broker) as done:
         pause(broker)
-        done.sentence = "Polling is paused."
+        done.detail = "Polling is paused."
 
 A long action continues in a job, with `done.continue_in_job(job)`. Its entry is closed when the job ends.
 """
@@ -36,7 +36,7 @@ from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.request_info import get_client_ip_address
 from dashboard.accounts.rights import Permission, Rights, Role, Scope, get_request_rights
 
-_SENTENCE_MOST = 2000
+_MAX_DETAIL = 2000
 _INTENT_TEXT_MOST = 1000
 HIDDEN = "hidden"
 _SECRET_KEY = re.compile(r"passw|secret|token|credential|authorization|sealed|private|key_pem", re.IGNORECASE)
@@ -86,10 +86,10 @@ class Actor:
 
 @dataclass(slots=True)
 class AuditedAction:
-    """An audited action in progress. Set `sentence` to the result message for the audit log."""
+    """An audited action in progress. Set `detail` to the result message for the audit log."""
 
     entry_id: int
-    sentence: str = field(default="")
+    detail: str = field(default="")
     _job_id: int | None = field(default=None, init=False)
 
     def hand_over_to_background_job(self, job: Job) -> None:
@@ -198,12 +198,12 @@ def act(
     empty.
 
     Exceptions are re-raised. Because their text may contain secrets, a failed entry stores only the exception's
-    user-facing message (its `sentence` attribute) or its type.
+    user-facing message (its `detail` attribute) or its type.
     """
-    sentence = _get_permission_error(actor.rights, needs, permission, broker, vhost)
-    if not sentence and also is not None:
-        sentence = _get_permission_error(actor.rights, needs, permission, also.broker, also.vhost)
-    may = not sentence
+    detail = _get_permission_error(actor.rights, needs, permission, broker, vhost)
+    if not detail and also is not None:
+        detail = _get_permission_error(actor.rights, needs, permission, also.broker, also.vhost)
+    may = not detail
     with transaction.atomic(durable=True):
         entry = AuditEntry.objects.create(
             user_id=actor.rights.user_id,
@@ -216,10 +216,10 @@ def act(
             subject=_sanitize_text(subject, 255),
             intent=redact_secrets(intent or {}),
             address=actor.address,
-            **({} if may else _build_outcome_fields(ActionOutcome.REFUSED, sentence)),
+            **({} if may else _build_outcome_fields(ActionOutcome.REFUSED, detail)),
         )
     if not may:
-        raise RefusedError(sentence)
+        raise RefusedError(detail)
     running = AuditedAction(entry.pk)
     try:
         yield running
@@ -232,7 +232,7 @@ def act(
                 logger.exception("Audit entry %s has no outcome", entry.pk)
         raise
     if not running.is_handed_over_to_background_job():
-        _record_outcome(entry.pk, ActionOutcome.DONE, running.sentence)
+        _record_outcome(entry.pk, ActionOutcome.DONE, running.detail)
 
 
 def redact_secrets(value: Any) -> Any:
@@ -263,8 +263,8 @@ def _get_permission_error(
     return ""
 
 
-def _record_outcome(entry_id: int, outcome: ActionOutcome, sentence: str) -> None:
-    AuditEntry.objects.filter(pk=entry_id).update(**_build_outcome_fields(outcome, sentence))
+def _record_outcome(entry_id: int, outcome: ActionOutcome, detail: str) -> None:
+    AuditEntry.objects.filter(pk=entry_id).update(**_build_outcome_fields(outcome, detail))
 
 
 _ENDS = {JobState.FAILED: ActionOutcome.FAILED, JobState.CANCELLED: ActionOutcome.CANCELLED}
@@ -275,7 +275,7 @@ def _record_job_outcome(job: Job, **_: Any) -> None:
     if job.audit_id is not None:
         outcome = _ENDS.get(JobState(job.state), ActionOutcome.DONE)
         _record_outcome(
-            job.audit_id, ActionOutcome.UNKNOWN if job.progress.get("outcome_unknown") else outcome, job.sentence
+            job.audit_id, ActionOutcome.UNKNOWN if job.progress.get("outcome_unknown") else outcome, job.detail
         )
 
 
@@ -283,10 +283,10 @@ def _record_job_outcome(job: Job, **_: Any) -> None:
 job_ended.connect(_record_job_outcome, dispatch_uid="audit entry of a job")
 
 
-def _build_outcome_fields(outcome: ActionOutcome, sentence: str) -> dict[str, Any]:
+def _build_outcome_fields(outcome: ActionOutcome, detail: str) -> dict[str, Any]:
     return {
         "outcome": outcome.value,
-        "sentence": _sanitize_text(sentence, _SENTENCE_MOST),
+        "detail": _sanitize_text(detail, _MAX_DETAIL),
         "finished_at": clock.now(),
     }
 
@@ -300,9 +300,9 @@ def _get_audit_outcome_for_error(error: BaseException) -> tuple[ActionOutcome, s
 
 
 def _describe_failure(error: BaseException) -> str:
-    sentence = getattr(error, "sentence", None)
-    if isinstance(sentence, str) and sentence:
-        return sentence
+    detail = getattr(error, "detail", None)
+    if isinstance(detail, str) and detail:
+        return detail
     return f"Interrupted: {type(error).__name__}. Changes made before that remain."
 
 

@@ -243,7 +243,7 @@ class AuditEntry(models.Model):
     subject = models.CharField(max_length=255, blank=True, default="")
     intent = models.JSONField(default=dict)
     outcome = models.CharField(max_length=10, blank=True, default="")  # done, refused, failed
-    sentence = models.TextField(blank=True, default="")
+    detail = models.TextField(blank=True, default="", db_column="sentence")
     finished_at = models.DateTimeField(null=True)
     address = models.GenericIPAddressField(null=True)
     # `finished_at`, or else `at`, as it was when the entry was last forwarded.

@@ -43,7 +43,7 @@ def record_refused_sign_in(
     """
     who, address = who[:150], get_client_ip_address(request)
     recent = AuditEntry.objects.filter(action=SIGN_IN, who=who, address=address, at__gte=clock.now() - _TOGETHER)
-    reasons = list(recent.filter(outcome=ActionOutcome.REFUSED).values_list("sentence", flat=True))
+    reasons = list(recent.filter(outcome=ActionOutcome.REFUSED).values_list("detail", flat=True))
     if reason[:_REASON_LENGTH] not in reasons and len(reasons) < _REASONS_KEPT:
         logger.warning("Sign-in refused: %s from %s. %s", who, address, reason)
         _create_audit_entry(
@@ -69,8 +69,8 @@ def _record_failed_attempt(credentials: dict[str, Any], request: HttpRequest | N
             return
         tries = entry.intent["tries"] + 1
         entry.intent, entry.finished_at = {"tries": tries}, clock.now()
-        entry.sentence = f"{reason} ({tries:,} attempts)."
-        entry.save(update_fields=["intent", "sentence", "finished_at"])
+        entry.detail = f"{reason} ({tries:,} attempts)."
+        entry.save(update_fields=["intent", "detail", "finished_at"])
 
 
 def _create_audit_entry(
@@ -79,7 +79,7 @@ def _create_audit_entry(
     action: str,
     address: str | None,
     outcome: ActionOutcome,
-    sentence: str,
+    detail: str,
     intent: dict[str, Any] | None = None,
 ) -> None:
     AuditEntry.objects.create(
@@ -90,7 +90,7 @@ def _create_audit_entry(
         subject=user.username if user else "",
         intent=intent or {},
         outcome=outcome.value,
-        sentence=sentence,
+        detail=detail,
         finished_at=clock.now(),
         address=address,
     )

@@ -19,7 +19,7 @@ def explain_broker_error(rights: Rights, broker: Broker, error: BrokerError) -> 
     If the user has access to only some vhosts, the message leaves out the broker's URLs.
     """
     if rights.can_see_whole_broker(broker.pk) or isinstance(error, OutcomeUnknownError | MissingEndError):
-        return f"{error.sentence} {error.remedy}"
+        return f"{error.detail} {error.remedy}"
     if isinstance(error, RejectedError):
         return f"{broker.name} rejected the request: {error.reason.rstrip('.')}. {error.remedy}"
     if isinstance(error, PermissionRefusedError):

@@ -93,7 +93,7 @@ class OnDemandReader(Generic[R]):
             pools = get_http_clients(broker)
             return self._read(Management(pools.endpoint, client=pools.patient), broker)
         except BrokerError as error:
-            return self._reading_type(at_ms=clock.now_ms(), problem=error.sentence, remedy=error.remedy)
+            return self._reading_type(at_ms=clock.now_ms(), problem=error.detail, remedy=error.remedy)
         except DecryptionError as error:
             return self._reading_type(at_ms=clock.now_ms(), problem=str(error))
         except Exception:

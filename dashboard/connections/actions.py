@@ -57,8 +57,8 @@ def close_client_connection(actor: Actor, broker: Broker, vhost: str, name: str,
             if connection.vhost != vhost:
                 raise ActionRefusedError(f"This connection is not in vhost {vhost}.")
             close_connection(get_management_user_client(broker), name, f"Closed in Warren by {actor.who}")
-            done.sentence = f"Closed {connection.client_provided_name or 'the connection'}."
-            return done.sentence
+            done.detail = f"Closed {connection.client_provided_name or 'the connection'}."
+            return done.detail
     except NotFoundError as error:
         raise ActionRefusedError(_ENDED) from error
     except DecryptionError as error:

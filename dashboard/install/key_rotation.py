@@ -52,7 +52,7 @@ def rotate_keys(*, discard_unreadable: bool) -> RotationOutcome:
         if old := verify_data_is_readable() - {first}:
             raise WrongKeysError(f"A value was encrypted with {describe_keys(old)} during the rotation.", _RESTART)
         record_required_keys([first], replacing=list_own_fingerprints())
-        running.sentence = " ".join([f"Re-encrypted all stored secrets with key {first}.", *discarded])
+        running.detail = " ".join([f"Re-encrypted all stored secrets with key {first}.", *discarded])
     return RotationOutcome(counts[BROKER_CREDENTIALS], sum(counts.values()), discarded, was_current)
 
 

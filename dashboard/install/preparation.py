@@ -148,7 +148,7 @@ def _describe_broker_registrations(registrations: list[Registration], setting: s
     lines = []
     for broker in registrations:
         if broker.outcome is RegistrationOutcome.REFUSED:
-            lines.append(broker.sentence)
+            lines.append(broker.detail)
         elif broker.outcome is not RegistrationOutcome.UNCHANGED:
             lines.append(f"Broker {broker.name} was {broker.outcome.value} from {setting}.")
     return lines
@@ -166,7 +166,7 @@ def _audit_broker_registration(setting: str, change: PendingRegistration) -> Ite
         intent={"from": setting, "address": change.management_url, "user": change.username},
     ) as done:
         yield
-        done.sentence = f"The connection settings changed in {setting}." if change.broker else f"Added from {setting}."
+        done.detail = f"The connection settings changed in {setting}." if change.broker else f"Added from {setting}."
 
 
 def _iter_static_files() -> Iterator[tuple[str, Path]]:

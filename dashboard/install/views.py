@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 
 from django.contrib.auth.decorators import login_not_required
 from django.http import HttpRequest, HttpResponse, JsonResponse
@@ -32,7 +32,10 @@ class ReadinessCheck:
     name: str
     ok: bool
     required: bool
-    sentence: str
+    detail: str
+
+    def serialize(self) -> dict[str, object]:
+        return {"name": self.name, "ok": self.ok, "required": self.required, "sentence": self.detail}
 
 
 @login_not_required
@@ -53,7 +56,7 @@ def readyz(_request: HttpRequest) -> HttpResponse:
     checks = _run_readiness_checks()
     ready = all(check.ok for check in checks if check.required)
     return JsonResponse(
-        {"ready": ready, "checks": [asdict(check) for check in checks]},
+        {"ready": ready, "checks": [check.serialize() for check in checks]},
         status=200 if ready else 503,
         headers={} if ready else {"Retry-After": "5"},
     )
@@ -87,8 +90,8 @@ def _run_readiness_checks() -> list[ReadinessCheck]:
         failed, required = bool(finding.remedy), Stage.WEB_PROBE in check.fails
         if failed and required:
             logger.warning("Not ready: %s", finding)
-        sentence = check.public[failed] if check.public else finding.sentence
-        results[check.name] = ReadinessCheck(check.name, not failed, required, sentence)
+        detail = check.public[failed] if check.public else finding.detail
+        results[check.name] = ReadinessCheck(check.name, not failed, required, detail)
     return [*results.values()]
 
 

@@ -25,9 +25,9 @@ class WarrenCommand(BaseCommand):
         parser.add_argument("--skip-checks", action="store_true", help=argparse.SUPPRESS)
         return parser
 
-    def write_note_to_stderr(self, sentence: str) -> None:
+    def write_note_to_stderr(self, detail: str) -> None:
         """Write a message to stderr without Django's error color."""
-        self.stderr.write(escape_multiline_text(sentence), str)
+        self.stderr.write(escape_multiline_text(detail), str)
 
 
 class SharedCommand(WarrenCommand):

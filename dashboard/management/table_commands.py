@@ -95,12 +95,12 @@ def get_user_by_name(username: str) -> User:
 
 def describe_current_installation() -> str:
     """Return a note that says which Warren installation a new token or password is valid for."""
-    sentence = f"It works only in the Warren installation that uses {_describe_database()}."
+    detail = f"It works only in the Warren installation that uses {_describe_database()}."
     if connection.vendor != "sqlite":
-        return sentence
+        return detail
     if address := get_url_of_running_instance(settings.WARREN_DATA_DIR):
-        return f"{sentence} That installation is running at {address}."
-    return f"{sentence} `{COMMAND} up` is not running there. For another installation, set WARREN_DATA_DIR."
+        return f"{detail} That installation is running at {address}."
+    return f"{detail} `{COMMAND} up` is not running there. For another installation, set WARREN_DATA_DIR."
 
 
 def _are_tables_missing() -> bool:

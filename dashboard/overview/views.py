@@ -76,7 +76,7 @@ def poll_broker_now(request: HttpRequest, broker_id: int) -> HttpResponse:
     broker = get_broker_or_404(get_request_rights(request), broker_id)
     with act(get_request_actor(request), "broker.poll_now", needs=Role.OPERATOR, broker=broker) as done:
         PollState.objects.filter(broker=broker).update(next_due_ms=0)
-        done.sentence = "Requested a poll."
+        done.detail = "Requested a poll."
     messages.info(request, f"Polling {broker.name} now.")
     return redirect("pages:broker", broker_id)
 

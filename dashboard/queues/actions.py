@@ -20,9 +20,9 @@ def set_message_drops_expected(actor: Actor, broker: Broker, vhost: str, name: s
         rows = NewestOnly.objects.filter(broker=broker, vhost=vhost, name=name)
         if not newest_only:
             rows.delete()
-            done.sentence = "Dropped messages count as lost again."
+            done.detail = "Dropped messages count as lost again."
         else:
             defaults = {"who": actor.who[:150], "at_ms": clock.now_ms()}
             NewestOnly.objects.get_or_create(broker=broker, vhost=vhost, name=name, defaults=defaults)
-            done.sentence = "Dropped messages no longer count as lost."
+            done.detail = "Dropped messages no longer count as lost."
         clear_analysis_cache(broker.pk)

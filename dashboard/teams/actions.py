@@ -84,7 +84,7 @@ def apply_teams(actor: Actor, documents: Sequence[TeamDocument], *, prune: bool)
         diff = teams_file.import_teams(documents, actor.who, prune=prune)
         apply_work_overrides(Broker.objects.all())
         deleted = f", {len(diff.others)} deleted" if prune and diff.others else ""
-        done.sentence = f"{len(diff.added)} added, {len(diff.changed)} changed{deleted}."
+        done.detail = f"{len(diff.added)} added, {len(diff.changed)} changed{deleted}."
     return diff
 
 

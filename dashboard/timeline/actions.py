@@ -46,7 +46,7 @@ def add_note(actor: Actor, entered: NoteDocument) -> Annotation:
             author_id=actor.rights.user_id,
             who=actor.who[:150],
         )
-        done.sentence = "Added the note to the timeline."
+        done.detail = "Added the note to the timeline."
     return note
 
 
@@ -62,7 +62,7 @@ def remove_note(actor: Actor, note: Annotation) -> None:
         intent={"kind": note.kind, "at_ms": note.at_ms, "end_ms": note.end_ms, "who": note.who},
     ) as done:
         Annotation.objects.filter(pk=note.pk).delete()
-        done.sentence = "Removed the note from the timeline."
+        done.detail = "Removed the note from the timeline."
 
 
 def _has_vhost(broker: Broker, vhost: str) -> bool:

@@ -45,12 +45,12 @@ def set_up_delayed_retries(actor: Actor, broker: Broker, retry: RetryPlan) -> Op
                 row = runner.run(len(declared), last)
             tries = len(retry.waits_ms)
             often = "once" if tries == 1 else f"up to {tries} times"
-            done.sentence = f"{retry.queue} now retries a rejected message {often}."
+            done.detail = f"{retry.queue} now retries a rejected message {often}."
     except BrokerError as error:
         raise ActionRefusedError(explain_broker_error(actor.rights, broker, error)) from error
     finally:
         invalidate_topologies(broker)
-    return OperationResult(done.entry_id, done.sentence, bool(row.sealed_undo))
+    return OperationResult(done.entry_id, done.detail, bool(row.sealed_undo))
 
 
 def _describe_undo(retry: RetryPlan) -> str:
@@ -85,7 +85,7 @@ def send_test_message(actor: Actor, broker: Broker, vhost: str, retry: RetryPlan
             actor, "retry.test", **right, broker=broker, vhost=vhost, subject=retry.queue, intent={"copy": copy.queue}
         ) as done:
             trial = run_retry_test(broker, vhost, copy)
-            done.sentence = f"The retry test {'passed' if trial.passed else 'failed'}."
+            done.detail = f"The retry test {'passed' if trial.passed else 'failed'}."
     except BrokerError as error:
         raise ActionRefusedError(explain_broker_error(actor.rights, broker, error)) from error
     finally:

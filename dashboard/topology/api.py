@@ -245,10 +245,10 @@ def _load_topology(request: HttpRequest, broker_id: int, vhost: str) -> Topology
     try:
         return get_recent_topology(broker, vhost)
     except BrokerError as error:
-        sentence = explain_broker_error(person, broker, error)
+        detail = explain_broker_error(person, broker, error)
         if isinstance(error, NotFoundError):
-            raise Http404(sentence) from error
-        raise ProblemError(503, sentence) from error
+            raise Http404(detail) from error
+        raise ProblemError(503, detail) from error
 
 
 def _serialize_binding(exchange: str, place: Destination) -> dict[str, Any]:

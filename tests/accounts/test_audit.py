@@ -53,9 +53,9 @@ def test_action_is_logged_before_it_runs() -> None:
         assert entry.intent == {"why": "x"}
         assert entry.address == "192.0.2.7"
         assert (entry.outcome, entry.finished_at) == ("", None)
-        running.sentence = "Paused."
+        running.detail = "Paused."
     entry.refresh_from_db()
-    assert (entry.outcome, entry.sentence) == ("done", "Paused.")
+    assert (entry.outcome, entry.detail) == ("done", "Paused.")
     assert entry.finished_at is not None
 
 
@@ -110,9 +110,9 @@ def test_action_can_require_a_permission_instead_of_role() -> None:
 @pytest.mark.django_db
 def test_refusals_and_failures_are_logged_differently() -> None:
     class BrokerSaysNoError(Exception):
-        sentence = "shop refused it: 403."
+        detail = "shop refused it: 403."
 
-    for error, outcome, sentence in (
+    for error, outcome, detail in (
         (ActionRefusedError("It has 2 consumers."), "refused", "It has 2 consumers."),
         (BrokerSaysNoError("password=hunter2"), "failed", "shop refused it: 403."),
         (ValueError("hunter2"), "failed", "Interrupted: ValueError. Changes made before that remain."),
@@ -122,7 +122,7 @@ def test_refusals_and_failures_are_logged_differently() -> None:
             raise error
         entry = AuditEntry.objects.first()
         assert entry is not None
-        assert (entry.outcome, entry.sentence) == (outcome, sentence)
+        assert (entry.outcome, entry.detail) == (outcome, detail)
 
 
 @pytest.mark.django_db

@@ -61,7 +61,7 @@ def test_token_can_be_revoked_by_its_prefix() -> None:
 
 @pytest.mark.django_db
 @pytest.mark.parametrize(
-    ("arguments", "sentence"),
+    ("arguments", "detail"),
     [
         (["token", "create", "--user", "nobody"], "There is no user named nobody"),
         (["token", "create", "--user", "mara", "--days", "-1"], "--days is -1"),
@@ -76,10 +76,10 @@ def test_token_can_be_revoked_by_its_prefix() -> None:
         (["user", "grant", "mara", "--role", "viewer"], "last administrator"),
     ],
 )
-def test_invalid_arguments_raise_a_clear_error(arguments: list[str], sentence: str) -> None:
+def test_invalid_arguments_raise_a_clear_error(arguments: list[str], detail: str) -> None:
     make_user("mara", Role.ADMINISTRATOR)
     make_broker("shop")
-    with pytest.raises(CommandError, match=sentence):
+    with pytest.raises(CommandError, match=detail):
         run(*arguments)
     assert User.objects.count() == 1
 

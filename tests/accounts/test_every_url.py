@@ -107,7 +107,7 @@ def _store_shop() -> Broker:
             ],
         }
         append_snapshot(broker, tables, whole={"ready": 7_654_328, "connections": 7_654_321}, at_ms=at_ms)
-    BrokerEvent.objects.create(broker=broker, at_ms=now_ms, kind="x", severity="warning", sentence="secret event")
+    BrokerEvent.objects.create(broker=broker, at_ms=now_ms, kind="x", severity="warning", title="secret event")
     Annotation.objects.create(pk=1, at_ms=now_ms, text="secret", kind="note", broker=broker, vhost="theirs", who="x")
     Annotation.objects.create(pk=2, at_ms=now_ms, text="for all", kind="note", broker=broker, vhost=None, who="x")
     AuditEntry.objects.create(

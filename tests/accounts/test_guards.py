@@ -23,15 +23,15 @@ def test_hidden_broker_looks_like_a_missing_broker() -> None:
     shop, hidden = make_broker("shop"), make_broker("hidden")
     rights = load_rights(make_user("noor", (Role.VIEWER, shop, "tenant-*")))
     assert get_broker_or_404(rights, shop.pk) == shop
-    sentences = set()
+    details = set()
     for broker_id in (hidden.pk, 999_999):
         with pytest.raises(Http404) as caught:
             get_broker_or_404(rights, broker_id)
-        sentences.add(str(caught.value))
-    assert len(sentences) == 1
+        details.add(str(caught.value))
+    assert len(details) == 1
     with pytest.raises(Http404) as caught:
         require_role(rights, Role.OPERATOR, hidden)
-    assert str(caught.value) in sentences
+    assert str(caught.value) in details
 
 
 def test_views_enforce_vhost_roles() -> None:

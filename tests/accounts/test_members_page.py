@@ -112,7 +112,7 @@ def test_adding_a_member_shows_the_password_once(client: Client, admin: User) ->
 
 
 @all_cases(
-    ("form", "sentence"),
+    ("form", "detail"),
     [
         ({"username": ""}, "Enter a username."),
         ({"username": "MARA"}, "A member named MARA already exists."),
@@ -124,10 +124,10 @@ def test_adding_a_member_shows_the_password_once(client: Client, admin: User) ->
         ({"may": "read", "role": "operator"}, "read is not one of the available choices"),
     ],
 )
-def test_invalid_form_adds_no_member(client: Client, admin: User, form: dict[str, str], sentence: str) -> None:
+def test_invalid_form_adds_no_member(client: Client, admin: User, form: dict[str, str], detail: str) -> None:
     answer = client.post("/settings/members/add", {"username": "ines", "role": "viewer", **form})
     assert answer.status_code == 422
-    assert sentence in read_html(answer)
+    assert detail in read_html(answer)
     assert User.objects.count() == 1
 
 

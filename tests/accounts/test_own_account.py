@@ -35,7 +35,7 @@ def test_password_change_ends_other_sessions(client: Client) -> None:
 
 
 @pytest.mark.parametrize(
-    ("wrong", "sentence"),
+    ("wrong", "detail"),
     [
         ({"old_password": "x"}, "not your current password"),
         ({"new_password2": "y"}, "The new passwords do not match"),
@@ -44,12 +44,12 @@ def test_password_change_ends_other_sessions(client: Client) -> None:
         ({"new_password1": PASSWORD, "new_password2": PASSWORD}, "your current password. Choose another"),
     ],
 )
-def test_invalid_password_change_shows_an_error(client: Client, wrong: dict[str, str], sentence: str) -> None:
+def test_invalid_password_change_shows_an_error(client: Client, wrong: dict[str, str], detail: str) -> None:
     user = make_user("mara-mara")
     client.force_login(user)
     answer = client.post("/account/password", {**CHANGE, **wrong})
     assert answer.status_code == 422
-    assert sentence in read_html(answer)
+    assert detail in read_html(answer)
     user.refresh_from_db()
     assert user.check_password(PASSWORD)
 

@@ -153,7 +153,7 @@ def test_sign_ins_and_failures_are_audited_and_logged(client: Client, caplog: py
             try_sign_in(client, name, "wrong")
         try_sign_in(client)
         client.post("/account/sign-out", REMOTE_ADDR="192.0.2.1")
-    entries = AuditEntry.objects.order_by("id").values_list("who", "action", "outcome", "sentence", "address")
+    entries = AuditEntry.objects.order_by("id").values_list("who", "action", "outcome", "detail", "address")
     assert list(entries) == [
         ("mara", "user.sign_in", "refused", "Incorrect username or password (2 attempts).", "192.0.2.1"),
         ("an unknown username", "user.sign_in", "refused", "Incorrect username or password.", "192.0.2.1"),

@@ -95,4 +95,4 @@ def test_alerts_fire_and_resolve_in_alertmanager(alertmanager: str, receiver: Re
     create_due_notifications()
     send_due_notifications(channel.pk)
     wait_until(lambda: get_last_notified() == {("resolved", "a"), ("resolved", "b")}, 30, "both are over")
-    assert send_test(channel).sentence == f"{alertmanager.removeprefix('http://')} returned 200 OK."
+    assert send_test(channel).detail == f"{alertmanager.removeprefix('http://')} returned 200 OK."

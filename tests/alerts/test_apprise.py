@@ -88,7 +88,7 @@ def test_each_service_sends_only_to_its_known_host(caught: CapturedRequests) -> 
         caught.clear()
         channel = services.create_channel(f"c{number}", "apprise", {"url": address})
         assert (
-            attempt_delivery(channel, MESSAGE, "k").sentence
+            attempt_delivery(channel, MESSAGE, "k").detail
             == f"{services.describe_channel_destination(channel)} accepted the message."
         )
         assert {urlsplit(url).hostname for url, _ in caught} == {host}
@@ -294,7 +294,7 @@ def test_service_rejection_is_reported_without_the_token(caught: CapturedRequest
     caught.status = 400
     tried = attempt_delivery(channel, MESSAGE, "k")
     assert tried.is_refused
-    assert tried.sentence.startswith("Slack did not accept the message: ")
-    assert "TIiajkdnlazkcOXrIdevi7FQ" not in tried.sentence
+    assert tried.detail.startswith("Slack did not accept the message: ")
+    assert "TIiajkdnlazkcOXrIdevi7FQ" not in tried.detail
     caught.status = 503
     assert not attempt_delivery(channel, MESSAGE, "k").is_refused

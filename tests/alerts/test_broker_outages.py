@@ -19,7 +19,7 @@ pytestmark = pytest.mark.django_db
 
 
 def create_event(broker: Broker, second: int, kind: str) -> None:
-    BrokerEvent.objects.create(broker=broker, at_ms=START + second * 1000, kind=kind, severity="critical", sentence="")
+    BrokerEvent.objects.create(broker=broker, at_ms=START + second * 1000, kind=kind, severity="critical", title="")
 
 
 def test_pause_in_polling_is_not_an_outage(clock) -> None:

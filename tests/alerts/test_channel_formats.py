@@ -62,7 +62,7 @@ def test_jira_alert_is_opened_and_closed_by_alias(service: Receiver) -> None:
     service.answer = status(202, b'{"requestId": "r1"}')
     jira = services.create_channel("jira", "apprise", {"url": f"jira://{'a' * 32}"})
     for message in (MESSAGE, replace(MESSAGE, status="resolved")):
-        assert attempt_delivery(jira, message, "k").sentence == "Jira Service Management accepted the message."
+        assert attempt_delivery(jira, message, "k").detail == "Jira Service Management accepted the message."
     opened, closed = service.requests
     assert opened.path == "/api.atlassian.com/jsm/ops/integration/v2/alerts"
     assert (opened.json["alias"], opened.json["priority"], opened.json["message"]) == ("w-1", "P1", MESSAGE.title)
@@ -78,7 +78,7 @@ def test_email_handles_non_ascii_characters(excluded: str) -> None:
         channel = services.create_channel("mail", "email", {**server, **addresses, "password": "Grüße 🐇"})
         assert attempt_delivery(channel, MESSAGE, "k").is_delivered
         services.update_channel(channel, {"password": "Füße"})
-        assert "rejected the username or password: 535" in attempt_delivery(channel, MESSAGE, "k").sentence
+        assert "rejected the username or password: 535" in attempt_delivery(channel, MESSAGE, "k").detail
     [mail] = box.mails
     assert mail.original_content.isascii()
     assert message_from_bytes(mail.original_content, policy=policy.default).get_content().strip() == NAME
@@ -97,7 +97,7 @@ def test_every_alertmanager_instance_gets_the_alerts(caplog: pytest.LogCaptureFi
         assert "CardError" not in caplog.text
         failed_test = send_test(channel)
         assert not failed_test.is_delivered
-        assert f"127.0.0.1:{first.port} returned 503" in failed_test.sentence
+        assert f"127.0.0.1:{first.port} returned 503" in failed_test.detail
 
         second.answer = status(400)
         assert attempt_delivery(channel, MESSAGE, "k").is_unreachable

@@ -52,7 +52,7 @@ def test_webhook_sends_signed_payload_with_idempotency_key() -> None:
         secrets = {"header": "Authorization", "header_value": "Bearer hush", "signing_secret": "shared"}
         channel = make_webhook(url=receiver.url, settings=secrets)
         tried = attempt_delivery(channel, MESSAGE, KEY)
-    assert (tried.is_delivered, tried.sentence) == (True, f"127.0.0.1:{receiver.port} returned 204 No Content.")
+    assert (tried.is_delivered, tried.detail) == (True, f"127.0.0.1:{receiver.port} returned 204 No Content.")
     [found] = receiver.requests
     assert found.path == "/alerts?token=hush"
     assert (found.headers["Idempotency-Key"], found.headers["Authorization"]) == (KEY, "Bearer hush")
@@ -85,7 +85,7 @@ def test_template_escapes_substituted_values() -> None:
 
 
 @all_cases(
-    ("template", "sentence"),
+    ("template", "detail"),
     [
         ('{"text": {{title}}}', "Invalid JSON at line 1, column 11. Put quotation marks around variables"),
         ('{"text": "{{queue}}"}', "Unknown variable {{queue}}. Use one of: title, text,"),
@@ -95,15 +95,15 @@ def test_template_escapes_substituted_values() -> None:
         ("[1e999]", "The template contains a number that is not valid in JSON."),
     ],
 )
-def test_invalid_template_is_rejected(template: str, sentence: str) -> None:
+def test_invalid_template_is_rejected(template: str, detail: str) -> None:
     with pytest.raises(FormError) as caught:
         make_webhook(settings={"template": template})
-    assert caught.value.problems["template"].startswith(sentence)
+    assert caught.value.problems["template"].startswith(detail)
 
 
 def test_slow_and_oversized_responses_are_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
     big = 200 * 1024 * 1024
-    for behaviour, sentence in (
+    for behaviour, detail in (
         (bad.never_respond, "accepted the connection but did not finish responding within 0.4 s."),
         (bad.drip_headers, "accepted the connection but did not finish responding within 0.4 s."),
         (bad.flood_without_length(big, 500), "returned 500 Whatever"),
@@ -115,12 +115,12 @@ def test_slow_and_oversized_responses_are_cut_off(monkeypatch: pytest.MonkeyPatc
         (bad.reset_connection, "closed the connection without responding."),
     ):
         with bad.misbehaving_server(behaviour) as server, monkeypatch.context() as patched:
-            if "0.4 s" in sentence:
+            if "0.4 s" in detail:
                 patched.setattr(outgoing, "TOTAL_S", 0.4)
             tried = attempt_delivery(make_webhook(server.url, url=server.url), MESSAGE, KEY)
         assert not tried.is_delivered
         assert not tried.is_refused
-        assert sentence in tried.sentence
+        assert detail in tried.detail
         assert server.sent < big / 4
     # The success status arrives before the huge body.
     with bad.misbehaving_server(bad.flood_without_length(big)) as server:
@@ -135,7 +135,7 @@ def test_webhook_does_not_follow_redirects() -> None:
         assert other.requests == []
     assert tried.is_refused
     where = f"127.0.0.1:{receiver.port} returned 302 Found: the URL redirects to http://127.0.0.1:{other.port}."
-    assert tried.sentence == f"{where} Enter the final URL instead."
+    assert tried.detail == f"{where} Enter the final URL instead."
 
 
 @pytest.mark.parametrize("kind", ["webhook", "alertmanager", "email"])
@@ -145,7 +145,7 @@ def test_private_networks_are_blocked_unless_allowed(kind: str, settings: Any) -
         given = {**MAIL, "port": receiver.port} if kind == "email" else {"url": receiver.url.partition("?")[0]}
         tried = attempt_delivery(services.create_channel("x", kind, given), MESSAGE, KEY)
     assert tried.is_refused
-    assert tried.sentence.startswith("Nothing was sent to 127.0.0.1: 127.0.0.1 is an address of the machine that runs")
+    assert tried.detail.startswith("Nothing was sent to 127.0.0.1: 127.0.0.1 is an address of the machine that runs")
     assert receiver.requests == []
 
 
@@ -155,13 +155,13 @@ def test_email_is_plain_text_with_stable_message_id() -> None:
         account = {"username": "watch", "password": "hush"}
         channel = services.create_channel("mail", "email", {**MAIL, **account, "port": str(box.port)})
         tried = attempt_delivery(channel, MESSAGE, KEY)
-        assert tried.sentence == (
+        assert tried.detail == (
             f"127.0.0.1:{box.port} accepted the message, but not for bob@example.org (550 Who is Bob?)."
         )
         attempt_delivery(channel, MESSAGE, KEY)
         services.update_channel(channel, {"password": "wrong"})
         failed = attempt_delivery(channel, MESSAGE, KEY)
-        assert failed.sentence.startswith(f"127.0.0.1:{box.port} rejected the username or password: 535")
+        assert failed.detail.startswith(f"127.0.0.1:{box.port} rejected the username or password: 535")
         assert not failed.is_refused
     first, second = box.mails
     assert first.content == second.content
@@ -183,7 +183,7 @@ def test_email_over_tls_requires_a_trusted_certificate(security: str, tmp_path: 
         channel = services.create_channel("mail", "email", {**given, "ca_pem": authority.cert_pem})
         assert attempt_delivery(channel, MESSAGE, KEY).is_delivered
         services.update_channel(channel, {"ca_pem": ""})
-        assert "is not signed by a trusted CA" in attempt_delivery(channel, MESSAGE, KEY).sentence
+        assert "is not signed by a trusted CA" in attempt_delivery(channel, MESSAGE, KEY).detail
     assert len(box.mails) == 1
 
 
@@ -191,7 +191,7 @@ def test_missing_smtp_greeting_times_out(monkeypatch: pytest.MonkeyPatch) -> Non
     monkeypatch.setattr(outgoing, "TOTAL_S", 3.0)
     with bad.misbehaving_server(bad.never_respond, hears=b"") as server:
         tried = attempt_delivery(services.create_channel("mail", "email", {**MAIL, "port": server.port}), MESSAGE, KEY)
-        assert tried.sentence == f"127.0.0.1:{server.port} timed out."
+        assert tried.detail == f"127.0.0.1:{server.port} timed out."
 
 
 def test_alertmanager_gets_one_labeled_alert_per_object() -> None:

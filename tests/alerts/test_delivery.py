@@ -339,10 +339,10 @@ def test_disabling_a_channel_drops_pending_notifications(clock: Clock, receiver:
 def test_sending_a_test_notification_reports_the_response(receiver: Receiver) -> None:
     channel = make_webhook(url=receiver.url)
     found = send_test(channel)
-    assert (found.is_delivered, found.sentence) == (True, f"127.0.0.1:{receiver.port} returned 204 No Content.")
+    assert (found.is_delivered, found.detail) == (True, f"127.0.0.1:{receiver.port} returned 204 No Content.")
     assert list_titles(receiver) == ["Test from Warren"]
     receiver.answer = status(500)
-    assert send_test(channel).sentence == f"127.0.0.1:{receiver.port} returned 500 Internal Server Error."
+    assert send_test(channel).detail == f"127.0.0.1:{receiver.port} returned 500 Internal Server Error."
     # A user is waiting for the result, so a test is not retried.
     assert Notification.objects.last().outcome == Outcome.GIVEN_UP
     assert not get_due_notifications().exists()

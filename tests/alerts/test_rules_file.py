@@ -54,7 +54,7 @@ def test_rules_file_tolerates_encodings_and_formatting(saved: bytes) -> None:
 
 
 @all_cases(
-    ("text", "sentence"),
+    ("text", "detail"),
     [
         ("- name: x\n  measure: time_lagg\n  above: 1", "Did you mean time_lag"),
         ("- name: x\n  measure: ready", "Set exactly one condition"),
@@ -83,10 +83,10 @@ def test_rules_file_tolerates_encodings_and_formatting(saved: bytes) -> None:
         ("[" * 5000, "nested too deeply"),
     ],
 )
-def test_invalid_rules_file_reports_the_error(text: str, sentence: str) -> None:
+def test_invalid_rules_file_reports_the_error(text: str, detail: str) -> None:
     with pytest.raises(RulesFileError) as caught:
         read_rules(text.encode())
-    assert sentence in str(caught.value)
+    assert detail in str(caught.value)
 
 
 def test_percentages_and_durations_are_parsed() -> None:

@@ -33,9 +33,9 @@ def store(management_url: str, start_ms: int) -> None:
         totals = {**counters, "confirmed": published, "ready": sum(depths), "unacked": 400}
         objects = {Kind.QUEUE: queues, Kind.VHOST: [SnapshotObject("", "shop", totals)]}
         append_snapshot(broker, objects, whole=totals, at_ms=start_ms + second * 1000)
-    for second, kind, severity, sentence in (
+    for second, kind, severity, title in (
         (OUTAGE[0] + 10, EventKind.UNREACHABLE, "critical", "shop is unreachable."),
         (OUTAGE[1], EventKind.BACK, "ok", "shop is reachable again after 40 s."),
     ):
         at_ms = start_ms + second * 1000
-        BrokerEvent.objects.create(broker=broker, at_ms=at_ms, kind=kind, severity=severity, sentence=sentence)
+        BrokerEvent.objects.create(broker=broker, at_ms=at_ms, kind=kind, severity=severity, title=title)

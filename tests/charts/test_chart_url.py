@@ -75,7 +75,7 @@ def test_chart_url_round_trips(chart: ChartUrl) -> None:
 @settings(deadline=None)
 def test_parser_handles_arbitrary_parameters(params: dict[str, list[str]]) -> None:
     asked = parse_chart_url(params)
-    assert all(sentence.endswith(".") for sentence in asked.problems)
+    assert all(detail.endswith(".") for detail in asked.problems)
     assert parse_chart_url(parse_qs(asked.query(), keep_blank_values=True)).sources == asked.sources
     assert bool(params.get("s")) <= bool(asked.sources or asked.problems)
 
@@ -104,7 +104,7 @@ def test_parser_handles_arbitrary_parameters(params: dict[str, list[str]]) -> No
     ],
 )
 def test_invalid_parameters_report_an_error(params: dict[str, list[str]], says: str) -> None:
-    assert any(says in sentence for sentence in parse_chart_url(params).problems), parse_chart_url(params).problems
+    assert any(says in detail for detail in parse_chart_url(params).problems), parse_chart_url(params).problems
 
 
 def test_times_are_parsed_in_the_viewer_time_zone() -> None:

@@ -59,7 +59,7 @@ def test_kubernetes_service_variables_are_ignored(
         "WARREN_REDIS_CA_FILE": "/run/secrets/ca",
         "WARREN_SECRET_KEY_FILE": "/run/secrets/keys",
     }
-    assert [finding.sentence.split()[0] for finding in check_settings(variables)] == ["WARREN_SECRET_KEY_FILE"]
+    assert [finding.detail.split()[0] for finding in check_settings(variables)] == ["WARREN_SECRET_KEY_FILE"]
 
 
 def test_tls_parameters_in_the_url_do_not_disable_verification(monkeypatch: pytest.MonkeyPatch) -> None:

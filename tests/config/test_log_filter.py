@@ -7,10 +7,10 @@ import logging
 from dashboard.config.log_filter import RepeatedErrorFilter
 
 
-def record(sentence: str, *arguments: object, error: Exception | None = None, name: str = "a") -> logging.LogRecord:
+def record(detail: str, *arguments: object, error: Exception | None = None, name: str = "a") -> logging.LogRecord:
     """Return a log record, with exception info if `error` is given."""
     info = (type(error), error, None) if error is not None else None
-    return logging.LogRecord(name, logging.ERROR, __file__, 1, sentence, arguments, info)
+    return logging.LogRecord(name, logging.ERROR, __file__, 1, detail, arguments, info)
 
 
 def test_records_without_a_traceback_are_never_filtered_out() -> None:

@@ -121,4 +121,4 @@ def test_old_redis_success_is_not_reported_while_a_check_hangs(monkeypatch):
     assert cache.get() is None
     timed_out.set()
     cache._pending.result()
-    assert cache.get().connection.sentence == "Down."
+    assert cache.get().connection.detail == "Down."

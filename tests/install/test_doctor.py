@@ -88,15 +88,15 @@ def test_settings_catalog_matches_the_variables_in_code() -> None:
 def test_doctor_reports_problems_with_encryption_keys(settings: Any, tmp_path: Path) -> None:
     settings.WARREN_DATA_DIR = tmp_path
     (tmp_path / "secret-keys").touch(mode=0o644)
-    assert "Other users of this machine can read" in key_check.check_encryption_keys().sentence
+    assert "Other users of this machine can read" in key_check.check_encryption_keys().detail
     Broker.objects.create(name="depot", management_url="http://127.0.0.1:1", sealed=b"under another key")
-    assert "depot" in key_check.check_encryption_keys().sentence
+    assert "depot" in key_check.check_encryption_keys().detail
 
 
 def test_doctor_reports_malformed_hosts_and_origins(settings: Any) -> None:
     settings.ALLOWED_HOSTS = ["https://a.example", "b.example:8443", "fd00::5", "c.example", ".d.example", "[fd00::6]"]
     settings.CSRF_TRUSTED_ORIGINS = ["e.example", "https://f.example"]
-    said = [one.sentence.split(",")[0] for one in local_checks.check_settings({"WARREN_ALLOWED_HOSTS": "…"})]
+    said = [one.detail.split(",")[0] for one in local_checks.check_settings({"WARREN_ALLOWED_HOSTS": "…"})]
     assert said == [
         "WARREN_ALLOWED_HOSTS contains https://a.example",
         "WARREN_ALLOWED_HOSTS contains b.example:8443",
@@ -124,7 +124,7 @@ def test_doctor_warns_when_remote_browsers_would_be_rejected(
     code = (
         "import django; django.setup()\n"
         "from dashboard.install.checks.local_checks import check_settings\n"
-        "for one in check_settings(): print(one.sentence, one.remedy)"
+        "for one in check_settings(): print(one.detail, one.remedy)"
     )
     others = {name: value for name, value in os.environ.items() if not name.startswith("WARREN_")}
     given = {**others, "DJANGO_SETTINGS_MODULE": "dashboard.settings", "WARREN_DATA_DIR": str(tmp_path), **environment}
@@ -144,4 +144,4 @@ def test_doctor_cleans_up_its_test_job(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_doctor_reports_a_missing_data_folder(settings: Any, tmp_path: Path) -> None:
     settings.WARREN_DATA_DIR = str(tmp_path / "none")
     found = local_checks.check_data_folder()
-    assert found.sentence == f"{tmp_path / 'none'} does not exist."
+    assert found.detail == f"{tmp_path / 'none'} does not exist."

@@ -44,7 +44,7 @@ def test_failed_registration_is_audited() -> None:
     lines = register_brokers([f"http://watch:first-secret@10.0.0.7:15672#{name}", "ftp://somewhere#odd"])
     assert len(lines) == 2
     assert [(action, outcome) for _, action, _, outcome in entries()] == [("broker.add", "failed")]
-    assert "The maximum is 80" in AuditEntry.objects.get().sentence
+    assert "The maximum is 80" in AuditEntry.objects.get().detail
     assert not Broker.objects.exists()
 
 

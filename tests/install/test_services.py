@@ -35,11 +35,11 @@ def test_redis_certificate_is_verified(settings: Any, tmp_path: Path) -> None:
                 patch.setenv(name, value)
             settings.WARREN_REDIS = load_redis_config()
         finding = check_redis()
-        assert password not in finding.sentence
+        assert password not in finding.detail
         return finding
 
     with services.redis_server(certificates) as server:
-        assert check(server.port).sentence.endswith("over TLS. The certificate is verified.")
+        assert check(server.port).detail.endswith("over TLS. The certificate is verified.")
         assert "Set WARREN_REDIS_CA_FILE" in check(server.port, WARREN_REDIS_CA_FILE="").remedy
         assert not check(server.port, query="?ssl_cert_reqs=none", WARREN_REDIS_CA_FILE="").remedy
         assert "Remove ssl_cert_reqs" in next(check_certificate_verification()).remedy
@@ -99,5 +99,5 @@ def test_doctor_checks_the_proxy(status: int, message: str, is_wrong: bool, sett
     with misbehaving_server(respond_with({})) as web, misbehaving_server(respond_with({}, status)) as proxy:
         settings.WARREN_HOST, settings.WARREN_PORT, settings.PUBLIC_URL = "127.0.0.1", web.port, proxy.url
         _web, finding = web_checks.check_web_server()
-    assert message in finding.sentence
+    assert message in finding.detail
     assert bool(finding.remedy) is is_wrong

@@ -103,7 +103,7 @@ def test_timed_out_operation_has_an_unknown_outcome(proxy, any_broker, vhost, mo
     Job.objects.filter(pk=job.pk).update(state="queued")
     run_job_inline(job)
     entry.refresh_from_db()
-    assert (entry.outcome, entry.sentence) == ("done", "The broker did not respond in time, but it made the change.")
+    assert (entry.outcome, entry.detail) == ("done", "The broker did not respond in time, but it made the change.")
     assert api.status(f"{base}/undo", "POST", {"entry": entry.pk}) == 200
     assert any_broker.api("GET", f"exchanges/{vhost}/orders")["type"] == "topic"
 
@@ -149,12 +149,10 @@ def test_killed_job_can_be_fully_undone(any_broker, vhost, amqp, operation, monk
     if operation == "queue.purge":
         for name in ("a", "b"):
             channel.basic_publish("", name, b"new")
-        assert (
-            "Purged 2 of 3 queues. This deleted 2 messages. 1 has an unknown outcome." in run_job_inline(job).sentence
-        )
+        assert "Purged 2 of 3 queues. This deleted 2 messages. 1 has an unknown outcome." in run_job_inline(job).detail
         assert [channel.basic_get(name)[2] for name in names] == [b"new", b"new", None]
     else:
-        assert run_job_inline(job).sentence == "Deleted 3 queues. This deleted 3 messages."
+        assert run_job_inline(job).detail == "Deleted 3 queues. This deleted 3 messages."
         restoring = undo_audit_entry(get_command_line_actor(), broker, job.audit_id)
-        assert run_job_inline(restoring).sentence == "Restored 3 queues. Their 3 messages were not restored."
+        assert run_job_inline(restoring).detail == "Restored 3 queues. Their 3 messages were not restored."
         assert sorted(queue["name"] for queue in any_broker.api("GET", f"queues/{vhost}")) == names

@@ -100,7 +100,7 @@ def test_declaring_an_exchange_can_be_undone(shop: Broker, admin: Client, any_br
 
 
 @all_cases(
-    ("entered", "sentence"),
+    ("entered", "detail"),
     [
         ({"name": ""}, "This field is required."),
         ({"name": "é" * 128}, "Enter at most 255 bytes."),
@@ -112,12 +112,12 @@ def test_declaring_an_exchange_can_be_undone(shop: Broker, admin: Client, any_br
     ],
 )
 def test_invalid_input_shows_error_and_changes_nothing(
-    shop: Broker, admin: Client, any_broker: TestBroker, vhost: str, entered: dict[str, str], sentence: str
+    shop: Broker, admin: Client, any_broker: TestBroker, vhost: str, entered: dict[str, str], detail: str
 ) -> None:
     sent = {"name": "limits", "pattern": "^mails$", "definition": '{"max-length": 5}', **entered}
     page = form(admin, shop, "policy.set", vhost=vhost).press("Set policy", **sent)
     assert page.status == 422
-    assert sentence in page.text
+    assert detail in page.text
     kept = page.fields("Set policy")
     assert (kept["name"], kept["pattern"], kept["definition"]) == (sent["name"], "^mails$", sent["definition"])
     assert any_broker.api("GET", f"policies/{vhost}") == []

@@ -58,7 +58,7 @@ def test_vhost_administrator_sees_the_reason_for_a_rabbitmq_error(new_queue: Ope
 
 
 @all_cases(
-    ("entered", "sentence"),
+    ("entered", "detail"),
     [
         ({"name": ""}, "This field is required."),
         ({"name": "q" * 256}, "Enter at most 255 bytes."),
@@ -68,11 +68,11 @@ def test_vhost_administrator_sees_the_reason_for_a_rabbitmq_error(new_queue: Ope
     ],
 )
 def test_invalid_input_shows_error_and_declares_nothing(
-    new_queue: Open, any_broker: TestBroker, vhost: str, entered: dict[str, str], sentence: str
+    new_queue: Open, any_broker: TestBroker, vhost: str, entered: dict[str, str], detail: str
 ) -> None:
     page = new_queue(type="classic").press("Declare queue", **{"name": "orders", **entered})
     assert page.status == 422
-    assert sentence in page.text
+    assert detail in page.text
     assert any_broker.api("GET", f"queues/{vhost}") == []
 
 

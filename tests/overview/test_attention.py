@@ -98,7 +98,7 @@ def test_notice_explains_why_a_broker_is_unreachable() -> None:
             condition=Condition.UNREACHABLE,
             failing_since_ms=900_000,
             failures=4,
-            reason_sentence="Connection refused on 10.4.0.12:15672.",
+            reason_detail="Connection refused on 10.4.0.12:15672.",
             remedy="Start the broker or correct the address.",
         )
     )

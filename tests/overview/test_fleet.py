@@ -230,7 +230,7 @@ def test_restricted_user_gets_totals_of_their_vhosts() -> None:
 def test_restricted_user_sees_no_host_details() -> None:
     broker = make_polled_broker()
     PollState.objects.filter(broker=broker).update(
-        failures=3, failing_since_ms=now(), error_sentence="Connection refused on 10.4.0.12:15672.", error_remedy="Go."
+        failures=3, failing_since_ms=now(), error_detail="Connection refused on 10.4.0.12:15672.", error_remedy="Go."
     )
     [facts] = list_broker_states(load_rights(make_user("v", (Role.VIEWER, broker, "mine"))), now())
     assert (facts.condition, facts.describe_poll_failure()) == (Condition.UNREACHABLE, "")
@@ -238,7 +238,7 @@ def test_restricted_user_sees_no_host_details() -> None:
 
 def test_overview_lists_only_permitted_brokers() -> None:
     seen, veiled = make_polled_broker("seen"), make_polled_broker("veiled")
-    BrokerEvent.objects.create(broker=veiled, at_ms=now(), kind="back", severity="ok", sentence="veiled is back")
+    BrokerEvent.objects.create(broker=veiled, at_ms=now(), kind="back", severity="ok", title="veiled is back")
     made = fleet(load_rights(make_user("v", (Role.VIEWER, seen))), ZONE, now())
     assert [row.name for row in made.rows] == ["seen"]
     assert made.activity == ()
@@ -247,7 +247,7 @@ def test_overview_lists_only_permitted_brokers() -> None:
 
 def test_events_require_access_to_the_whole_broker() -> None:
     broker = make_polled_broker()
-    BrokerEvent.objects.create(broker=broker, at_ms=now(), kind="node_down", severity="critical", sentence="Node x.")
+    BrokerEvent.objects.create(broker=broker, at_ms=now(), kind="node_down", severity="critical", title="Node x.")
     limited = fleet(load_rights(make_user("a", (Role.VIEWER, broker, "mine"))), ZONE, now())
     whole = fleet(load_rights(make_user("b", Role.VIEWER)), ZONE, now())
     assert limited.activity == ()
@@ -259,12 +259,12 @@ def test_events_require_access_to_the_whole_broker() -> None:
 
 def test_timeline_uses_a_renamed_brokers_new_name() -> None:
     broker = make_polled_broker("new")
-    for kind, sentence in (
-        ("unreachable", detect_reachability_events("old", 1, 2, "It refused.", 0)[0].sentence),
-        ("back", detect_reachability_events("old", 2, 0, "", 7_000)[0].sentence),
+    for kind, title in (
+        ("unreachable", detect_reachability_events("old", 1, 2, "It refused.", 0)[0].detail),
+        ("back", detect_reachability_events("old", 2, 0, "", 7_000)[0].detail),
         ("back", "old answers again after 9 s."),
     ):
-        BrokerEvent.objects.create(broker=broker, at_ms=now(), kind=kind, severity="ok", sentence=sentence)
+        BrokerEvent.objects.create(broker=broker, at_ms=now(), kind=kind, severity="ok", title=title)
     made = fleet(load_rights(make_user("v", Role.VIEWER)), ZONE, now())
     rest = {(event.title, event.detail) for event in made.activity}
     assert rest == {

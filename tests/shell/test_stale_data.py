@@ -49,7 +49,7 @@ def warnings(client: Client, path: str) -> list[str]:
 
 def test_broker_pages_show_the_stale_data_warning() -> None:
     polled("shop", 2)
-    slow = polled("production", 130, last_tick_ms=now_ms(), failures=1, error_kind="too_slow", error_sentence="Late!")
+    slow = polled("production", 130, last_tick_ms=now_ms(), failures=1, error_kind="too_slow", error_detail="Late!")
     client = Client()
     client.force_login(make_user("v", Role.VIEWER))
     for path in (*PAGES, *(f"/brokers/{slow.pk}{one}" for one in OWN_PAGES)):

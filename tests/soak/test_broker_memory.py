@@ -66,8 +66,8 @@ def export(row, vhost, queue):
 
 def filtered_replay(row, vhost, queue):
     job = replay(row, vhost, queue, **NO_MATCH)
-    assert (job.state, ARCHIVE_ADVICE in job.sentence) == ("failed", True), job.sentence
-    return int(job.sentence.split("after reading ")[1].split()[0].replace(",", "")), job.sentence
+    assert (job.state, ARCHIVE_ADVICE in job.detail) == ("failed", True), job.detail
+    return int(job.detail.split("after reading ")[1].split()[0].replace(",", "")), job.detail
 
 
 def different_reads(row, vhost, queue):
@@ -76,14 +76,14 @@ def different_reads(row, vhost, queue):
 
 def archive(row, vhost, queue):
     job = replay(row, vhost, queue, target=Target("inbox"), first=ARCHIVED)
-    assert (job.state, job.counts["to_inbox"]) == ("done", ARCHIVED), job.sentence
-    return ARCHIVED, job.sentence
+    assert (job.state, job.counts["to_inbox"]) == ("done", ARCHIVED), job.detail
+    return ARCHIVED, job.detail
 
 
 def delete(row, vhost, queue):
     job = replay(row, vhost, queue, target=Target("nowhere"), first=DRAINED)
-    assert (job.state, job.counts["deleted"]) == ("done", DRAINED), job.sentence
-    return DRAINED, job.sentence
+    assert (job.state, job.counts["deleted"]) == ("done", DRAINED), job.detail
+    return DRAINED, job.detail
 
 
 def run_in_thread(read, row, vhost, queue):

@@ -15,7 +15,7 @@ from tests.support.waiting import wait_until
 _FACTS = """
     SELECT broker.name, broker.paused, max(broker.cadence_s * 1000, poll.cadence_ms) AS cadence_ms,
            coalesce(poll.last_tick_ms, 0) AS created_ms, poll.last_tick_ms, poll.last_ok_ms, poll.failures,
-           poll.failing_since_ms, poll.claimed_until_ms, poll.error_sentence, poll.error_remedy
+           poll.failing_since_ms, poll.claimed_until_ms, poll.error_sentence AS error_detail, poll.error_remedy
     FROM registry_broker AS broker JOIN collect_pollstate AS poll ON poll.broker_id = broker.id
     WHERE broker.name = ?
 """

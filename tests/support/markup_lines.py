@@ -137,11 +137,11 @@ def _find_misplaced_tags(source: str) -> Iterator[Fault]:
 def main(folders: list[str]) -> int:
     """Print the errors of all files in the folders, and return the exit code."""
     found = [
-        f"{path}:{number}: {sentence}"
+        f"{path}:{number}: {detail}"
         for folder in folders
         for path in sorted(Path(folder).rglob("*"))
         if path.suffix in {".html", ".css", ".js"}
-        for number, sentence in find_markup_errors(path.suffix, path.read_text(), exempt=_EXEMPT.get(path, ""))
+        for number, detail in find_markup_errors(path.suffix, path.read_text(), exempt=_EXEMPT.get(path, ""))
     ]
     sys.stdout.writelines(f"{line}\n" for line in found)
     return bool(found)

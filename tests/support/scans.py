@@ -57,7 +57,7 @@ def scan_queue(broker: Broker, vhost: str, queue: str = "dead", limit: int = sto
     """Scan a queue, and return the result."""
     job = run_job_inline(start_scan(broker, vhost, queue, limit, "maya"))
     scan = store.find_latest_scan(broker.pk, vhost, queue)
-    assert job.state == "done", job.sentence
+    assert job.state == "done", job.detail
     assert scan is not None
     return scan
 

@@ -130,12 +130,12 @@ def test_restricted_user_sees_nothing_from_other_vhosts(shop: Broker, client: Cl
         times = {"began_ms": at_ms, "fired_ms": at_ms, "ended_ms": at_ms}
         Alert.objects.create(rule=rule, broker=shop, kind="queue", slot=0, vhost=vhost, object=name, **times)
     Annotation.objects.create(at_ms=at_ms, kind="note", text="secret upgrade", broker=shop)
-    BrokerEvent.objects.create(broker=shop, at_ms=at_ms, kind="node_down", sentence="Node secret-node is down.")
-    BrokerEvent.objects.create(broker=shop, at_ms=at_ms, kind="node_restarted", node="secret-node", sentence="secret")
+    BrokerEvent.objects.create(broker=shop, at_ms=at_ms, kind="node_down", title="Node secret-node is down.")
+    BrokerEvent.objects.create(broker=shop, at_ms=at_ms, kind="node_restarted", node="secret-node", title="secret")
     make_audit_entry(shop, "user.set", "secret-user", vhost="")
-    make_audit_entry(shop, "replica.add", "orders", sentence="Queue orders has a replica on secret-node.")
+    make_audit_entry(shop, "replica.add", "orders", detail="Queue orders has a replica on secret-node.")
     to_secret = {"to": "secret-queue", "to_broker_id": shop.pk, "to_vhost": "secret"}
-    make_audit_entry(shop, "letters.replay", "failed", intent=to_secret, sentence="Sent 3 messages to secret-queue.")
+    make_audit_entry(shop, "letters.replay", "failed", intent=to_secret, detail="Sent 3 messages to secret-queue.")
     client.force_login(make_user("ada", (Role.OPERATOR, shop, "shop")))
     base, queue = f"/brokers/{shop.pk}", "vhost=shop&name=orders"
     assert "secret" not in client.get(f"{base}/queue?{queue}").text
@@ -174,7 +174,7 @@ def test_api_pagination_handles_events_with_the_same_timestamp(shop: Broker, cli
 
 
 def test_undo_link_disappears_after_use(shop: Broker, client: Client) -> None:
-    entry = make_audit_entry(shop, "queue.delete", "orders", sentence="Queue <orders> was deleted.")
+    entry = make_audit_entry(shop, "queue.delete", "orders", detail="Queue <orders> was deleted.")
     assert not read_timeline(ADMIN, TimelineTarget()).events[0].undo_url
     AuditStep.objects.create(entry=entry, position=0, subject="orders", sealed_undo=b"steps")
     assert not read_timeline(Rights(scopes=frozenset({Scope(Role.OPERATOR)})), TimelineTarget()).events[0].undo_url

@@ -113,10 +113,10 @@ def test_trace_shows_where_dead_letters_go(shop: Broker, vhost: str, channel: Bl
         "poison": ["or exceeds the delivery limit, it goes to brief", "brief drops the message after 500 ms."],
         "leaky": ["it is lost because amq.direct with the key leaky does not route to any queue."],
     }
-    for key, sentences in fates.items():
+    for key, details in fates.items():
         text = topology(shop, vhost, exchange="orders", key=key).text
-        for sentence in sentences:
-            assert sentence in text
+        for detail in details:
+            assert detail in text
 
 
 def test_headers_binding_is_labeled_with_its_headers(shop: Broker, vhost: str, channel: BlockingChannel) -> None:
@@ -169,7 +169,7 @@ def test_graph_is_available_as_json_and_mermaid(shop: Broker, vhost: str, channe
 
 
 @all_cases(
-    ("path", "query", "status", "sentence"),
+    ("path", "query", "status", "detail"),
     [
         ("route", {"exchange": "nope"}, 404, "Exchange “nope” does not exist"),
         ("route", {"headers": "region=eu"}, 422, "JSON"),
@@ -177,12 +177,12 @@ def test_graph_is_available_as_json_and_mermaid(shop: Broker, vhost: str, channe
     ],
 )
 def test_api_explains_invalid_queries(
-    shop: Broker, vhost: str, path: str, query: dict[str, str], status: int, sentence: str
+    shop: Broker, vhost: str, path: str, query: dict[str, str], status: int, detail: str
 ) -> None:
     address = f"/brokers/{shop.pk}/{path}?{urlencode({'vhost': vhost, **query})}"
     answer = make_api_client(make_user(None, Role.VIEWER)).call("GET", address)
     assert answer.status_code == status
-    assert sentence in read_html(answer)
+    assert detail in read_html(answer)
 
 
 def test_api_returns_503_if_the_broker_fails() -> None:

@@ -205,8 +205,8 @@ def test_failed_message_is_retried_then_dead_lettered_once(
         time.sleep(0.05)
     assert _drained(channel, "work.dlq") == ["expired"]
     undone = undo_audit_entry(get_command_line_actor(), row, made.entry_id, UNCHECKED)
-    assert ("work.dlq is kept" if delayed else "work.retry… are kept") in undone.sentence
-    assert "rejected messages are dropped from now on" in undone.sentence
+    assert ("work.dlq is kept" if delayed else "work.retry… are kept") in undone.detail
+    assert "rejected messages are dropped from now on" in undone.detail
     assert broker.api("GET", f"policies/{vhost}") == []
 
 

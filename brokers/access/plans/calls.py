@@ -111,9 +111,9 @@ class _AccessWriter:
         except msgspec.MsgspecError:
             kept = _StoredPassword()
         if kept.password_hash is None:
-            sentence = f"{self.client.endpoint.address} does not report the password hash of {quote_name(name)}."
+            detail = f"{self.client.endpoint.address} does not report the password hash of {quote_name(name)}."
             remedy = "The tags were not changed, because that would clear the password. Use rabbitmqctl."
-            raise ResponseError(ErrorKind.REFUSED_REQUEST, sentence, remedy)
+            raise ResponseError(ErrorKind.REFUSED_REQUEST, detail, remedy)
         body = {"password_hash": kept.password_hash, "tags": tags}
         if kept.hashing_algorithm:
             body["hashing_algorithm"] = kept.hashing_algorithm
@@ -145,12 +145,8 @@ class _AccessWriter:
         try:
             rows = msgspec.json.decode(answer.body, type=tuple[_TopicPermission, ...])
         except msgspec.MsgspecError:
-            sentence = (
-                f"{self.client.endpoint.address} does not report the topic permissions of {quote_name(key.user)}."
-            )
-            raise ResponseError(
-                ErrorKind.REFUSED_REQUEST, sentence, "The topic permissions were not changed."
-            ) from None
+            detail = f"{self.client.endpoint.address} does not report the topic permissions of {quote_name(key.user)}."
+            raise ResponseError(ErrorKind.REFUSED_REQUEST, detail, "The topic permissions were not changed.") from None
         if any(row.exchange for row in rows):
             raise ResponseError(ErrorKind.REFUSED_REQUEST, explain_topic_permission_conflict(key.user, key.vhost), "")
 
@@ -172,9 +168,9 @@ class _AccessWriter:
             return
         refused = response_errors.build_status_error(answer, self.client.endpoint, missing_tag="administrator")
         # The body and the error message can escape the secret differently.
-        if secret and (secret[:6].encode() in answer.body or secret[:6] in refused.sentence):
-            sentence = f"{self.client.endpoint.address} refused to save the user: HTTP {answer.status}."
-            raise ResponseError(ErrorKind.REFUSED_REQUEST, sentence, "Check the broker's log.", status=answer.status)
+        if secret and (secret[:6].encode() in answer.body or secret[:6] in refused.detail):
+            detail = f"{self.client.endpoint.address} refused to save the user: HTTP {answer.status}."
+            raise ResponseError(ErrorKind.REFUSED_REQUEST, detail, "Check the broker's log.", status=answer.status)
         raise refused
 
     def _send_request(self, segments: list[str], body: Any, limits: Limits | None) -> BrokerResponse:

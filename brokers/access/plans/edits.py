@@ -73,9 +73,9 @@ class Edit(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_default
 class EditError(Exception):
     """An edit is invalid. `number` is its 1-based position, or 0 if the error concerns the whole plan."""
 
-    def __init__(self, sentence: str, number: int = 0, field: str = "") -> None:
-        super().__init__(f"Edit {number}: {sentence}" if number else sentence)
-        self.sentence = sentence
+    def __init__(self, detail: str, number: int = 0, field: str = "") -> None:
+        super().__init__(f"Edit {number}: {detail}" if number else detail)
+        self.detail = detail
         self.number = number
         self.field = field
 
@@ -133,8 +133,8 @@ def _parse_edit(fields: Any, number: int) -> Edit:
 def _validate_names(edit: Edit, number: int) -> None:
     named = [("user", edit.user), *(("vhost", vhost) for vhost in edit.vhosts), ("exchange", edit.exchange or None)]
     if edit.operation == "set_topic_permissions" and not edit.exchange:
-        sentence = "Enter a topic exchange. Topic permissions on the default exchange have no effect."
-        raise EditError(sentence, number, "exchange")
+        detail = "Enter a topic exchange. Topic permissions on the default exchange have no effect."
+        raise EditError(detail, number, "exchange")
     if edit.vhost == ():
         raise EditError("`vhost` is an empty list.", number, "vhost")
     for field, name in named:

@@ -51,7 +51,7 @@ def filter_valid_edits(
         try:
             _EditApplier(goal, access, acting, edit, number).apply()
         except EditError as error:
-            refused.append(error.sentence)
+            refused.append(error.detail)
         else:
             kept.append(edit)
     return tuple(kept), refused
@@ -75,8 +75,8 @@ class _EditApplier:
     def user(self) -> str:
         return self.edit.user or ""
 
-    def build_error(self, sentence: str, field: str = "") -> EditError:
-        return EditError(sentence, self.number, field)
+    def build_error(self, detail: str, field: str = "") -> EditError:
+        return EditError(detail, self.number, field)
 
     def require_existing_user(self) -> Key:
         key = Key(RecordKind.USER, self.user)

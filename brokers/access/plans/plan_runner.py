@@ -93,7 +93,7 @@ def claim_plan(plan: Plan, by_whom: str) -> Lease:
     lease = None
     if state is not PlanState.APPLYING:
         rows = Plan.objects.filter(pk=plan.pk)
-        changes = {"state": PlanState.APPLYING, "applied_by": by_whom[:150], "ended_ms": None, "sentence": ""}
+        changes = {"state": PlanState.APPLYING, "applied_by": by_whom[:150], "ended_ms": None, "detail": ""}
         first = {"applied_ms": clock.now_ms()} if plan.applied_ms is None else {}
         lease = leases.acquire_lease(
             rows, LEASE_MS, where=Q(state=plan.state, fingerprint=plan.fingerprint), **changes, **first
@@ -123,10 +123,10 @@ def require_up_to_date_plan(plan: Plan) -> None:
     except BrokerError:
         raise
     except Exception as error:
-        if not hasattr(error, "sentence"):
+        if not hasattr(error, "detail"):
             raise
         raise StalePlanError(
-            f"The broker has changed since this plan was created. {error.sentence} Create a new plan."
+            f"The broker has changed since this plan was created. {error.detail} Create a new plan."
         ) from error
     if now != plan.fingerprint:
         remedy = "Refresh the plan." if hasattr(plan, "trial") else "Create a new plan."
@@ -194,7 +194,7 @@ def finish_plan(plan: Plan, lease: Lease, problem: str = "") -> None:
     try:
         records = fetch_records(plan.broker)
     except BrokerError as error:
-        problem = problem or f"The changes could not be verified: {error.sentence}"
+        problem = problem or f"The changes could not be verified: {error.detail}"
     if records is not None:
         _verify_steps_took_effect(plan, records)
         noted = AccessChange.objects.filter(plan=plan, password=True).values("user")
@@ -203,13 +203,13 @@ def finish_plan(plan: Plan, lease: Lease, problem: str = "") -> None:
             plan.broker, records, plan=plan, passwords=[load_planned_change(row).key for row in passwords]
         )
     total, done = plan.steps.count(), plan.steps.filter(outcome=StepOutcome.DONE).count()
-    sentence = (
+    detail = (
         f"{done:,} of {total:,} changes applied."
         if done < total
         else f"{format_count_with_noun(total, 'change')} applied."
     )
     state = PlanState.APPLIED if done == total else PlanState.STOPPED
-    lease.release(state=state, sentence=f"{sentence} {problem}".strip(), ended_ms=clock.now_ms())
+    lease.release(state=state, detail=f"{detail} {problem}".strip(), ended_ms=clock.now_ms())
     plan.refresh_from_db()
     plan_finished.send(Plan, plan=plan)
 
@@ -228,8 +228,8 @@ def _verify_steps_took_effect(plan: Plan, records: Records) -> None:
     for some in _split_into_batches(done):
         plan.steps.filter(pk__in=some, follows=True).update(outcome=StepOutcome.DONE, at_ms=now)
     for some in _split_into_batches(undone):
-        sentence = "The broker now has a different value."
-        plan.steps.filter(pk__in=some, outcome=StepOutcome.DONE).update(outcome=StepOutcome.FAILED, sentence=sentence)
+        detail = "The broker now has a different value."
+        plan.steps.filter(pk__in=some, outcome=StepOutcome.DONE).update(outcome=StepOutcome.FAILED, detail=detail)
 
 
 class _PlanRunner:
@@ -256,7 +256,7 @@ class _PlanRunner:
                 self._run_steps(waiting)
                 waiting = self._find_done_steps_missing_on_broker() if self.was_away else []
         except BrokerError as error:
-            self.result.problem = f"{error.sentence} {error.remedy}".strip()
+            self.result.problem = f"{error.detail} {error.remedy}".strip()
         except PlanError as error:
             # Return normally so that passwords generated so far are still shown.
             self.result.problem = str(error)
@@ -353,7 +353,7 @@ class _PlanRunner:
                 _mark_request_sent(row, sent_ms)
             raise
         except BrokerError as error:
-            self._save_outcome(row, StepOutcome.FAILED, error.sentence)
+            self._save_outcome(row, StepOutcome.FAILED, error.detail)
             return
         if password is not None:
             self.result.passwords[step.key.user] = password
@@ -362,9 +362,9 @@ class _PlanRunner:
                 history.record_password_change(self.plan, step.key, now)
         self._save_outcome(row, StepOutcome.DONE)
 
-    def _save_outcome(self, row: PlanStep, outcome: StepOutcome, sentence: str = "") -> None:
+    def _save_outcome(self, row: PlanStep, outcome: StepOutcome, detail: str = "") -> None:
         PlanStep.objects.filter(pk=row.pk).update(
-            outcome=outcome, sentence=sentence, at_ms=clock.now_ms(), by_whom=self.plan.applied_by
+            outcome=outcome, detail=detail, at_ms=clock.now_ms(), by_whom=self.plan.applied_by
         )
 
 
@@ -373,8 +373,8 @@ def _mark_request_sent(row: PlanStep, at_ms: int | None) -> None:
 
     If Warren never gets a response, this record shows that the step may have taken effect.
     """
-    row.outcome, row.sentence, row.at_ms = StepOutcome.NONE, "", at_ms
-    row.save(update_fields=["outcome", "sentence", "at_ms"])
+    row.outcome, row.detail, row.at_ms = StepOutcome.NONE, "", at_ms
+    row.save(update_fields=["outcome", "detail", "at_ms"])
 
 
 def _split_into_batches(ids: list[int]) -> Iterable[list[int]]:

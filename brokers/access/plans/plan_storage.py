@@ -136,7 +136,7 @@ def _add_affected_connections_to_preview(broker: Broker, drawn: PlanDraft) -> Pl
     try:
         connections = fetch_open_connections(get_management_user_client(broker))
     except BrokerError as error:
-        return msgspec.structs.replace(preview, unseen=f"{error.sentence} {error.remedy}".strip())
+        return msgspec.structs.replace(preview, unseen=f"{error.detail} {error.remedy}".strip())
     return msgspec.structs.replace(
         preview, connections=find_connections_at_risk(connections, drawn.steps, preview.effects)
     )

@@ -62,7 +62,7 @@ def create_undo_plan(plan: Plan, by_whom: str, only: Key | None = None) -> Plan:
     try:
         return create_access_plan(plan.broker, edits, by_whom, undo_of=plan, notes=notes)
     except EditError as error:
-        raise PlanError(error.sentence) from error
+        raise PlanError(error.detail) from error
 
 
 def _was_step_applied(row: PlanStep, step: PlannedChange, records: Records, cut_off: PlanStep | None) -> bool:

@@ -25,17 +25,15 @@ Authorities = Annotated[
 class DeliveryError(Exception):
     """A notification was not delivered.
 
-    - `sentence`: the error message. Users see it, so it must not contain secrets.
+    - `detail`: the error message. Users see it, so it must not contain secrets.
     - `refused`: whether retrying is pointless.
     - `missing`: the recipients to retry after a partial delivery.
     - `again_ms`: the retry delay that the receiver requested, or 0.
     """
 
-    def __init__(
-        self, sentence: str, *, refused: bool = False, missing: tuple[str, ...] = (), again_ms: int = 0
-    ) -> None:
-        super().__init__(sentence)
-        self.sentence = sentence
+    def __init__(self, detail: str, *, refused: bool = False, missing: tuple[str, ...] = (), again_ms: int = 0) -> None:
+        super().__init__(detail)
+        self.detail = detail
         self.refused = refused
         self.missing = missing
         self.again_ms = again_ms

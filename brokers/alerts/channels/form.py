@@ -91,7 +91,7 @@ class FormError(Exception):
     """The submitted settings are invalid. `problems` maps field names to error messages."""
 
     def __init__(self, problems: Mapping[str, str]) -> None:
-        super().__init__(" ".join(f"{name}: {sentence}" for name, sentence in problems.items()))
+        super().__init__(" ".join(f"{name}: {detail}" for name, detail in problems.items()))
         self.problems = dict(problems)
 
 

@@ -82,7 +82,7 @@ def enforce_request_limits(url: str) -> Iterator[None]:
     try:
         yield
     except (OSError, HTTPException) as error:
-        raise DeliveryError(translate_network_error(error, url, clock.monotonic() - began).sentence) from error
+        raise DeliveryError(translate_network_error(error, url, clock.monotonic() - began).detail) from error
 
 
 def open_socket(host: str, port: int) -> socket.socket:
@@ -183,9 +183,9 @@ def summarize_response_or_raise(url: str, answer: ReceiverResponse, *, allow_web
         target = urlsplit(answer.location)
         place = f" to {truncate_as_single_line(f'{target.scheme}://{target.netloc}', 100)}" if target.netloc else ""
         raise DeliveryError(f"{summary}: the URL redirects{place}. Enter the final URL instead.", refused=True)
-    sentence = f"{summary}{f': {answer.text}' if answer.text and not answer.is_web_page else '.'}"
+    detail = f"{summary}{f': {answer.text}' if answer.text and not answer.is_web_page else '.'}"
     raise DeliveryError(
-        sentence, refused=is_permanent_failure(answer.status), again_ms=parse_retry_after(answer.retry_after)
+        detail, refused=is_permanent_failure(answer.status), again_ms=parse_retry_after(answer.retry_after)
     )
 
 

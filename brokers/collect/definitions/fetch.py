@@ -177,8 +177,8 @@ class _DefinitionsFetcher:
             # After a successful request, a 401 applies only to this endpoint. Before one, the credentials are wrong.
             refused = isinstance(error, UnauthorizedError) and not self.answered
             self.ended = refused or isinstance(error, UnreachableError | _LimitExceededError)
-            self.declared.remarks.append(f"The broker did not report {what}: {error.sentence}")
-            self.declared.measures.append(RequestCost(what, "", time.perf_counter() - began, 0, 0, error.sentence))
+            self.declared.remarks.append(f"The broker did not report {what}: {error.detail}")
+            self.declared.measures.append(RequestCost(what, "", time.perf_counter() - began, 0, 0, error.detail))
             return None
         self.answered += 1
         return answer

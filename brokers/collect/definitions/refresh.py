@@ -66,7 +66,7 @@ def refresh_definitions(broker_id: int, token: str) -> PollOutcome:
     except _ClaimLostError:
         return PollOutcome.LOST
     except BrokerError as error:
-        return _record_failure(broker, token, began_ms, error.sentence, getattr(error, "measures", ()))
+        return _record_failure(broker, token, began_ms, error.detail, getattr(error, "measures", ()))
     except DecryptionError as error:
         return _record_failure(broker, token, began_ms, str(error))
     except DatabaseError as error:
@@ -75,8 +75,8 @@ def refresh_definitions(broker_id: int, token: str) -> PollOutcome:
         return PollOutcome.LOST
     except Exception as error:
         logger.exception("Broker %s: reading definitions failed with an internal error", broker_id)
-        sentence = f"Reading definitions failed with an internal error ({type(error).__name__}). See the worker's log."
-        return _record_failure(broker, token, began_ms, sentence)
+        detail = f"Reading definitions failed with an internal error ({type(error).__name__}). See the worker's log."
+        return _record_failure(broker, token, began_ms, detail)
 
 
 def _fetch_and_store_definitions(broker: Broker, token: str, began_ms: int) -> PollOutcome:
@@ -257,7 +257,7 @@ def _finish_refresh(broker: Broker, token: str, **fields: object) -> PollOutcome
 
 
 def _record_failure(
-    broker: Broker, token: str, began_ms: int, sentence: str, calls: tuple[RequestCost, ...] | list[RequestCost] = ()
+    broker: Broker, token: str, began_ms: int, detail: str, calls: tuple[RequestCost, ...] | list[RequestCost] = ()
 ) -> PollOutcome:
     """Record a failed definitions refresh.
 
@@ -268,7 +268,7 @@ def _record_failure(
         broker,
         token,
         definitions_due_ms=clock.now_ms() + _get_refresh_interval_ms(broker, get_label_cache(broker.id).directory),
-        definitions_error=sentence,
+        definitions_error=detail,
         definitions_measures=costs.encode_costs(cost),
     )
     return PollOutcome.FAILED if ended is PollOutcome.STORED else ended

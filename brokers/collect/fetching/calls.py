@@ -49,7 +49,7 @@ class FetchJob(Generic[T]):
             # Earlier requests, such as previous pages of a list, are already recorded.
             took = max(0.0, time.perf_counter() - began - sum(call.seconds for call in taken))
             taken.append(
-                RequestCost(self.what, self.node, took, error=error.sentence, tier=self.tier, kind=str(error.kind))
+                RequestCost(self.what, self.node, took, error=error.detail, tier=self.tier, kind=str(error.kind))
             )
         except Exception as error:  # noqa: BLE001 (raised again in the thread that waits)
             self.fault = error

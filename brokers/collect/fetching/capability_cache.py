@@ -145,7 +145,7 @@ def update_capabilities_after_poll(
     - `untold`: errors from the management API, by path.
     - `unfit`: errors from unusable Prometheus URLs, by URL.
     """
-    refused = {path: error.sentence for path, error in untold.items() if error.kind in _FOR_GOOD}
+    refused = {path: error.detail for path, error in untold.items() if error.kind in _FOR_GOOD}
     if not refused.keys() <= cached.refused.keys():
         cached = msgspec.structs.replace(
             cached, refused=refused | cached.refused, refused_ms=cached.refused_ms or at_ms
@@ -222,7 +222,7 @@ def _track_unresponsive_nodes(
 
 
 def format_error_with_remedy(error: BrokerError) -> str:
-    return f"{error.sentence} {error.remedy}"
+    return f"{error.detail} {error.remedy}"
 
 
 def describe_disabled_plugin(node: str) -> str:

@@ -67,9 +67,9 @@ def try_switch_to_another_node(broker: Broker, error: BrokerError, hold: Callabl
         other = _find_failover_node(cached, clients)
     instead, url = other or ("", "")
     home = cached.home if cached is not None else ""
-    first = before or UnreachableAddress(now_ms, error.sentence, home)
+    first = before or UnreachableAddress(now_ms, error.detail, home)
     save_unreachable_status(
-        broker, UnreachableAddress(first.since_ms, first.sentence, home or first.node, url, instead, now_ms)
+        broker, UnreachableAddress(first.since_ms, first.detail, home or first.node, url, instead, now_ms)
     )
     return bool(url)
 

@@ -49,5 +49,5 @@ def are_metrics_from_other_cluster(clients: BrokerClients, cached: CachedCapabil
     try:
         return verifier.verify_cluster(cached.cluster_id, urls) is Verdict.OTHER_CLUSTER
     except BrokerError as error:
-        logger.info("Could not verify the Prometheus endpoints again: %s", error.sentence)
+        logger.info("Could not verify the Prometheus endpoints again: %s", error.detail)
         return False

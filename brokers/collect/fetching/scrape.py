@@ -151,7 +151,7 @@ def _list_expected_nodes(
 def _explain_unresponsive_node(node: str, job: FetchJob[dict[str, Samples]] | None) -> str:
     if job is None:
         return f"The Prometheus URL for {node} is unknown."
-    return job.error.sentence if job.error is not None else f"The Prometheus endpoint on {node} timed out."
+    return job.error.detail if job.error is not None else f"The Prometheus endpoint on {node} timed out."
 
 
 def _build_stats_for_timed_out_requests(
@@ -167,10 +167,10 @@ def _build_stats_for_timed_out_requests(
         if not job.done.is_set() and nodes[job.node].answer is not None
         for tier in tiers
     ]
-    sentence = f"Timed out after {SLOW_DEADLINE_S:g} s."
+    detail = f"Timed out after {SLOW_DEADLINE_S:g} s."
     kind = str(ErrorKind.TOO_SLOW)
     return tuple(
-        RequestCost(what, node, SLOW_DEADLINE_S, error=sentence, tier=tier, kind=kind) for what, node, tier in late
+        RequestCost(what, node, SLOW_DEADLINE_S, error=detail, tier=tier, kind=kind) for what, node, tier in late
     )
 
 
@@ -398,9 +398,7 @@ def _fetch_or_record_error(
         return call()
     except BrokerError as error:
         took = time.perf_counter() - began - sum(measure.seconds for measure in taken[before:])
-        taken.append(
-            RequestCost(what, node, max(0.0, took), error=error.sentence, tier=str(tier), kind=str(error.kind))
-        )
+        taken.append(RequestCost(what, node, max(0.0, took), error=error.detail, tier=str(tier), kind=str(error.kind)))
         return None
 
 

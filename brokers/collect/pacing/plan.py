@@ -95,8 +95,8 @@ class PollPlan:
     home: Identity = NOBODY
     # Whether to compress Prometheus responses, which saves bandwidth but costs broker CPU.
     packed: bool = True
-    sentences: tuple[str, ...] = ()
-    # The reason why each unavailable metric is unknown, by `kind.metric`. This field and `sentences` are set by
+    details: tuple[str, ...] = ()
+    # The reason why each unavailable metric is unknown, by `kind.metric`. This field and `details` are set by
     # `add_descriptions_to_poll_plan`.
     unknown: Mapping[str, str] = field(default_factory=dict)
 

@@ -48,7 +48,7 @@ def add_descriptions_to_poll_plan(
         unknown |= {f"{Kind.VHOST}.{name}": reason for name in VHOST_COUNTERS}
     if chosen.unexposed:
         reason = " ".join(f"{why.rstrip('.')}." for why in abilities.unexposed.values())
-        unknown |= {name: f"{sentence} {reason}" for name, sentence in unknown.items() if name in _DEPTHS}
+        unknown |= {name: f"{detail} {reason}" for name, detail in unknown.items() if name in _DEPTHS}
         unknown = dict.fromkeys(_DEPTHS, reason) | unknown
     exposed = bool(chosen.prometheus)
     for path, reason in abilities.refused.items():
@@ -56,14 +56,14 @@ def add_descriptions_to_poll_plan(
             unknown |= dict.fromkeys(list_metrics_that_need_api_path(path, exposed=exposed), reason)
     if streams is False:
         unknown[f"{Kind.QUEUE}.stream_lag"] = "The broker has no streams."
-    sentences = [
+    details = [
         *_describe_plan(chosen, abilities),
         *(abilities.unexposed.values() if chosen.unexposed else ()),
         *abilities.remarks,
     ]
     every = _format_duration(chosen.definitions_every_ms)
-    sentences.append(f"Definitions, policies and bindings are read from the management API every {every}.")
-    return replace(chosen, sentences=tuple(sentence for sentence in sentences if sentence), unknown=unknown)
+    details.append(f"Definitions, policies and bindings are read from the management API every {every}.")
+    return replace(chosen, details=tuple(detail for detail in details if detail), unknown=unknown)
 
 
 def list_metrics_in_group(chosen: PollPlan, tier: Tier) -> frozenset[str]:
@@ -95,8 +95,8 @@ def map_metrics_to_fetch_errors(chosen: PollPlan, measures: Iterable[RequestCost
     """Return an error message for each metric whose requests failed in this poll."""
     failed = {call.tier: call.error for call in measures if call.error and call.tier in set(chosen.tiers)}
     return {
-        name: sentence
-        for tier, sentence in failed.items()
+        name: detail
+        for tier, detail in failed.items()
         if tier != Tier.DEPTH
         for name in list_metrics_in_group(chosen, Tier(tier))
     }
@@ -195,7 +195,7 @@ def _explain_missing_counters(chosen: PollPlan, abilities: PollingCapabilities, 
         reason = abilities.refused.get(QUEUES, "The broker denied access to the queue list.")
         unknown |= dict.fromkeys(_COUNTERS, reason)
     elif mixed:
-        unknown |= {name: f"{older}. {sentence}" for name, sentence in unknown.items() if name in _COUNTERS}
+        unknown |= {name: f"{older}. {detail}" for name, detail in unknown.items() if name in _COUNTERS}
     if chosen.exchanges is None:
         unknown[f"{Kind.EXCHANGE}.published"] = unknown[f"{Kind.EXCHANGE}.routed"] = abilities.refused.get(
             EXCHANGES, "The broker denied access to exchanges."

@@ -44,16 +44,16 @@ def explain_poll_failures(untold: Mapping[str, str], silent: Iterable[str], *, e
     - `untold`: the error messages from the management API, by path.
     - `silent`: the running nodes that didn't respond.
     """
-    sentences: dict[str, str] = {}
-    for path, sentence in untold.items():
-        sentences |= dict.fromkeys(list_metrics_that_need_api_path(path, exposed=exposed), sentence)
+    details: dict[str, str] = {}
+    for path, detail in untold.items():
+        details |= dict.fromkeys(list_metrics_that_need_api_path(path, exposed=exposed), detail)
     missing = tuple(silent)
     if missing:
-        sentence = f"{_join_names(missing)} didn't respond, so cluster totals are incomplete."
+        detail = f"{_join_names(missing)} didn't respond, so cluster totals are incomplete."
         sums = {f"{kind}.{metric.name}" for kind in (Kind.BROKER, Kind.VHOST) for metric in METRICS[kind]}
         unaffected = {f"{Kind.BROKER}.{name}" for name in ("vhosts", "exchanges", "nodes", "nodes_running")}
-        sentences |= dict.fromkeys(sums - unaffected, sentence)
-    return sentences
+        details |= dict.fromkeys(sums - unaffected, detail)
+    return details
 
 
 def explain_incomplete_totals(queues: int, down: Sequence[str], starting: Sequence[str]) -> dict[str, str]:
@@ -88,10 +88,10 @@ def explain_metrics_skipped_on_large_broker(snapshot: Snapshot) -> dict[str, str
     consumers = snapshot.table(Kind.BROKER).value(0, "consumers")
     if not consumers > MOST_CONSUMERS:
         return {}
-    sentence = (
+    detail = (
         f"The broker has {consumers:,.0f} consumers. To limit load, Warren doesn't list them above {MOST_CONSUMERS:,}."
     )
-    return {f"{Kind.QUEUE}.prefetch": sentence}
+    return {f"{Kind.QUEUE}.prefetch": detail}
 
 
 def _list_metrics_for_kind(kind: Kind) -> frozenset[str]:

@@ -73,7 +73,7 @@ class Event:
 
     kind: EventKind
     severity: EventSeverity
-    sentence: str
+    title: str
     node: str = ""
     detail: str = ""
 
@@ -101,11 +101,11 @@ def detect_broker_events(before: PolledBroker | None, after: PolledBroker) -> li
 
 
 def detect_reachability_events(
-    name: str, failures_before: int, failures_after: int, sentence: str, failing_ms: int
+    name: str, failures_before: int, failures_after: int, detail: str, failing_ms: int
 ) -> list[Event]:
     """Return an event if the broker became unreachable (two consecutive failures) or recovered."""
     if failures_before < 2 <= failures_after:
-        return [Event(EventKind.UNREACHABLE, EventSeverity.CRITICAL, f"{name} is unreachable. {sentence}".rstrip())]
+        return [Event(EventKind.UNREACHABLE, EventSeverity.CRITICAL, f"{name} is unreachable. {detail}".rstrip())]
     if failures_before >= 2 and failures_after == 0:
         return [
             Event(EventKind.BACK, EventSeverity.OK, f"{name} is reachable again after {_format_duration(failing_ms)}.")

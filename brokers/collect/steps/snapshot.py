@@ -107,7 +107,7 @@ def _explain_unknown_metrics(poll: PollContext, responses: PollResponses) -> dic
     """Return an explanation for each unavailable metric, keyed by metric name (such as `queue.ready`)."""
     answers = responses.answers
     planned = dict(poll.plan.unknown) if poll.plan else {}
-    failed_calls = {path: error.sentence for path, error in answers.untold.items()}
+    failed_calls = {path: error.detail for path, error in answers.untold.items()}
     return (
         planned
         | map_metrics_to_fetch_errors(responses.plan, answers.measures)

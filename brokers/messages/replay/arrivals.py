@@ -51,7 +51,7 @@ def search_target_queues(
     except UnreachableError:
         raise
     except (BrokerError, PeekRefusedError, QueueBusyError) as error:
-        logger.info("Messages of job %s remain in doubt: %s", job_id, error.sentence)
+        logger.info("Messages of job %s remain in doubt: %s", job_id, error.detail)
     ledger.update_message_outcomes(job_id, dict.fromkeys(arrived, MessageOutcome.FOUND))
     return {place: result for place, result in results.items() if place not in arrived}
 

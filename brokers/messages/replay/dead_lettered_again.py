@@ -70,5 +70,5 @@ def record_repeated_failure_counts(tokens: Counter[str], broker_id: int, vhost: 
                 continue
             job.counts["came_back"] = number
             if job.state == JobState.WAITING:
-                job.sentence = describe_test_batch(job.counts)
-            job.save(update_fields=["counts", "sentence"])
+                job.detail = describe_test_batch(job.counts)
+            job.save(update_fields=["counts", "detail"])

@@ -455,7 +455,7 @@ def describe_overflows(
     for queue, count in reached:
         if queue.type != "stream" and (queue.declared_arguments or queue.policy or queue.operator_policy):
             more[queue.name] += count
-    management, sentences = get_api_as_management_user(broker), []
+    management, details = get_api_as_management_user(broker), []
     for name, count in more.most_common(ASKED_AT_MOST):
         try:
             record = management.fetch_queue(vhost, name)
@@ -474,8 +474,8 @@ def describe_overflows(
         length = counted if ready is None else ready + (record.messages_unacknowledged or 0)
         mean_size = (record.message_bytes or 0) / counted if counted else size
         current = {"max-length": length, "max-length-bytes": round(length * mean_size)}
-        sentence = describe_overflow(
+        detail = describe_overflow(
             name, limits, current, {"max-length": count, "max-length-bytes": math.ceil(count * size)}
         )
-        sentences += [sentence] if sentence else []
-    return tuple(sentences)
+        details += [detail] if detail else []
+    return tuple(details)

@@ -64,11 +64,11 @@ class QueueReplayAttempt(ReplayAttempt):
         messages, were, are = f"{self._missing:,} messages are", "they were", "are"
         if self._missing == 1:
             messages, were, are = "1 message is", "it was", "is"
-        sentence = f"{messages} missing: {were} in the queue when the replay started, but {are} no longer there"
+        detail = f"{messages} missing: {were} in the queue when the replay started, but {are} no longer there"
         if self._copies:
             # A redelivered message can't be distinguished from an identical one that was never sent.
-            sentence = f"Up to {sentence}, or {are} among the messages in doubt"
-        return " ".join(["", f"{sentence}.", *self._reasons])
+            detail = f"Up to {detail}, or {are} among the messages in doubt"
+        return " ".join(["", f"{detail}.", *self._reasons])
 
     def run(self) -> bool:
         """Replay messages from the queue, and return whether the replay is complete."""

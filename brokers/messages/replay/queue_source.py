@@ -156,8 +156,8 @@ class QueueSource:
 
     def _build_memory_error(self, limit: MemoryLimit) -> ReplayError:
         ready = self.info.record.messages or 0
-        sentence = limit.describe("Warren", self.read_count, ready if ready >= self.read_count else None)
-        return ReplayError(f"{sentence} {REORDERED}" if self.read_count < self._requeued_before else sentence)
+        detail = limit.describe("Warren", self.read_count, ready if ready >= self.read_count else None)
+        return ReplayError(f"{detail} {REORDERED}" if self.read_count < self._requeued_before else detail)
 
     def read(self) -> Sequence[SourceMessage]:
         """Return the messages that have arrived since the last call. Raises BrokerError."""

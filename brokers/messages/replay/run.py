@@ -73,19 +73,19 @@ def _replay_with_retries(running: RunningJob, one_pass: ArchiveReplayAttempt | Q
                 broke_off = False
             if one_pass.run():
                 _recheck_for_broker_restart(running, one_pass)
-                sentence = (
+                detail = (
                     describe_replay_result(running.counts)
                     + one_pass.describe_disappeared_messages()
                     + _describe_messages_that_cannot_be_resent(running, one_pass)
                 )
-                running.sentence = " ".join([sentence, *_build_result_notes(running, one_pass.spec)])
+                running.detail = " ".join([detail, *_build_result_notes(running, one_pass.spec)])
                 return
             one_pass.monitor.pause_if_needed()
             rest_s = 0.5
         except ForbiddenError as error:
             # A retry would be denied too.
             _save_remaining_count(running, one_pass)
-            raise JobFailedError(f"{error.sentence} {error.remedy}") from error
+            raise JobFailedError(f"{error.detail} {error.remedy}") from error
         except (BrokerError, QueueBusyError) as error:
             broke_off = True
             # A starting broker has no vhost or listener at first, and another user's peek ends within a minute.
@@ -96,8 +96,8 @@ def _replay_with_retries(running: RunningJob, one_pass: ArchiveReplayAttempt | Q
             if clock.monotonic() > gives_up_at:
                 _save_remaining_count(running, one_pass)
                 raise
-            running.save_progress(progress={"waits_for": error.sentence})
-            logger.info("Job %s waits %.1f s: %s", running.job.pk, rest_s, error.sentence)
+            running.save_progress(progress={"waits_for": error.detail})
+            logger.info("Job %s waits %.1f s: %s", running.job.pk, rest_s, error.detail)
             _sleep_interruptibly(running, rest_s)
             rest_s = min(rest_s * 2, _LONGEST_REST_S)
 
@@ -198,4 +198,4 @@ def _save_remaining_count(running: RunningJob, one_pass: ArchiveReplayAttempt | 
         with connect(get_amqp_address(one_pass.source, spec.vhost), name) as reading:
             running.save_progress(counts={"left": count_remaining_messages(reading, spec.queue.encode(), 0)})
     except BrokerError as error:
-        logger.info("Job %s: could not count the remaining messages: %s", running.job.pk, error.sentence)
+        logger.info("Job %s: could not count the remaining messages: %s", running.job.pk, error.detail)

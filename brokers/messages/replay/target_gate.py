@@ -38,7 +38,7 @@ def fetch_routes(broker: Broker, vhost: str, *, is_required: bool = False) -> Ro
     except BrokerError as error:
         if is_required and isinstance(error, UnreachableError):
             raise
-        logger.info("Could not read the routes of %s on %s: %s", vhost, broker.name, error.sentence)
+        logger.info("Could not read the routes of %s on %s: %s", vhost, broker.name, error.detail)
         return Routes(Topology({}, {}, ()))
 
 

@@ -141,7 +141,7 @@ def run_scan(running: RunningJob) -> None:
             queue_scanned.send(Scan, scan=scan, job=running.job)
         exclude_removed_messages_from_scan(scan)
         archived = f" Archived {scan.archived:,} at the delivery limit." if scan.archived else ""
-        running.sentence = f"Scanned {format_count_with_noun(scan.count, 'message')}.{archived}"
+        running.detail = f"Scanned {format_count_with_noun(scan.count, 'message')}.{archived}"
     _enforce_storage_limit()
 
 
@@ -153,7 +153,7 @@ def _stop_if_discarded(scan: Scan, running: RunningJob) -> Iterator[None]:
     except (store.ScanUnavailableError, IntegrityError):
         if Scan.objects.filter(pk=scan.pk, expires_ms__gt=0).exists():
             raise
-        running.sentence = "The scan was discarded."
+        running.detail = "The scan was discarded."
 
 
 def _open_scan(running: RunningJob, broker: Broker) -> Scan:

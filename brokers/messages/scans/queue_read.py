@@ -45,7 +45,7 @@ def read_queue(running: RunningJob, broker: Broker, each: Callable[[PeekedMessag
     except (MessagesError, BrokerError) as error:
         # A broker's error can name its host, which not every user may see.
         running.save_progress(progress={"broker_error": isinstance(error, BrokerError)})
-        raise JobFailedError(f"{error.sentence} {error.remedy}".strip()) from error
+        raise JobFailedError(f"{error.detail} {error.remedy}".strip()) from error
     if stops:
         raise stops[0]
     return report

@@ -39,8 +39,8 @@ T = TypeVar("T")
 class ScanUnavailableError(MessagesError):
     """The scan has expired, was replaced, or can't be used yet."""
 
-    def __init__(self, sentence: str = "This scan has expired or was replaced by a newer scan.") -> None:
-        super().__init__(sentence)
+    def __init__(self, detail: str = "This scan has expired or was replaced by a newer scan.") -> None:
+        super().__init__(detail)
 
 
 class StoredMessage(msgspec.Struct, frozen=True, array_like=True):

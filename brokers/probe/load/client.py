@@ -116,7 +116,7 @@ def _run_client(parent: multiprocessing.connection.Connection) -> None:
                 tally.cpu_s, tally.blocked = time.process_time() - cpu_s, connection.blocked
                 parent.send(tally)
     except BrokerError as error:
-        parent.send(ClientCounters(error=f"{error.sentence} {error.remedy}"))
+        parent.send(ClientCounters(error=f"{error.detail} {error.remedy}"))
 
 
 if __name__ == "__main__":

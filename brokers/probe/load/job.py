@@ -41,7 +41,7 @@ def run_load_test(running: RunningJob) -> None:
     except processes.LoadError as error:
         raise JobFailedError(str(error)) from error
     except BrokerError as error:
-        raise JobFailedError(f"{error.sentence} {error.remedy}") from error
+        raise JobFailedError(f"{error.detail} {error.remedy}") from error
 
 
 def _run_test_and_record_metrics(running: RunningJob, broker: Broker, load: LoadTestSettings) -> None:
@@ -60,7 +60,7 @@ def _run_test_and_record_metrics(running: RunningJob, broker: Broker, load: Load
                 progress={"seconds": seconds},
             )
             running.raise_if_stop_requested()
-    running.sentence = summarize_load_test(total, load)
+    running.detail = summarize_load_test(total, load)
 
 
 def summarize_load_test(total: ClientCounters, load: LoadTestSettings) -> str:

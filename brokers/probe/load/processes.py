@@ -124,4 +124,4 @@ def _declare_temporary_queue(address: Address, load: LoadTestSettings) -> Iterat
             with connect(address, _NAME, _ANSWER_S) as connection:
                 connection.channel().delete_queue(queue.encode(), only_empty=False)
         except BrokerError as error:
-            logger.warning("The queue %s is left to expire: %s", queue, error.sentence)
+            logger.warning("The queue %s is left to expire: %s", queue, error.detail)

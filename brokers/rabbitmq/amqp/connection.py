@@ -163,7 +163,7 @@ class Connection(FrameTransport):
             limits = self._wait_for_method(f.CONNECTION_TUNE)
         except BrokerError as error:
             if error.status == 403 or (isinstance(error, UnreachableError) and error.kind is ErrorKind.RESET):
-                raise build_login_refused_error(self._address, login, error.sentence) from error
+                raise build_login_refused_error(self._address, login, error.detail) from error
             raise
         channels, frame_max, heartbeat = struct.unpack(">HIH", limits)
         self._channel_max = channels or _CHANNEL_MAX
@@ -179,7 +179,7 @@ class Connection(FrameTransport):
         except BrokerError as error:
             if error.status in {530, 403, 404}:
                 vhost, user_name = self._address.vhost, self._address.username
-                raise build_vhost_refused_error(self.where, vhost, user_name, error.sentence) from error
+                raise build_vhost_refused_error(self.where, vhost, user_name, error.detail) from error
             raise
         client = self._address.endpoint.oauth_client
         if login.token and client:

@@ -211,8 +211,8 @@ def build_vhost_refused_error(where: str, vhost: str, username: str, reason: str
     """
     if "refused for user" in reason and "limit" not in reason.rpartition("refused for user")[2].partition(":")[2]:
         return NoVhostPermissionsError(vhost, username, where, status=530, remedy=GRANT_LEVEL)
-    sentence = f"{username or 'The user'} can't open vhost {quote_name(vhost)}: {clean_broker_error_text(reason)}"
+    detail = f"{username or 'The user'} can't open vhost {quote_name(vhost)}: {clean_broker_error_text(reason)}"
     if reason.endswith("not found"):
-        return NotFoundError(ErrorKind.NO_PERMISSION_ROW, sentence, "Check that the vhost exists.", status=530)
+        return NotFoundError(ErrorKind.NO_PERMISSION_ROW, detail, "Check that the vhost exists.", status=530)
     remedy = "Check the user's permissions, and the connection limits of the user and the vhost."
-    return ResponseError(ErrorKind.REFUSED_REQUEST, sentence, remedy, status=530)
+    return ResponseError(ErrorKind.REFUSED_REQUEST, detail, remedy, status=530)

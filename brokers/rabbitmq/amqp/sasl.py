@@ -63,5 +63,5 @@ def _build_unsupported_mechanism_error(address: Address, mechanism: str, offered
         remedy = "Add PLAIN to the broker's auth_mechanisms."
     what = "certificate" if mechanism == "EXTERNAL" else "password"
     others = f" It offers only {truncate_as_single_line(', '.join(sorted(offered)), 100)}." if offered else ""
-    sentence = f"{address.host_and_port} does not offer {what} sign-in ({mechanism}).{others}"
-    return UnauthorizedError(ErrorKind.UNAUTHORISED, sentence, remedy)
+    detail = f"{address.host_and_port} does not offer {what} sign-in ({mechanism}).{others}"
+    return UnauthorizedError(ErrorKind.UNAUTHORISED, detail, remedy)

@@ -177,7 +177,7 @@ class Session:
             self._send_performative(_CLOSE, [])
             self._wait_for_performative(_CLOSE)
         except BrokerError as error:
-            logger.debug("A connection did not close cleanly: %s", error.sentence)
+            logger.debug("A connection did not close cleanly: %s", error.detail)
         self.abort()
 
     def abort(self) -> None:
@@ -210,8 +210,8 @@ class Session:
     def _exchange_protocol_headers(self, header: bytes) -> None:
         self._write(header)
         if self._read_exactly(len(header)) != header:
-            sentence = f"{self._address.host_and_port} does not support AMQP 1.0."
-            raise ResponseError(ErrorKind.PLUGIN_OFF, sentence, "This feature requires RabbitMQ 4.0 or later.")
+            detail = f"{self._address.host_and_port} does not support AMQP 1.0."
+            raise ResponseError(ErrorKind.PLUGIN_OFF, detail, "This feature requires RabbitMQ 4.0 or later.")
 
     def _send_performative(self, code: int, fields: list[Any], *sections: Described) -> None:
         body = b"".join(map(encode, (Described(code, fields), *sections)))

@@ -100,9 +100,9 @@ def plan_user_restore(read: Read, user: Record) -> list[Step]:
 
 def describe_what_undo_restores(differences: Sequence[Difference]) -> str:
     """Return a description of what undoing an import does and doesn't restore."""
-    sentences = ["Undo restores the previous definitions, but not deleted messages."]
+    details = ["Undo restores the previous definitions, but not deleted messages."]
     if any(difference.section is VHOSTS and difference.status is Status.NEW for difference in differences):
-        sentences.append("New vhosts are not deleted.")
+        details.append("New vhosts are not deleted.")
     if any(
         difference.section is USERS
         and difference.record is not None
@@ -110,8 +110,8 @@ def describe_what_undo_restores(differences: Sequence[Difference]) -> str:
         and difference.record["limits"].keys() - difference.current["limits"].keys()
         for difference in differences
     ):
-        sentences.append("Limits added to an existing user are not removed.")
-    return " ".join(sentences)
+        details.append("Limits added to an existing user are not removed.")
+    return " ".join(details)
 
 
 def _split_into_batches(differences: Sequence[Difference]) -> Iterator[Batch]:

@@ -192,13 +192,13 @@ class OperationCalls:
 
     def _build_not_found_error(self, operation: Operation, values: Values) -> NotFoundError:
         if operation.kind == "vhost":
-            sentence = f"Vhost {values['vhost']} is not protected."
-            return NotFoundError(ErrorKind.NOT_FOUND, sentence, "Nothing was changed.", status=404)
+            detail = f"Vhost {values['vhost']} is not protected."
+            return NotFoundError(ErrorKind.NOT_FOUND, detail, "Nothing was changed.", status=404)
         what = operation.kind.replace("_", " ")
         where = f"in {values['vhost']} " if values.get("vhost") else ""
         place = values["node"] if "vhost" in values and "node" in values else self.client.endpoint.address
-        sentence = f"There is no {what} {describe_changed_object(values)} {where}on {place}."
-        return NotFoundError(ErrorKind.NOT_FOUND, sentence, "It may have been deleted.", status=404)
+        detail = f"There is no {what} {describe_changed_object(values)} {where}on {place}."
+        return NotFoundError(ErrorKind.NOT_FOUND, detail, "It may have been deleted.", status=404)
 
 
 def validate_operation_input(step: Step) -> dict[str, Any]:

@@ -14,8 +14,8 @@ class MissingEndError(NotFoundError):
     The error message only mentions objects in the binding's own vhost.
     """
 
-    def __init__(self, field: str, sentence: str, remedy: str) -> None:
-        super().__init__(ErrorKind.NOT_FOUND, sentence, remedy, status=404)
+    def __init__(self, field: str, detail: str, remedy: str) -> None:
+        super().__init__(ErrorKind.NOT_FOUND, detail, remedy, status=404)
         self.field = field
 
 

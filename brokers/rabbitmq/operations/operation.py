@@ -93,9 +93,9 @@ class Field:
         """Validate and return a value. Raises ValueError with a message for the user."""
         if self.choices and value not in self.choices:
             raise ValueError(f"Choose one of: {', '.join(filter(None, self.choices))}.")
-        expected, sentence = _KINDS[self.kind]
+        expected, detail = _KINDS[self.kind]
         if not isinstance(value, expected) or (expected is int and isinstance(value, bool)):
-            raise ValueError(sentence)
+            raise ValueError(detail)
         _validate_json_value(value)
         if self.kind is FieldKind.NAME and len(str(value).encode("utf-8", "replace")) > LONGEST_NAME:
             raise ValueError(f"Enter at most {LONGEST_NAME} bytes.")

@@ -51,11 +51,11 @@ def accept_risks(actor: Actor, broker: Broker, findings: Sequence[AccessFinding]
                 if key not in accepted
             ]
             AcceptedRisk.objects.bulk_create(rows, batch_size=500)
-        done.sentence = f"Accepted for {days} days."
+        done.detail = f"Accepted for {days} days."
 
 
 def revoke_risk_acceptance(actor: Actor, risk: AcceptedRisk) -> None:
     """Turn an accepted risk back into an open finding. Raises RefusedError."""
     with act(actor, "access.reopen_risk", needs=Role.ADMINISTRATOR, broker=risk.broker, subject=risk.user) as done:
         risk.delete()
-        done.sentence = "Finding reopened."
+        done.detail = "Finding reopened."

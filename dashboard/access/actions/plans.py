@@ -56,9 +56,9 @@ class _StoppedError(Exception):
     `apply_plan` catches this error and returns the partial result.
     """
 
-    def __init__(self, sentence: str) -> None:
-        super().__init__(sentence)
-        self.sentence = sentence
+    def __init__(self, detail: str) -> None:
+        super().__init__(detail)
+        self.detail = detail
 
 
 def plan_edits(actor: Actor, broker: Broker, edits: tuple[Edit, ...]) -> Plan:
@@ -144,9 +144,9 @@ def apply_plan(
                 plan.refresh_from_db()
             else:
                 plan_runner.finish_plan(plan, lease, result.problem)
-                done.sentence = plan.sentence
+                done.detail = plan.detail
                 if plan.state != PlanState.APPLIED:
-                    raise _StoppedError(plan.sentence)
+                    raise _StoppedError(plan.detail)
     except _StoppedError:
         # The plan records how far it got.
         plan.refresh_from_db()
@@ -171,7 +171,7 @@ def _convert_broker_and_plan_errors() -> Iterator[None]:
     try:
         yield
     except BrokerError as error:
-        raise ActionRefusedError(f"{error.sentence} {error.remedy}".strip()) from error
+        raise ActionRefusedError(f"{error.detail} {error.remedy}".strip()) from error
     except PlanError as error:
         raise ActionRefusedError(str(error)) from error
 

@@ -66,7 +66,7 @@ def start_review(actor: Actor, broker: Broker, new: NewReview) -> Review:
         _convert_review_errors(actor.rights, broker),
     ):
         review = lifecycle.start_review(broker, new, actor.who)
-        done.sentence = f"Started review {review.pk}."
+        done.detail = f"Started review {review.pk}."
     return review
 
 
@@ -87,7 +87,7 @@ def record_decision_for_entry(actor: Actor, review: Review, entry: Entry, verdic
     ):
         decided = decisions.record_decision(review, entry.pk, verdict, actor.who)
         done.record_change(_get_decision_values(entry), _get_decision_values(decided))
-        done.sentence = f"Decided to {decided.decision} access."
+        done.detail = f"Decided to {decided.decision} access."
     return decided
 
 
@@ -109,7 +109,7 @@ def record_decisions_for_remaining_entries(
         count = decisions.record_remaining_decisions(
             review, actor.who, comment, use_suggestions=use_suggestions, seen=seen, include_tentative=include_tentative
         )
-        done.sentence = f"Recorded {format_quantity(count, 'decision')}."
+        done.detail = f"Recorded {format_quantity(count, 'decision')}."
     return count
 
 
@@ -149,7 +149,7 @@ def close_review(actor: Actor, review: Review) -> None:
             return encode_report(build_report(closed, index, findings, backends))
 
         lifecycle.close_review(review, actor.who, freeze)
-        done.sentence = f"Closed. The report’s SHA-256 is {compute_report_checksum(review)}."
+        done.detail = f"Closed. The report’s SHA-256 is {compute_report_checksum(review)}."
 
 
 def delete_review(actor: Actor, review: Review) -> None:
@@ -182,9 +182,9 @@ def _convert_review_errors(rights: Rights, broker: Broker) -> Iterator[None]:
     except PlanError as error:
         raise ReviewRefusedError(str(error)) from error
     except EditError as error:
-        raise ReviewRefusedError(error.sentence) from error
+        raise ReviewRefusedError(error.detail) from error
     except BrokerError as error:
         # A broker error can name hosts and users that a member limited to some vhosts may not see.
-        detail = f"{error.sentence} {error.remedy}".strip()
+        detail = f"{error.detail} {error.remedy}".strip()
         hidden = f"Permissions on {broker.name} are currently unavailable."
         raise ReviewRefusedError(detail if rights.has_role(Role.OPERATOR, broker.pk) else hidden) from error

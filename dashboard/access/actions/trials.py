@@ -25,14 +25,14 @@ from dashboard.accounts.rights import Role
 def start_trial(actor: Actor, plan: Plan) -> Trial:
     with _audit(actor, "access.trial_start", plan) as done:
         trial = lifecycle.start_trial(plan, actor.who)
-        done.sentence = f"Started trial {trial.pk}."
+        done.detail = f"Started trial {trial.pk}."
     return trial
 
 
 def stop_trial(actor: Actor, trial: Trial) -> None:
     with _audit(actor, "access.trial_stop", trial.plan) as done:
         lifecycle.stop_trial(trial)
-        done.sentence = f"Stopped trial {trial.pk}."
+        done.detail = f"Stopped trial {trial.pk}."
 
 
 def refresh_trial(actor: Actor, trial: Trial) -> None:
@@ -42,7 +42,7 @@ def refresh_trial(actor: Actor, trial: Trial) -> None:
             plan = create_plan_and_continue_trial(entry.review, actor.who)
         else:
             plan = lifecycle.refresh_trial_plan(trial, actor.who)
-        done.sentence = f"Trial {trial.pk} continues with plan {plan.pk}."
+        done.detail = f"Trial {trial.pk} continues with plan {plan.pk}."
 
 
 def allow_operation(actor: Actor, trial: Trial, key: str) -> Plan | None:
@@ -58,7 +58,7 @@ def allow_operation(actor: Actor, trial: Trial, key: str) -> Plan | None:
         new = plan.steps.filter(kind=RecordKind.PERMISSIONS, user=old.user, vhost=old.vhost).first() if plan else None
         done.record_change(old.after, new.after if new else old.before)
         outcome = f"continues with plan {plan.pk}" if plan else "has ended"
-        done.sentence = f"Allowed “{old.user}” to use {use.kind} “{use.name}”. Trial {trial.pk} {outcome}."
+        done.detail = f"Allowed “{old.user}” to use {use.kind} “{use.name}”. Trial {trial.pk} {outcome}."
     return plan
 
 
@@ -68,8 +68,8 @@ def _audit(actor: Actor, action: str, plan: Plan) -> Iterator[AuditedAction]:
         try:
             yield done
         except BrokerError as error:
-            raise ActionRefusedError(f"{error.sentence} {error.remedy}".strip()) from error
+            raise ActionRefusedError(f"{error.detail} {error.remedy}".strip()) from error
         except EditError as error:
-            raise ActionRefusedError(error.sentence) from error
+            raise ActionRefusedError(error.detail) from error
         except (PlanError, ReviewError) as error:
             raise ActionRefusedError(str(error)) from error

@@ -27,13 +27,13 @@ def enable_event_listener(actor: Actor, broker: Broker, vhost: str) -> None:
         try:
             declare_listener_queue(broker, vhost, settings.get_or_create_queue_name(broker))
         except BrokerError as error:
-            raise ActionRefusedError(f"{error.sentence} {error.remedy}".strip()) from error
+            raise ActionRefusedError(f"{error.detail} {error.remedy}".strip()) from error
         settings.enable_listener(broker, vhost)
-        done.sentence = f"Enabled the event listener on {broker.name}."
+        done.detail = f"Enabled the event listener on {broker.name}."
 
 
 def disable_event_listener(actor: Actor, broker: Broker) -> None:
     """Stop recording permission usage from a broker's events. The data collected so far is kept."""
     with act(actor, "usage.disable", needs=Role.ADMINISTRATOR, broker=broker) as done:
         settings.disable_listener(broker)
-        done.sentence = f"Disabled the event listener on {broker.name}."
+        done.detail = f"Disabled the event listener on {broker.name}."

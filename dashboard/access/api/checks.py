@@ -237,4 +237,4 @@ def _load_permissions_visible_to_user(request: HttpRequest, broker_id: int) -> V
     try:
         return load_visible_permissions(person, get_broker_or_404(person, broker_id))
     except PermissionsUnavailableError as error:
-        raise ProblemError(503, f"{error.sentence} {error.remedy}".strip()) from error
+        raise ProblemError(503, f"{error.detail} {error.remedy}".strip()) from error

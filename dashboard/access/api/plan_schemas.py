@@ -154,7 +154,7 @@ def serialize_plan(plan: Plan, passwords: dict[str, str] | None = None, *, membe
         id=plan.pk,
         broker_id=plan.broker_id,
         state=get_plan_state(plan),
-        sentence=plan.sentence,
+        sentence=plan.detail,
         confirm=get_name_required_to_confirm(plan) or None,
         undo_of=plan.undo_of_id,
         made_by=plan.made_by,
@@ -174,7 +174,7 @@ def serialize_plan(plan: Plan, passwords: dict[str, str] | None = None, *, membe
                 after=row.after,
                 new_password=row.password,
                 outcome=cast("StepOutcome", row.outcome or None),
-                sentence=row.sentence,
+                sentence=row.detail,
             )
             for row in rows[:MOST_CHANGES]
         ],

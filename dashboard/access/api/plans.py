@@ -42,7 +42,7 @@ def plan_access(request: HttpRequest, response: HttpResponse, broker_id: int, bo
     except EditError as error:
         place = f"edits.{error.number - 1}" if error.number else "edits"
         name = f"{place}.{error.field}" if error.field else place
-        raise ProblemError(422, errors={name: error.sentence}) from error
+        raise ProblemError(422, errors={name: error.detail}) from error
     response.headers["Location"] = f"{API_ROOT}/brokers/{broker.pk}/access/plans/{plan.pk}"
     return Status(HTTPStatus.CREATED, serialize_plan(plan))
 

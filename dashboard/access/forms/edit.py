@@ -156,7 +156,7 @@ class AccessEditForm(Form):
             try:
                 self.edits = parse_edits([self.as_json()])
             except EditError as error:
-                self.add_errors({error.field: error.sentence})
+                self.add_errors({error.field: error.detail})
 
     def as_json(self) -> dict[str, Any]:
         """Return the cleaned values in the API's JSON format for edits."""

@@ -146,7 +146,7 @@ def check_access_on_all_brokers(rights: Rights, params: Mapping[str, str]) -> Al
         try:
             read.append(load_visible_permissions(rights, broker))
         except PermissionsUnavailableError as error:
-            unread.append((broker, f"{error.sentence} {error.remedy}".strip()))
+            unread.append((broker, f"{error.detail} {error.remedy}".strip()))
     if not operation:
         lines = tuple(
             line

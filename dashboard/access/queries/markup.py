@@ -18,9 +18,9 @@ _STRING_ESCAPES: Final = frozenset("\\'nrtxuUN")
 _QUOTED: Final = re.compile(r"""(?<![^\s(])('(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*")(?=[\s.,:;)]|$)""")
 
 
-def render_quoted_text_as_code(sentence: str) -> SafeString:
+def render_quoted_text_as_code(detail: str) -> SafeString:
     """Render a sentence as HTML, turning each quoted name or regex into a `<code>` element."""
-    parts = enumerate(_QUOTED.split(sentence))
+    parts = enumerate(_QUOTED.split(detail))
     return join_html(render_code(_unquote_literal(part)) if number % 2 else part for number, part in parts)
 
 

@@ -114,7 +114,7 @@ class Reason:
     """
 
     mark: str
-    sentence: SafeString
+    detail: SafeString
 
 
 @dataclass(frozen=True, slots=True)
@@ -314,9 +314,9 @@ def _check_single_user(visible: VisibleAccess, question: Question) -> Permission
             else decision
         )
         if before.allowed and before is not decision:
-            steps += [Reason("yes", render_quoted_text_as_code(sentence)) for sentence in before.why]
+            steps += [Reason("yes", render_quoted_text_as_code(detail)) for detail in before.why]
     mark = {True: "yes", False: "no", None: "open"}[decision.allowed]
-    steps += [Reason(mark, render_quoted_text_as_code(sentence)) for sentence in decision.why]
+    steps += [Reason(mark, render_quoted_text_as_code(detail)) for detail in decision.why]
     verdict = CheckOutcome.SOME if some else _VERDICTS[decision.allowed]
     return PermissionCheckResult(
         question, verdict, tuple(steps), note=_describe_external_backends(visible) if decision.allowed else ""

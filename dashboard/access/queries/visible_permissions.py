@@ -51,9 +51,9 @@ class VisibleAccess:
 class PermissionsUnavailableError(Exception):
     """Raised when a broker's permissions can't be read. The error text is safe to show to the requesting member."""
 
-    def __init__(self, sentence: str, remedy: str) -> None:
-        super().__init__(sentence)
-        self.sentence = sentence
+    def __init__(self, detail: str, remedy: str) -> None:
+        super().__init__(detail)
+        self.detail = detail
         self.remedy = remedy
         # A remedy may end with a command, which pages show separately so that it can be copied.
         self.advice, found, arguments = remedy.rpartition(": rabbitmq")
@@ -75,13 +75,13 @@ def load_visible_permissions(rights: Rights, broker: Broker) -> VisibleAccess:
         raise RefusedError(describe_missing_role(rights, Role.OPERATOR, broker))
     sees_all_vhosts = rights.has_role(Role.OPERATOR, broker.pk)
     if broker.paused:
-        sentence = f"Polling is paused for {broker.name}."
-        raise PermissionsUnavailableError(sentence, "Resume polling to view permissions.")
+        detail = f"Polling is paused for {broker.name}."
+        raise PermissionsUnavailableError(detail, "Resume polling to view permissions.")
     try:
         cached = get_cached_permission_index(broker)
     except BrokerError as error:
         if sees_all_vhosts:
-            raise PermissionsUnavailableError(error.sentence, error.remedy) from error
+            raise PermissionsUnavailableError(error.detail, error.remedy) from error
         raise PermissionsUnavailableError(f"Permissions on {broker.name} are currently unavailable.", "") from error
     index = (
         cached.value

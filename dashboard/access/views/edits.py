@@ -59,11 +59,11 @@ def edit_users_and_permissions(request: HttpRequest, broker_id: int) -> HttpResp
         try:
             plan = acting.plan_edits(get_request_actor(request), broker, form.edits)
         except EditError as error:
-            form.add_errors({error.field: error.sentence})
+            form.add_errors({error.field: error.detail})
         except ActionRefusedError as error:
             problem = str(error)
         except BrokerError as error:
-            problem = f"{error.sentence} {error.remedy}".strip()
+            problem = f"{error.detail} {error.remedy}".strip()
         else:
             return redirect("pages:access_plan", broker.pk, plan.pk)
     context = {

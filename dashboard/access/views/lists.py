@@ -57,7 +57,7 @@ def render_broker_summary_row(request: HttpRequest, broker_id: int) -> HttpRespo
     try:
         access = load_visible_permissions(rights, broker)
     except PermissionsUnavailableError as error:
-        return render(request, "access/broker_row.html", {**context, "problem": error.sentence})
+        return render(request, "access/broker_row.html", {**context, "problem": error.detail})
     index = access.index
     context |= build_tab_context(request, access, get_security_findings_if_ready(access, vhost))
     context["users"] = len(index.by_vhost.get(vhost, ()) if vhost else index.permissions_by_user)

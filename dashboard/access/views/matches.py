@@ -26,7 +26,7 @@ def show_pattern_preview(request: HttpRequest, broker_id: int) -> HttpResponse:
     try:
         access = load_visible_permissions(rights, get_broker_or_404(rights, broker_id))
     except PermissionsUnavailableError as error:
-        return render(request, _TEMPLATE, {"note": f"Can't list matches. {error.sentence}"})
+        return render(request, _TEMPLATE, {"note": f"Can't list matches. {error.detail}"})
     user, vhost, pattern = (request.GET.get(name, "") for name in ("user", "vhost", "pattern"))
     if vhost not in access.index.access.vhosts:
         return render(request, _TEMPLATE, {"note": "Enter an existing vhost to see matches."})

@@ -150,7 +150,7 @@ def create_service_token(
         if account.api_tokens.count() >= tokens.MAX_PER_MEMBER:
             raise ActionRefusedError(f"A member can have up to {tokens.MAX_PER_MEMBER} tokens. Revoke one first.")
         text, row = tokens.create_token(account, name, expires, role, broker, assistants_act=assistants_act)
-        done.sentence = f"The token starts with {row.prefix}."
+        done.detail = f"The token starts with {row.prefix}."
     return text, row
 
 

@@ -26,8 +26,8 @@ def revoke_all_sessions(actor: Actor, user: User, *, except_key: str | None = No
     with act(actor, "user.session.revoke_all", needs=_get_required_role(actor, user), subject=user.username) as done:
         count = sum(session.key != except_key for session in sessions.list_active_sessions(user))
         sessions.end_sessions(user, except_key=except_key)
-        done.sentence = f"Revoked {count:,} {pluralize('session', count)}."
-    return done.sentence
+        done.detail = f"Revoked {count:,} {pluralize('session', count)}."
+    return done.detail
 
 
 def reset_second_factor(actor: Actor, user: User) -> str:
@@ -47,8 +47,8 @@ def reset_second_factor(actor: Actor, user: User) -> str:
             CodeAttempts.objects.filter(user=user).delete()
             sessions.end_sessions(user)
         done.record_change({"second_factors": names}, {"second_factors": []})
-        done.sentence = f"Removed the second factor of {user.username} and revoked their sessions."
-    return done.sentence
+        done.detail = f"Removed the second factor of {user.username} and revoked their sessions."
+    return done.detail
 
 
 def _get_required_role(actor: Actor, user: User) -> Role | None:

@@ -84,9 +84,9 @@ def _forward_entries_under_lock(destination: Destination) -> None:
             if not lease.renew(delivered_at=clock.now(), error="", failures=0):
                 return
     except DeliveryError as error:
-        logger.warning("Could not forward the audit log: %s Retrying automatically.", error.sentence)
+        logger.warning("Could not forward the audit log: %s Retrying automatically.", error.detail)
         wait_ms = min(MAX_RETRY_MS, max(error.again_ms, 1000 * 2 ** min(failures, 6)))
-        lease.release(error=error.sentence, failures=failures + 1, retry_at_ms=clock.now_ms() + wait_ms)
+        lease.release(error=error.detail, failures=failures + 1, retry_at_ms=clock.now_ms() + wait_ms)
     else:
         lease.release()
 

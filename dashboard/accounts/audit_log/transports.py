@@ -39,7 +39,7 @@ def send_lines(destination: Destination, lines: Sequence[SerializedEntry], failu
             _post_lines_to_webhook(destination, lines)
     except DeliveryError as error:
         if isinstance(error.__cause__, ssl.SSLCertVerificationError):
-            raise DeliveryError(f"{error.sentence} Check the receiver's certificate and {CA_FILE}.") from error
+            raise DeliveryError(f"{error.detail} Check the receiver's certificate and {CA_FILE}.") from error
         raise
 
 
@@ -51,7 +51,7 @@ def find_connection_error(destination: Destination) -> str:
         elif destination.scheme != STDOUT:
             outgoing.check_connection(destination.url, build_forwarding_tls_context() if destination.uses_tls else None)
     except DeliveryError as error:
-        return error.sentence
+        return error.detail
     return ""
 
 

@@ -121,11 +121,11 @@ def remove_factor(request: HttpRequest, user: User, data: QueryDict | None, pk: 
             if problem:
                 raise ActionRefusedError(problem)
             delete_and_cleanup(request, factor)
-            done.sentence = f"{name} was removed."
+            done.detail = f"{name} was removed."
     except ActionRefusedError as error:
         messages.error(request, str(error))
     else:
-        messages.success(request, done.sentence)
+        messages.success(request, done.detail)
     return redirect("pages:security")
 
 
@@ -160,10 +160,10 @@ def _audit_adding_second_factor(request: HttpRequest, user: User, name: str) -> 
         if is_first:
             end_sessions(user, except_key=request.session.session_key)
         yield
-        done.sentence = f"{name} was added."
+        done.detail = f"{name} was added."
     if is_first:
         request.session.cycle_key()
-    messages.success(request, done.sentence)
+    messages.success(request, done.detail)
 
 
 def _has_authenticated_recently(request: HttpRequest, seconds: int) -> bool:

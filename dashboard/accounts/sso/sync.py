@@ -49,7 +49,7 @@ def sync_member_access(identity_id: int) -> None:
             after = _summarize_access(identity.user)
         done.record_change(before, after)
         if before["has_access"] and not after["has_access"]:
-            done.sentence = "Access ended. Sessions and API tokens no longer work."
+            done.detail = "Access ended. Sessions and API tokens no longer work."
 
 
 def sync_members_of_group(group: str) -> None:

@@ -225,10 +225,10 @@ def preview_vhost_pattern(request: HttpRequest) -> HttpResponse:
 def _apply_member_change(request: HttpRequest, person: User, change: Callable[[], str]) -> HttpResponse:
     """Call `change`, and show its success or error message on the member's page."""
     try:
-        sentence = change()
+        detail = change()
     except ActionRefusedError as error:
         return _render_member_page(request, _get_member_or_404(person.pk), problem=str(error), status=409)
-    messages.success(request, sentence)
+    messages.success(request, detail)
     return redirect("pages:user", person.pk)
 
 

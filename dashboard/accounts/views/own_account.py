@@ -129,7 +129,7 @@ def change_password(request: HttpRequest) -> HttpResponse:
         forced = user.must_change_password
         with act(get_request_actor(request), "user.password", needs=None, subject=user.username) as done:
             members.set_password_chosen_by_user(user, form.cleaned_data["new_password1"])
-            done.sentence = "Password changed."
+            done.detail = "Password changed."
         update_session_auth_hash(request, user)
         messages.success(request, "Password changed. You were signed out on all other devices.")
         return redirect(settings.LOGIN_REDIRECT_URL if forced else "accounts:password")
@@ -156,7 +156,7 @@ def token_list(request: HttpRequest) -> HttpResponse:
             get_request_actor(request), "user.api_token.create", needs=None, subject=user.username, intent=intent
         ) as done:
             token_text, row = tokens.create_token(user, name, expires, role, broker, assistants_act=acts)
-            done.sentence = f"The token starts with {row.prefix}."
+            done.detail = f"The token starts with {row.prefix}."
         form = TokenForm(user, rights)
     grants = user.grants.select_related("broker").order_by("broker__name", "vhost_pattern")
     return render(

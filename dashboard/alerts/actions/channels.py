@@ -77,5 +77,5 @@ def send_test_notification(actor: Actor, channel: Channel) -> DeliveryResult:
     """Send a test notification and return the delivery result."""
     with act(actor, "channel.test", needs=Role.ADMINISTRATOR, subject=channel.name) as done:
         receipt = send_test(channel)
-        done.sentence = receipt.sentence
+        done.detail = receipt.detail
     return receipt

@@ -86,7 +86,7 @@ def save_rule(actor: Actor, document: RuleDocument, rule: Rule | None = None) ->
             stored = rule_storage.save_rule(document_to_rule(document, row), actor.who)
         except IntegrityError:
             raise name_taken from None
-        done.sentence = "The rule is enabled." if stored.enabled else "The rule is disabled."
+        done.detail = "The rule is enabled." if stored.enabled else "The rule is disabled."
     return stored
 
 
@@ -105,10 +105,10 @@ def import_alert_rules(actor: Actor, documents: Sequence[RuleDocument], *, prune
     ) as done:
         missing = rule_import.find_missing_channels(documents)
         if missing:
-            raise ActionRefusedError(" ".join(f"{name}: {sentence}" for name, sentence in missing.items()))
+            raise ActionRefusedError(" ".join(f"{name}: {detail}" for name, detail in missing.items()))
         diff = rule_import.import_rules(documents, actor.who, prune=prune)
         deleted = f", {len(diff.others)} deleted" if prune and diff.others else ""
-        done.sentence = f"{len(diff.added)} added, {len(diff.changed)} changed{deleted}."
+        done.detail = f"{len(diff.added)} added, {len(diff.changed)} changed{deleted}."
     return diff
 
 

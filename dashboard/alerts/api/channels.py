@@ -110,7 +110,7 @@ def delete_channel(request: HttpRequest, channel_id: int) -> Status[None]:
 def test_channel(request: HttpRequest, channel_id: int) -> ChannelTest:
     """Send a test notification and return the result. This can take up to 10 seconds."""
     attempt = acting.send_test_notification(get_api_actor(request), _get_channel_or_404(request, channel_id))
-    return ChannelTest(delivered=attempt.is_delivered, says=attempt.sentence, has_link=bool(settings.PUBLIC_URL))
+    return ChannelTest(delivered=attempt.is_delivered, says=attempt.detail, has_link=bool(settings.PUBLIC_URL))
 
 
 def _get_channel_or_404(request: HttpRequest, channel_id: int) -> Channel:

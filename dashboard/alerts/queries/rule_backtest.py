@@ -89,7 +89,7 @@ class BacktestSummary:
         return format_number_of_times(self.times)
 
     @property
-    def summary_sentence(self) -> str:
+    def summary(self) -> str:
         """A sentence that states how often the rule would have fired."""
         fired = f"would have fired {self.firing_count_text}" if self.times else "would not have fired"
         if self.known_ms >= _COMPLETE * self.period_ms:

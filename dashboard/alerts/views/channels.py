@@ -63,7 +63,7 @@ def send_test_notification(request: HttpRequest, channel_id: int) -> HttpRespons
     if attempt.is_delivered:
         messages.success(request, f"Sent a test notification to {channel.name}.")
     else:
-        messages.warning(request, f"Could not send a test to {channel.name}: {attempt.sentence}")
+        messages.warning(request, f"Could not send a test to {channel.name}: {attempt.detail}")
     return redirect("pages:alert_channels")
 
 

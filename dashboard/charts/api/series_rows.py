@@ -104,10 +104,10 @@ def generate_export(export: SeriesExport, may_go_on: Callable[[], str]) -> Itera
     resolution_ms = 0
     try:
         for piece in split_into_chunks(len(export.objects), export.spec):
-            sentence = may_go_on()
-            if sentence:
-                yield writer.encode_error(sentence)
-                raise BrokenOffError(sentence)
+            detail = may_go_on()
+            if detail:
+                yield writer.encode_error(detail)
+                raise BrokenOffError(detail)
             many = _read_chunk(export, piece)
             resolution_ms = max(resolution_ms, many.resolution_ms)
             objects = export.objects[piece.first : piece.last]
@@ -224,8 +224,8 @@ class _JsonLinesWriter:
             lines.append(b"".join(parts))
         return b"".join(lines)
 
-    def encode_error(self, sentence: str) -> bytes:
-        return _encode_json_line({"end": False, "error": sentence})
+    def encode_error(self, detail: str) -> bytes:
+        return _encode_json_line({"end": False, "error": detail})
 
     def encode_footer(self, count: int, resolution_ms: int) -> bytes:
         return _encode_json_line({"end": True, "rows": count, "resolution": resolution_ms / 1000})
@@ -264,8 +264,8 @@ class _CsvWriter:
             for row, named in enumerate(objects)
         )
 
-    def encode_error(self, sentence: str) -> bytes:
-        return encode_csv([[f"error: {sentence}"]])
+    def encode_error(self, detail: str) -> bytes:
+        return encode_csv([[f"error: {detail}"]])
 
     def encode_footer(self, _count: int, _resolution_ms: int) -> bytes:
         # CSV has no footer. A normal end of the transfer shows that the export is complete.

@@ -118,7 +118,7 @@ def apply_dashboards(
             done.record_change(describe_dashboard(viewer, dashboard), None, dashboard.name)
             dashboard.delete()
         diff = plan.difference
-        done.sentence = f"{len(diff.added)} added, {len(diff.changed)} changed, {len(plan.to_delete)} deleted."
+        done.detail = f"{len(diff.added)} added, {len(diff.changed)} changed, {len(plan.to_delete)} deleted."
     return diff
 
 

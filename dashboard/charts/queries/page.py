@@ -111,7 +111,7 @@ class ChartPage:
     @property
     def content_hash(self) -> str:
         """A hash of the page's content, excluding the data points. If the hash changes, the page is rendered again."""
-        brokers = [(facts.id, facts.condition, facts.reason_sentence) for facts in self.brokers]
+        brokers = [(facts.id, facts.condition, facts.reason_detail) for facts in self.brokers]
         # Sorted, because members that only swap ranks need no new page.
         lines = sorted((line.key, line.name) for line in self.lines)
         return hash_static_content(lines, bool(self.count_note), self.empty_note, self.problems, self.marks, brokers)
@@ -164,7 +164,7 @@ def build_chart_page(
         title=title or format_chart_title(readable, address),
         traces=tuple(add_legend_details(trace, by_key[trace.metric], facts) for trace in figure.traces),
     )
-    sentences = (
+    details = (
         *address.problems,
         _build_step_too_small_warning(address, window),
         *(
@@ -184,7 +184,7 @@ def build_chart_page(
         shift_ms=shift_ms,
         cadence_ms=cadence_ms,
         brokers=tuple(facts.values()),
-        problems=tuple(dict.fromkeys(filter(None, sentences))),
+        problems=tuple(dict.fromkeys(filter(None, details))),
         lists=lists,
     )
     if not with_marks:

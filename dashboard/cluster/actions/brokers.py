@@ -52,7 +52,7 @@ def add_broker(actor: Actor, entered: form.SubmittedBrokerSettings) -> Broker:
         intent={"name": settings.name, "address": settings.management_url, "user": settings.username},
     ) as done:
         broker = services.add_broker(settings)
-        done.sentence = f"{broker.name} is polled every {broker.cadence_s} s."
+        done.detail = f"{broker.name} is polled every {broker.cadence_s} s."
     return broker
 
 
@@ -79,7 +79,7 @@ def edit_broker(actor: Actor, broker: Broker, entered: form.SubmittedBrokerSetti
                 team_storage.update_teams_for_renamed_broker(before.name, edited.name)
         old, new = ({name: getattr(version, name) for name in changed} for version in (before, settings))
         done.record_change(old, new)
-        done.sentence = "Saved." if changed else "Saved without changes."
+        done.detail = "Saved." if changed else "Saved without changes."
     return edited
 
 
@@ -102,7 +102,7 @@ def check_connection(
     ) as done:
         steps = run_connection_test_with_deadline(entered.broker)
         bad = sum(step.state == "critical" for step in steps)
-        done.sentence = f"{bad} of {len(steps)} steps failed." if bad else f"All {len(steps)} steps passed."
+        done.detail = f"{bad} of {len(steps)} steps failed." if bad else f"All {len(steps)} steps passed."
     return steps
 
 
@@ -116,7 +116,7 @@ def check_broker_credentials(actor: Actor, entered: form.SubmittedBrokerSettings
         intent={"address": entered.broker.management_url},
     ) as done:
         answer = connection.try_sign_in(entered.broker)
-        done.sentence = "Sign-in failed." if answer.errors else "No response." if answer.silence else "Signed in."
+        done.detail = "Sign-in failed." if answer.errors else "No response." if answer.silence else "Signed in."
     return answer
 
 
@@ -124,14 +124,14 @@ def pause_broker(actor: Actor, broker: Broker) -> None:
     """Stop sending requests to a broker. Raises RefusedError."""
     with act(actor, "broker.pause", needs=Role.ADMINISTRATOR, broker=broker, subject=broker.name) as done:
         services.pause_broker(broker.pk)
-        done.sentence = "Paused polling."
+        done.detail = "Paused polling."
 
 
 def resume_broker(actor: Actor, broker: Broker) -> None:
     """Resume polling a paused broker. Raises RefusedError."""
     with act(actor, "broker.resume", needs=Role.ADMINISTRATOR, broker=broker, subject=broker.name) as done:
         services.resume_broker(broker.pk)
-        done.sentence = "Resumed polling."
+        done.detail = "Resumed polling."
 
 
 def preview_removal(actor: Actor, broker: Broker) -> Preview:
@@ -188,8 +188,8 @@ def remove_broker(actor: Actor, broker: Broker, consent: Consent) -> None:
             reviews = broker.access_reviews.count()
             services.remove_broker(broker.pk)
         archived = sum(loss.messages or 0 for loss in losses)
-        done.sentence = "Removed the broker with its history, credentials and member roles."
+        done.detail = "Removed the broker with its history, credentials and member roles."
         if archived:
-            done.sentence += f" Deleted {format_message_count(archived)} from the archive."
+            done.detail += f" Deleted {format_message_count(archived)} from the archive."
         if reviews:
-            done.sentence += f" Deleted {format_quantity(reviews, 'access review')}."
+            done.detail += f" Deleted {format_quantity(reviews, 'access review')}."

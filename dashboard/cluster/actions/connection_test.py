@@ -43,7 +43,7 @@ class StepReport:
 
     name: str
     state: str
-    sentence: str
+    detail: str
     remedy: str = ""
     commands: str = ""
     took: str = ""
@@ -69,10 +69,10 @@ def try_sign_in(broker: BrokerInput) -> SignInResult:
     failed = next((step for step in steps if step.state == connect_check.CheckStatus.CRITICAL), None)
     if failed is None:
         return SignInResult({})
-    sentence = f"{failed.sentence} {failed.remedy}".strip()
+    detail = f"{failed.detail} {failed.remedy}".strip()
     if failed.kind is None or failed.kind in _PASSING:
-        return SignInResult({}, sentence)
-    return SignInResult({_get_form_field_for_error(broker, failed.kind): sentence})
+        return SignInResult({}, detail)
+    return SignInResult({_get_form_field_for_error(broker, failed.kind): detail})
 
 
 def _get_form_field_for_error(broker: BrokerInput, kind: ErrorKind) -> str:
@@ -96,7 +96,7 @@ def run_connection_test_with_deadline(
     try:
         place = build_endpoint(broker)
     except BrokerError as error:
-        return [StepReport("URL", "critical", error.sentence, error.remedy)]
+        return [StepReport("URL", "critical", error.detail, error.remedy)]
     outbox: queue.Queue[StepReport | None] = queue.Queue()
     threading.Thread(
         target=_run_connection_checks, args=(place, outbox, last), name="connect-check", daemon=True
@@ -133,8 +133,8 @@ def _run_connection_checks(place: Endpoint, outbox: queue.Queue[StepReport | Non
                 break
     except Exception:
         logger.exception("The connection test for %s failed with an internal error", place.address)
-        sentence = "The test failed with an internal error. Check Warren's log."
-        outbox.put(StepReport("Internal error", "critical", sentence))
+        detail = "The test failed with an internal error. Check Warren's log."
+        outbox.put(StepReport("Internal error", "critical", detail))
     outbox.put(None)
 
 
@@ -142,6 +142,4 @@ def _build_step_report(step: ConnectionCheck) -> StepReport:
     milliseconds = f"{step.seconds * 1000:,.0f} ms" if step.seconds >= 0.001 else "under 1 ms"
     took = "" if step.verdict is connect_check.CheckStatus.IDLE else milliseconds
     commands = "\n".join(step.commands)
-    return StepReport(
-        step.name, step.verdict.value, step.sentence, step.remedy, commands, took, step.kind, step.features
-    )
+    return StepReport(step.name, step.verdict.value, step.detail, step.remedy, commands, took, step.kind, step.features)

@@ -126,7 +126,7 @@ def start_import(
                 if on_progress is not None:
                     on_progress(importer.sent_object_count, len(differences))
             result = importer.verify_import_and_build_result(actor)
-            entry.sentence = result.message
+            entry.detail = result.message
     return result
 
 
@@ -194,7 +194,7 @@ def run(running: RunningJob) -> None:
             raise
         _finish_job(running, importer)
     if importer.stopped:
-        raise JobFailedError(running.sentence)
+        raise JobFailedError(running.detail)
 
 
 def _finish_job(running: RunningJob, importer: DefinitionsImporter) -> None:
@@ -203,7 +203,7 @@ def _finish_job(running: RunningJob, importer: DefinitionsImporter) -> None:
         replace(get_startup_actor(), who=running.job.by_whom, via=ActionSource(running.params["via"]))
     )
     running.save_progress(counts={"applied": result.applied}, progress={"failures": result.failures})
-    running.sentence = result.message
+    running.detail = result.message
     definition_uploads.delete_upload(running.params["upload"])
 
 

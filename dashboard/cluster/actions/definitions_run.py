@@ -106,7 +106,7 @@ class DefinitionsImporter:
         if isinstance(error, RejectedError):
             text = f"RabbitMQ rejected it: {error.reason.rstrip('.')}."
         elif isinstance(error, BrokerError):
-            text = error.sentence if self.sees_whole else f"{self.broker.name} refused the request or is unreachable."
+            text = error.detail if self.sees_whole else f"{self.broker.name} refused the request or is unreachable."
         else:
             text = str(error)
         return str(hide_secrets(text))

@@ -53,4 +53,4 @@ def stop_load_test(actor: Actor, job: Job) -> None:
             jobs.cancel_job(job.pk)
         except jobs.JobEndedError as error:
             raise ActionRefusedError(f"{name} has already ended.") from error
-        done.sentence = "Stopping the load test."
+        done.detail = "Stopping the load test."

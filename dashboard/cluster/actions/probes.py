@@ -27,11 +27,11 @@ def run_flow_probe(actor: Actor, broker: Broker, options: ProbeSettings) -> list
         rounds = services.probe_broker(broker, options)
         failed = [attempt for attempt in rounds if attempt.failed and not attempt.not_set_up]
         if failed:
-            done.sentence = f"The probe failed at the {failed[0].failed} step."
+            done.detail = f"The probe failed at the {failed[0].failed} step."
         elif any(attempt.not_set_up for attempt in rounds):
-            done.sentence = "Probe not set up."
+            done.detail = "Probe not set up."
         else:
-            done.sentence = "The probe passed."
+            done.detail = "The probe passed."
     return rounds
 
 
@@ -45,7 +45,7 @@ def schedule_flow_probe(actor: Actor, broker: Broker, options: ProbeSettings) ->
     ) as done:
         _validate_options(broker, options)
         services.schedule_probe(broker, options)
-        done.sentence = f"{broker.name} will be probed every minute."
+        done.detail = f"{broker.name} will be probed every minute."
 
 
 def unschedule_flow_probe(actor: Actor, broker: Broker) -> None:
@@ -53,7 +53,7 @@ def unschedule_flow_probe(actor: Actor, broker: Broker) -> None:
     with act(actor, "probe.unplan", needs=Role.ADMINISTRATOR, broker=broker) as done:
         if not services.unschedule_probe(broker):
             raise ActionRefusedError(f"{broker.name} has no scheduled probe.")
-        done.sentence = f"Stopped the scheduled probe on {broker.name}."
+        done.detail = f"Stopped the scheduled probe on {broker.name}."
 
 
 def get_probe_schedule(broker: Broker) -> ProbePlan | None:

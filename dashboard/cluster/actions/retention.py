@@ -40,7 +40,7 @@ def apply_retention_plan(actor: Actor, plan: RetentionPlan, confirmed: str) -> R
         },
     ) as done:
         set_retention(broker.pk, plan.retention)
-        done.sentence = (
+        done.detail = (
             f"{formats.format_size(_count_bytes_to_delete(plan))} of history will be deleted within an hour."
             if plan.deletes_history
             else "No history will be deleted."

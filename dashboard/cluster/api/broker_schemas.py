@@ -213,7 +213,7 @@ def serialize_broker_summary(facts: VisibleBrokerState) -> BrokerItem:
         state=Collecting(
             condition=facts.condition,
             since=None if facts.condition is Condition.LIVE else format_timestamp(facts.failing_since_ms),
-            reason=facts.reason_sentence,
+            reason=facts.reason_detail,
             remedy=facts.remedy,
         ),
         whole=facts.sees_all_vhosts,
@@ -246,7 +246,7 @@ def serialize_connection_test(checks: Sequence[StepReport]) -> Tested:
             Step(
                 name=_RELEASED_STEP_NAMES.get(step.name, step.name),
                 verdict=step.state,
-                sentence=step.sentence,
+                sentence=step.detail,
                 remedy=step.remedy,
                 commands=step.commands.splitlines(),
             )

@@ -126,12 +126,12 @@ def remove_broker(request: HttpRequest, broker_id: int, query: Query[RemovalQuer
             HTTPStatus.OK, Previewed(preview=PreviewOut.from_preview(user, acting.preview_removal(user, broker)))
         )
     if query.name.strip() != broker.name.strip():
-        sentence = (
+        detail = (
             "The name does not match the broker's name."
             if query.name
             else f"Send the broker's name: ?name={broker.name}"
         )
-        raise ProblemError(422, f"{sentence} Nothing was removed.", {"name": sentence})
+        raise ProblemError(422, f"{detail} Nothing was removed.", {"name": detail})
     try:
         acting.remove_broker(user, broker, query.to_consent(required=True))
     except ConfirmationRequiredError as error:
@@ -204,5 +204,5 @@ def _raise_validation_errors(errors: dict[str, str], entered: form.SubmittedBrok
 
 
 def _build_duplicate_name_error(name: str) -> ProblemError:
-    sentence = f"A broker named {name} already exists."
-    return ProblemError(409, sentence, {"name": sentence})
+    detail = f"A broker named {name} already exists."
+    return ProblemError(409, detail, {"name": detail})

@@ -129,7 +129,7 @@ class ImportStatus(Schema):
             sent=outcome.counts.get("sent", 0),
             applied=applied,
             failures=outcome.progress.get("failures", []),
-            message=outcome.sentence,
+            message=outcome.detail,
         )
 
 

@@ -131,7 +131,7 @@ def _serialize_load_test(run: LoadTestRun) -> dict[str, Any]:
         "created_at": format_timestamp(run.job.created_ms),
         "by": run.job.by_whom,
         "state": run.job.state,
-        "sentence": run.job.sentence,
+        "sentence": run.job.detail,
         "warnings": list_load_test_warnings(run),
         "settings": asdict(run.settings),
         "elapsed_s": run.elapsed_s,

@@ -102,6 +102,6 @@ def _serialize_probe_round(row: ProbeRound) -> Round:
         steps=[ProbeStep(step=step, began_ms=began, took_ms=took) for step, began, took in row.steps],
         failed=row.failed or None,
         not_set_up=row.not_set_up,
-        sentence=row.sentence,
+        sentence=row.detail,
         remedy=row.remedy,
     )

@@ -258,7 +258,7 @@ def import_progress_page(request: HttpRequest, broker_id: int, job_id: int) -> H
         try:
             jobs.cancel_job(job.pk)
         except jobs.JobEndedError as error:
-            messages.warning(request, error.sentence)
+            messages.warning(request, error.detail)
         return redirect(request.path)
     context = {
         "broker": broker,

@@ -106,7 +106,7 @@ def _fetch_data_and_render_page(
     try:
         return render(request, template, {**context, "page": fetch(), "at": clock.now()})
     except BrokerError as error:
-        problem = f"{error.sentence} {error.remedy}"
+        problem = f"{error.detail} {error.remedy}"
     except DecryptionError as error:
         problem = str(error)
     return render(request, "cluster/problem.html", {"problem": problem})

@@ -25,7 +25,7 @@ _NO = frozenset({"", "0", "false", "off", "no"})
 # URL parameters other than filters. `part` requests only the rows, and `format` requests a file.
 _OTHERS = frozenset({"sort", "cols", "page", "page_size", "part", "format"})
 # The maximum number of warnings about ignored parameters.
-_MOST_SENTENCES = 4
+_MAX_DETAILS = 4
 _FILTER = "filter"
 
 E = TypeVar("E", bound=StrEnum)
@@ -194,24 +194,24 @@ def describe_invalid_params(
     last = {name: values[-1] for name, values in data.items() if values and values[-1]}
     filters = get_filters(query)
     strange = [name for name in data if name not in filters and name not in _OTHERS]
-    sentences = [f"Unknown filter {_quote_and_truncate(name)} was ignored." for name in strange]
+    details = [f"Unknown filter {_quote_and_truncate(name)} was ignored." for name in strange]
     for name, spec in filters.items():
         value = last.get(name, "")
         if spec.options is not None and value and value not in set(spec.options):
-            sentences.append(f"Unknown {spec.word or name} {_quote_and_truncate(value)} was ignored.")
+            details.append(f"Unknown {spec.word or name} {_quote_and_truncate(value)} was ignored.")
         elif isinstance(getattr(query(), name), bool) and value.lower() not in _YES | _NO:
-            sentences.append(f"{_quote_and_truncate(f'{name}={value}')} is not a valid yes/no value and was ignored.")
+            details.append(f"{_quote_and_truncate(f'{name}={value}')} is not a valid yes/no value and was ignored.")
     wrong = [last["sort"].removeprefix("-")] if last.get("sort", "").removeprefix("-") not in {"", *sortable} else []
     wrong += sorted(set(data.get("cols", ())) - {*columns, ""})
-    sentences += [f"Unknown column {_quote_and_truncate(key)} was ignored." for key in wrong]
+    details += [f"Unknown column {_quote_and_truncate(key)} was ignored." for key in wrong]
     if last.get("page") and not _parse_positive_int(last["page"], 0):
-        sentences.append(f"There is no page {_quote_and_truncate(last['page'])}. Showing the first page.")
+        details.append(f"There is no page {_quote_and_truncate(last['page'])}. Showing the first page.")
     if last.get("page_size") and _parse_positive_int(last["page_size"], 0) not in PAGE_SIZES:
         sizes = join_as_english_list([str(size) for size in PAGE_SIZES], "or")
-        sentences.append(f"The page size must be {sizes}. Showing {PAGE_SIZES[0]} rows.")
-    if len(sentences) > _MOST_SENTENCES:
-        sentences[_MOST_SENTENCES - 1 :] = [f"{len(sentences) - _MOST_SENTENCES + 1} more parameters were ignored."]
-    return tuple(sentences)
+        details.append(f"The page size must be {sizes}. Showing {PAGE_SIZES[0]} rows.")
+    if len(details) > _MAX_DETAILS:
+        details[_MAX_DETAILS - 1 :] = [f"{len(details) - _MAX_DETAILS + 1} more parameters were ignored."]
+    return tuple(details)
 
 
 def _quote_and_truncate(value: str) -> str:

@@ -107,7 +107,7 @@ class StaleDataWarning:
 def load_brokers_with_status_fields() -> Iterable[Broker]:
     """Load all brokers, deferring the large database fields that aren't needed to determine their status."""
     polls = ("last_tick_ms", "last_ok_ms", "claimed_until_ms", "cadence_ms", "measures", "pace", "facts")
-    failures = ("failures", "failing_since_ms", "error_kind", "error_sentence", "error_remedy")
+    failures = ("failures", "failing_since_ms", "error_kind", "error_detail", "error_remedy")
     return (
         Broker.objects.select_related("poll_state")
         .only(

@@ -65,7 +65,7 @@ class VisibleBrokerState:
     # The broker responds, but its queues can't be read.
     lacks_queues: bool = False
     # Why there is no new data, and how to fix that.
-    reason_sentence: str = ""
+    reason_detail: str = ""
     remedy: str = ""
     version: str = ""
     erlang: str = ""
@@ -142,7 +142,7 @@ class VisibleBrokerState:
 
         Only users who can see all vhosts get the details.
         """
-        return " ".join(part for part in (self.reason_sentence, self.remedy) if part)
+        return " ".join(part for part in (self.reason_detail, self.remedy) if part)
 
     def get_sparkline(self, metric: str) -> tuple[NDArray[np.int64], NDArray[np.float64]]:
         """Return the timestamps and values of a metric over the last hour, summed over the visible vhosts.
@@ -202,7 +202,7 @@ def _build_visible_broker_state(
         failures=poll.failures if poll else 0,
         no_room=state.no_room,
         lacks_queues=state.lacks_queues,
-        reason_sentence=state.reason if sees_all_vhosts else _STOPPED if state.collector_stopped else "",
+        reason_detail=state.reason if sees_all_vhosts else _STOPPED if state.collector_stopped else "",
         remedy=state.remedy if sees_all_vhosts else "",
         begun=begun,
         unknown=(dict(poll.unknown) if sees_all_vhosts else redact_cluster_details(poll.unknown)) if poll else {},

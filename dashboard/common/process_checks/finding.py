@@ -13,8 +13,8 @@ class Finding:
     """
 
     subject: str
-    sentence: str
+    detail: str
     remedy: str = ""
 
     def __str__(self) -> str:
-        return f"{self.sentence} {self.remedy}".strip()
+        return f"{self.detail} {self.remedy}".strip()

@@ -42,7 +42,7 @@ class RedisUnavailableError(Exception):
         # For Sentinel, redis-py appends a dump of each client's options.
         reason = reason.partition(" : <")[0].rstrip(".")
         self.finding = Finding("Redis", f"Can't use Redis at {config.label}: {reason}.", fix)
-        super().__init__(self.finding.sentence)
+        super().__init__(self.finding.detail)
 
 
 def check_redis_package() -> Iterator[Finding]:

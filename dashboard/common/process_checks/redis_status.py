@@ -87,4 +87,4 @@ def find_redis_cause(state: BrokerState) -> Finding | None:
 def add_redis_cause(state: BrokerState) -> BrokerState:
     """Replace the general explanation of a stopped collector if Redis is the cause."""
     cause = find_redis_cause(state)
-    return replace(state, reason=cause.sentence, remedy=cause.remedy) if cause else state
+    return replace(state, reason=cause.detail, remedy=cause.remedy) if cause else state

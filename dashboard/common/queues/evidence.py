@@ -20,7 +20,7 @@ def describe_consumer_state(state: float, signs: ConsumerStateMetrics, *, stream
     """
     if math.isnan(state):
         reason = _NOT_COUNTED if signs.uncounted >= MissedTraffic.LEAVING else "Consumer rates aren’t available yet."
-        return _join_sentences(
+        return _join_details(
             "" if math.isnan(signs.ready) else f"{_format_message_count(signs.ready)} waiting.", reason
         )
     match ConsumerState(int(state)):
@@ -43,7 +43,7 @@ def describe_consumer_state(state: float, signs: ConsumerStateMetrics, *, stream
 
 def _describe_stalled_queue(signs: ConsumerStateMetrics) -> str:
     verb = "is" if signs.consumers == 1 else "are"
-    return _join_sentences(
+    return _join_details(
         f"{_describe_unacked(signs)} and {verb} not acking." if signs.unacked > 0 else "Consumers are not acking.",
         f"{_format_message_count(signs.ready)} waiting." if signs.ready > 0 else "",
         f"Messages are being redelivered at {formats.format_per_second(signs.redeliver_rate)}."
@@ -66,7 +66,7 @@ def _describe_stream_lag(signs: ConsumerStateMetrics) -> str:
 
 def _describe_stream(signs: ConsumerStateMetrics) -> str:
     size = "" if math.isnan(signs.ready) else f"The stream contains {_format_message_count(signs.ready)}."
-    return _join_sentences(size, "Streams keep messages after they are consumed.")
+    return _join_details(size, "Streams keep messages after they are consumed.")
 
 
 def _describe_queue_in_normal_state(signs: ConsumerStateMetrics) -> str:
@@ -114,5 +114,5 @@ def _format_message_count(number: float) -> str:
     return "Messages" if math.isnan(number) else format_quantity(number, "message")
 
 
-def _join_sentences(*sentences: str) -> str:
-    return " ".join(filter(None, sentences))
+def _join_details(*details: str) -> str:
+    return " ".join(filter(None, details))

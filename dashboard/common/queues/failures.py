@@ -26,22 +26,22 @@ def describe_queue_failure(snapshot: LatestSnapshot | None, slot: int) -> str:
         return ""
     seen, ready = failure.outcomes, table.get_value(slot, "ready")
     if math.isnan(seen.span_s):
-        sentences = ["The latest message counts are unknown."]
+        details = ["The latest message counts are unknown."]
     elif failure.state is FailureState.FAILING:
-        sentences = [_describe_failed_deliveries(seen)]
+        details = [_describe_failed_deliveries(seen)]
     elif failure.state is FailureState.REDELIVERY_LOOP:
-        sentences = [_describe_loop(seen)]
+        details = [_describe_loop(seen)]
     else:
-        sentences = [_describe_expiry(seen)]
+        details = [_describe_expiry(seen)]
         if table.get_value(slot, "consumers") == 0:
-            sentences.append("No consumers.")
+            details.append("No consumers.")
         elif table.get_value(slot, "consumer_state") == ConsumerState.STALLED:
-            sentences.append("Consumers are not acking.")
+            details.append("Consumers are not acking.")
     if ready > 0:
-        sentences.append(f"{format_quantity(ready, 'message')} waiting.")
+        details.append(f"{format_quantity(ready, 'message')} waiting.")
     if applications := get_queue_traits(table.objects[row]).last_consumers:
-        sentences.append(f"Consumed by {format_names([describe_application(name) for name in applications])}.")
-    return " ".join(sentences)
+        details.append(f"Consumed by {format_names([describe_application(name) for name in applications])}.")
+    return " ".join(details)
 
 
 def format_names(names: Sequence[str]) -> str:

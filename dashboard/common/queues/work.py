@@ -52,16 +52,16 @@ def describe_missed_pace(snapshot: LatestSnapshot, slot: int) -> str:
         verb = "drained" if work.pattern is WorkPattern.BATCH else "consumed"
         parts.append(f"last {verb} {_format_roughly((snapshot.at_ms - work.worked_ms) / 1000)} ago")
     text = "; ".join(filter(None, parts))
-    sentences = [f"{text[0].upper()}{text[1:]}."] if text else []
+    details = [f"{text[0].upper()}{text[1:]}."] if text else []
     is_full = decode_object_detail(table.objects[row].detail, QueueDetail).workers_full
     if is_full and table.get_metric_values("consumers")[row] > 0:
-        sentences.append("Celery’s scheduled tasks may be filling the prefetch limit, which blocks other tasks.")
+        details.append("Celery’s scheduled tasks may be filling the prefetch limit, which blocks other tasks.")
     names = sorted(set(map(describe_application, get_queue_traits(table.objects[row]).last_consumers)))
     if names:
         shown = format_truncated_list([formats.isolate_bidi_text(name) for name in names[:3]], len(names))
         noun = "Last consumer" if table.get_metric_values("consumers")[row] == 0 else "Consumer"
-        sentences.append(f"{pluralize(noun, len(names))}: {shown}.")
-    return " ".join(sentences)
+        details.append(f"{pluralize(noun, len(names))}: {shown}.")
+    return " ".join(details)
 
 
 def _describe_pace(work: QueueWork) -> str:

@@ -24,9 +24,9 @@ ADD_KEY_OR_DISCARD = (
 class WrongKeysError(Exception):
     """This process's keys don't fit the database or the other processes."""
 
-    def __init__(self, sentence: str, remedy: str) -> None:
-        super().__init__(f"{sentence} {remedy}")
-        self.sentence, self.remedy = sentence, remedy
+    def __init__(self, detail: str, remedy: str) -> None:
+        super().__init__(f"{detail} {remedy}")
+        self.detail, self.remedy = detail, remedy
 
 
 def verify_and_record_keys() -> None:

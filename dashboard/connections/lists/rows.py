@@ -122,19 +122,19 @@ class ConnectionRows:
 
         The reason is included only for users with access to the whole broker.
         """
-        sentences = []
+        details = []
         for facts, reading in self.readings:
             if reading is None:
                 paused = facts.condition is Condition.PAUSED
-                sentences.append(f"Polling is paused for {facts.name}." if paused else f"Loading from {facts.name}…")
+                details.append(f"Polling is paused for {facts.name}." if paused else f"Loading from {facts.name}…")
             elif reading.problem:
                 why = (
                     f"{reading.problem} {reading.remedy}".strip()
                     if facts.sees_all_vhosts
                     else "Connections are currently unavailable."
                 )
-                sentences.append(f"{facts.name}: {why}")
-        return " ".join(sentences)
+                details.append(f"{facts.name}: {why}")
+        return " ".join(details)
 
     @property
     def is_loading(self) -> bool:

@@ -95,7 +95,7 @@ def fetch_connection_page(broker: Broker, connection: ClientConnection, *, sees_
     except DecryptionError as error:
         return ConnectionPage(problem=str(error))
     except BrokerError as error:
-        return ConnectionPage(problem=error.sentence if sees_all_vhosts else f"The request to {broker.name} failed.")
+        return ConnectionPage(problem=error.detail if sees_all_vhosts else f"The request to {broker.name} failed.")
     rows = tuple(_build_channel_row(channel) for channel in channels if channel)
     hosts = (
         [("Client address", f"{connection.host}:{connection.port}"), ("Node", connection.node)]

@@ -99,7 +99,7 @@ def restore_backup_from_file(
             )
             under_way = Job.objects.filter(state__in=[JobState.QUEUED, JobState.RUNNING])
             paused = under_way.update(
-                state=JobState.PAUSED, asked=JobRequest.NOTHING, claim="", claimed_until_ms=0, sentence=_PAUSED
+                state=JobState.PAUSED, asked=JobRequest.NOTHING, claim="", claimed_until_ms=0, detail=_PAUSED
             )
             _discard_overdue_notifications()
             _audit_restore(
@@ -144,7 +144,7 @@ def _audit_restore(done: Replacement, **details: object) -> None:
         intent=redact_secrets({**details, "discarded": done.discarded, "access": asdict(done.access)}),
         outcome=ActionOutcome.DONE.value,
         finished_at=clock.now(),
-        sentence=(
+        detail=(
             f"Restored {sum(done.counts.values())} rows. Archived messages: {done.kept.count} kept, "
             f"{done.possibly_sent} marked as possibly already sent. Audit entries: {done.kept_audit_entries} kept."
         ),
@@ -184,7 +184,7 @@ def move_to_postgresql(url: str, *, replace: bool) -> Replacement:
         _prepare_target_database(target, replace=replace)
         # Write the audit entry before copying, so that both databases have it.
         with act(get_command_line_actor(), "backup.move", needs=None, intent={"to": describe_database(target)}) as done:
-            done.sentence = "Started copying the database."
+            done.detail = "Started copying the database."
         target.close()
         source_settings = connections[DEFAULT_DB_ALIAS].settings_dict
         with (

@@ -36,7 +36,7 @@ def check_brokers() -> Iterator[Finding]:
         except DecryptionError as error:
             yield Finding(broker.name, str(error), "Enter the broker's credentials again, or restore the old key.")
         except BrokerError as error:
-            yield Finding(broker.name, error.sentence, error.remedy or "Enter the broker's URL again.")
+            yield Finding(broker.name, error.detail, error.remedy or "Enter the broker's URL again.")
     with ThreadPoolExecutor(_AT_ONCE) as pool:
         yield from pool.map(_check_broker, endpoints, endpoints.values())
 
@@ -46,12 +46,12 @@ def _check_broker(name: str, endpoint: Endpoint) -> Finding:
     failed = next((step for step in steps if step.verdict is CheckStatus.CRITICAL), None)
     if failed is None:
         notes = [
-            f"{step.name}: {step.sentence}"
+            f"{step.name}: {step.detail}"
             for step in steps
             if step.verdict is CheckStatus.WARNING and step.name.startswith("Prometheus")
         ]
         return Finding(name, " ".join([f"Reachable at {endpoint.management_url}.", *notes]))
     todo = " ".join([failed.remedy, *failed.commands]).strip()
     return Finding(
-        name, f"{failed.name}: {failed.sentence}", todo or "Test the connection on the broker's settings page."
+        name, f"{failed.name}: {failed.detail}", todo or "Test the connection on the broker's settings page."
     )

@@ -18,7 +18,7 @@ def check_key_matches_database() -> Finding:
     try:
         verify_and_record_keys()
     except WrongKeysError as error:
-        return Finding("Keys", error.sentence, error.remedy)
+        return Finding("Keys", error.detail, error.remedy)
     return Finding("Keys", f"The key list matches the database. Fingerprints: {', '.join(list_own_fingerprints())}.")
 
 
@@ -27,7 +27,7 @@ def check_encryption_keys() -> Finding:
     try:
         needed = verify_data_is_readable()
     except WrongKeysError as error:
-        return Finding("Keys", error.sentence, error.remedy)
+        return Finding("Keys", error.detail, error.remedy)
     path = Path(settings.WARREN_DATA_DIR) / "secret-keys"
     if not env.get_text("WARREN_SECRET_KEYS") and path.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO):
         return Finding("Keys", f"Other users of this machine can read {path}.", f"chmod 600 {path}")

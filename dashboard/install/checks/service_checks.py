@@ -77,7 +77,7 @@ def check_keys_still_match() -> Finding:
         if not load_required_keys() <= {*list_own_fingerprints()}:
             verify_data_is_readable()
     except WrongKeysError as error:
-        return Finding("Keys", error.sentence, error.remedy)
+        return Finding("Keys", error.detail, error.remedy)
     return Finding("Keys", "The key list matches the database.")
 
 

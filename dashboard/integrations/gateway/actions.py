@@ -76,9 +76,9 @@ def send_and_audit_broker_request(
                 messages.check_no_active_replay(broker, vhost, names["name"])
                 suspend_auto_scans(broker.pk, vhost, names["name"])
             answer = call()
-            done.sentence = f"RabbitMQ answered {answer.status}."
+            done.detail = f"RabbitMQ answered {answer.status}."
             if answer.status >= HTTPStatus.BAD_REQUEST:
-                raise _FailedError(done.sentence, answer)
+                raise _FailedError(done.detail, answer)
     except _FailedError as error:
         return error.answer
     return answer
@@ -90,8 +90,8 @@ class _FailedError(Exception):
     The response is still passed on to the client.
     """
 
-    def __init__(self, sentence: str, answer: BrokerResponse) -> None:
-        self.sentence, self.answer = sentence, answer
+    def __init__(self, detail: str, answer: BrokerResponse) -> None:
+        self.detail, self.answer = detail, answer
         # These come from a proxy that gave up waiting: the broker may still make the change.
         self.outcome_unknown = answer.status in {HTTPStatus.BAD_GATEWAY, HTTPStatus.GATEWAY_TIMEOUT}
 

@@ -142,7 +142,10 @@ def queue(broker: str, vhost: str, name: str) -> str:
     body = asker.get(build_queue_api_path(row, vhost, name))
     figures = ", ".join(_describe_metric(key, value) for key, value in body["figures"].items() if value is not None)
     lines = [
-        f"{', '.join(badge.word for badge in page.status.badges)}. {page.standing.sentence} {page.standing.evidence}",
+        (
+            f"{', '.join(badge.word for badge in page.status.badges)}. {page.standing.description} "
+            f"{page.standing.evidence}"
+        ),
         f"Metrics: {figures}.",
     ]
     details = queue_asked.redact_queue_details_for_user(queue_asked.fetch_queue_details(target), target)
@@ -280,9 +283,9 @@ def changes(hours: Hours = 24) -> str:
         lines.append("Changes by other users are listed only where you have the administrator role.")
     for entry in rows[:_MOST]:
         where = " ".join(filter(None, (entry.broker_name, entry.vhost, entry.subject)))
-        _, sentence = audit_queries.get_visible_details(asker.rights, entry)
+        _, detail = audit_queries.get_visible_details(asker.rights, entry)
         outcome = "" if entry.outcome == ActionOutcome.DONE else f"{entry.outcome.capitalize() or 'No outcome yet'}. "
-        lines.append(f"- {entry.at:%Y-%m-%d %H:%M} UTC {entry.who}: {entry.action} {where}. {outcome}{sentence}")
+        lines.append(f"- {entry.at:%Y-%m-%d %H:%M} UTC {entry.who}: {entry.action} {where}. {outcome}{detail}")
     return mark_as_untrusted([*lines, asker.build_url(reverse("pages:audit"))])
 
 

@@ -53,7 +53,7 @@ def purge_queue(broker: str, vhost: str, queue: str, confirm: str = "") -> str:
             )
             return mark_as_untrusted([f"Nothing was deleted yet from {queue}. {preview.summary}", *preview.notes, ask])
         done = operations.run(asker.actor, row, purge, values, Consent(confirm))
-    return mark_as_untrusted([done.sentence])
+    return mark_as_untrusted([done.detail])
 
 
 def replay_messages(broker: str, vhost: str, queue: str, group: str = "", confirm: str = "") -> str:
@@ -121,6 +121,6 @@ def _convert_to_tool_call_error(asker: Caller, broker: Broker) -> Iterator[None]
     except (ActionRefusedError, RefusedError) as error:
         raise ToolCallError(str(error)) from error
     except JobError as error:
-        raise ToolCallError(error.sentence) from error
+        raise ToolCallError(error.detail) from error
     except BrokerError as error:
         raise ToolCallError(explain_broker_error(asker.rights, broker, error)) from error

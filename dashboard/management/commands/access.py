@@ -119,7 +119,7 @@ class Command(SharedCommand):
                 consent = Consent(expected_messages=options["expected_messages"], unchecked=True)
                 applied = apply_plan(actor, plan, consent, in_background=False)
                 plan, passwords = applied.plan, applied.passwords
-                self.write_note_to_stderr(plan.sentence)
+                self.write_note_to_stderr(plan.detail)
         except (ActionRefusedError, EditError) as error:
             raise CommandError(str(error)) from error
         self.stdout.write(serialize_plan(plan, passwords).model_dump_json(indent=2))
@@ -164,7 +164,7 @@ def _load_access(options: dict[str, Any]) -> AccessIndex:
         try:
             return definitions.fetch_users_and_permissions(get_broker_by_name(options["broker"]))
         except BrokerError as error:
-            raise CommandError(f"{error.sentence} {error.remedy}".strip()) from error
+            raise CommandError(f"{error.detail} {error.remedy}".strip()) from error
     try:
         data = Path(options["definitions"]).read_bytes()
         return definitions.parse_access_file(data, options["rabbitmq"], options["erlang"])

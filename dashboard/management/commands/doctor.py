@@ -21,7 +21,7 @@ class Command(WarrenCommand):
         for _check, finding in run_checks(Stage.DOCTOR):
             wrong += bool(finding.remedy)
             mark = self.style.ERROR("wrong") if finding.remedy else self.style.SUCCESS("ok   ")
-            self.stdout.write(f"{mark}  {finding.subject}: {finding.sentence}")
+            self.stdout.write(f"{mark}  {finding.subject}: {finding.detail}")
             if finding.remedy:
                 self.stdout.write(f"       → {finding.remedy}")
             self.stdout.flush()

@@ -49,5 +49,5 @@ class Command(WarrenCommand):
                 with act(get_command_line_actor(), "broker.drop_future_history", needs=None, broker=broker) as running:
                     if not clock_reset.delete_future_dated_history(broker.pk, at_ms):
                         raise CommandError(f"The history of {broker.name} is being compacted. Try again in a minute.")
-                    running.sentence = f"Deleted the {what} of {broker.name}."
-                self.stdout.write(running.sentence)
+                    running.detail = f"Deleted the {what} of {broker.name}."
+                self.stdout.write(running.detail)

@@ -104,7 +104,7 @@ class Command(WarrenCommand):
         for warning in list_load_test_warnings(run):
             self.stdout.write(warning)
         if job.state != JobState.DONE:
-            raise CommandError(job.sentence or "The test was interrupted.")
+            raise CommandError(job.detail or "The test was interrupted.")
 
 
 def _format_result_line(figures: LoadFigures, seconds: int) -> str:

@@ -64,7 +64,7 @@ class Command(LocalFlowCommand):
             result = get_replay_result(job, spec)
             yield {
                 "state": job.state,
-                "sentence": job.sentence,
+                "sentence": job.detail,
                 "counts": {name: job.counts.get(name, None if name == "left" else 0) for name in REPLAY_COUNTS},
                 "outcome": result.outcome,
                 "outcome_summary": result.summary,
@@ -75,17 +75,17 @@ class Command(LocalFlowCommand):
 
     def _wait_for_job(self, job: Job) -> None:
         """Wait for the job to finish. If it stops making progress, print the reason."""
-        last_sentence, began = "", clock.monotonic()
+        last_detail, began = "", clock.monotonic()
         # A paused job has a status message only if it paused itself.
-        while job.is_live and not (job.state == JobState.PAUSED and job.sentence):
+        while job.is_live and not (job.state == JobState.PAUSED and job.detail):
             clock.sleep(_LOOK_S)
             job.refresh_from_db()
             if not job.started_ms and clock.monotonic() - began > NO_WORKER_AFTER_S and _is_worker_offline(job):
                 self._cancel_unclaimed_job(job)
-            sentence = _explain_why_job_is_waiting(job)
-            if sentence and sentence != last_sentence:
-                print_to_stderr(sentence)
-            last_sentence = sentence
+            detail = _explain_why_job_is_waiting(job)
+            if detail and detail != last_detail:
+                print_to_stderr(detail)
+            last_detail = detail
 
     def _cancel_unclaimed_job(self, job: Job) -> None:
         if jobs.cancel_job(job.pk).is_live:

@@ -36,8 +36,8 @@ class Command(WarrenCommand):
                 raise CommandError(f"--since must be a date or time. {error}") from None
         with act(get_command_line_actor(), "audit.resend", needs=None, intent={"since": since}) as done:
             count = entries.exclude(pk=done.entry_id).update(forwarded_version=None)
-            done.sentence = f"Queued {count:,} {'entry' if count == 1 else 'entries'} for forwarding."
-        self.stdout.write(done.sentence)
+            done.detail = f"Queued {count:,} {'entry' if count == 1 else 'entries'} for forwarding."
+        self.stdout.write(done.detail)
 
 
 def _parse_start(text: str) -> datetime:

@@ -39,7 +39,7 @@ class Command(WarrenCommand):
             topology = fetch_topology(get_broker_by_name(options["broker"]), options["vhost"])
             headers = parse_headers_json(options["headers"])
         except BrokerError as error:
-            raise CommandError(f"{error.sentence} {error.remedy}") from error
+            raise CommandError(f"{error.detail} {error.remedy}") from error
         except InvalidMessageError as error:
             raise CommandError(f"--headers: {error}") from error
         if exchange not in topology.router:
@@ -59,8 +59,8 @@ class Command(WarrenCommand):
             self.stdout.write("The message would not reach any queue.")
         for arrival in answer.reached:
             self.stdout.write(f"{arrival.queue}  {', then '.join(map(_describe_routing_step, arrival.steps))}")
-            for _, sentence in arrival.after:
-                self.stdout.write(f"    {sentence}")
+            for _, detail in arrival.after:
+                self.stdout.write(f"    {detail}")
         if answer.omitted_queue_count:
             self.stdout.write(f"{answer.omitted_queue_count} more queues. Use --json to list all.")
         for miss in answer.missed:

@@ -73,7 +73,7 @@ class Command(WarrenCommand):
             get_command_line_actor(), "user.api_token.create", needs=None, subject=user.username, intent=intent
         ) as done:
             text, row = tokens.create_token(user, name, expires, role, broker)
-            done.sentence = f"The token begins with {row.prefix}."
+            done.detail = f"The token begins with {row.prefix}."
         self.stderr.write(describe_current_installation())
         self.stdout.write(text)
 
@@ -104,5 +104,5 @@ class Command(WarrenCommand):
         for row, item in matches:
             with act(get_command_line_actor(), "user.api_token.revoke", needs=None, subject=item.subject) as done:
                 row.delete()
-                done.sentence = f"Revoked {item.label}, which a restore had removed. No backup will bring it back."
-            self.stdout.write(done.sentence)
+                done.detail = f"Revoked {item.label}, which a restore had removed. No backup will bring it back."
+            self.stdout.write(done.detail)

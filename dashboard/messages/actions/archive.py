@@ -49,7 +49,7 @@ def delete_archived_messages(actor: Actor, broker: Broker, selection: ArchiveSel
             **require_confirmation(actor, _build_preview(broker, selection, count), consent).to_audit_log_details()
         )
         deleted = archiving.discard_messages(rows[:count], actor.who)
-        done.sentence = f"Deleted {format_message_count(deleted)} from the archive."
+        done.detail = f"Deleted {format_message_count(deleted)} from the archive."
     return deleted
 
 

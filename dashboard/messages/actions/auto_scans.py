@@ -17,9 +17,9 @@ def add_rule(actor: Actor, broker: Broker, vhost: str, queue: str, *, raise_deli
     options = {"raise_delivery_counts": raise_delivery_counts}
     with _audit(actor, "auto_scan_rule.add", broker, vhost, queue, **options) as done:
         rule, is_new = AutoScanRule.objects.update_or_create(options, broker=broker, vhost=vhost, queue=queue)
-        done.sentence = "Added the rule." if is_new else "Replaced the rule with the same patterns."
+        done.detail = "Added the rule." if is_new else "Replaced the rule with the same patterns."
         if raise_delivery_counts:
-            done.sentence += f" Accepted this risk: {DELIVERY_COUNT_RISK}"
+            done.detail += f" Accepted this risk: {DELIVERY_COUNT_RISK}"
     return rule
 
 

@@ -59,7 +59,7 @@ def add_recommended_rules(actor: Actor) -> int:
     ) as done:
         rules = [MaskingRule(kind=kind, pattern=pattern) for kind, pattern in missing]
         MaskingRule.objects.bulk_create(rules, ignore_conflicts=True)
-        done.sentence = f"Added {len(rules)} {pluralize('rule', len(rules))}."
+        done.detail = f"Added {len(rules)} {pluralize('rule', len(rules))}."
     return len(rules)
 
 
@@ -86,7 +86,7 @@ def save_schema(actor: Actor, name: str, files: Mapping[str, bytes]) -> BodySche
             schema, created = BodySchema.objects.update_or_create(name=name, defaults=fields)
             _check_schema_has_types_used_by_rules(schema, schema.rules.all())
         count = len(upload.types)
-        done.sentence = (
+        done.detail = (
             f"{'Added' if created else 'Replaced'} the schema, which has {format_count_with_noun(count, 'type')}."
         )
     return schema

@@ -33,5 +33,5 @@ def override_dead_letter_queue_detection(
     ) as done:
         set_override(broker, vhost, name, override)
         clear_analysis_cache(broker.pk)
-        done.sentence = _RESULTS[override]
-    return done.sentence
+        done.detail = _RESULTS[override]
+    return done.detail

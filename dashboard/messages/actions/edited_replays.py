@@ -123,4 +123,4 @@ def publish_edited_copy(
                 actor.rights.can_see_whole_broker(broker.pk) or not outcome.by_broker
             )
             raise ActionRefusedError(f"{_NOT_ROUTED[outcome.fate]} {outcome.reason if shows_reason else ''}".strip())
-        done.sentence = "1 sent."
+        done.detail = "1 sent."

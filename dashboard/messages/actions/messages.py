@@ -65,7 +65,7 @@ def peek_at_messages(
     """Peek at a queue's first messages. Raises RefusedError without the peek permission."""
     with _audit_message_action(actor, "look", Permission.PEEK, broker, vhost, queue, letters=max_count) as done:
         report = run_peek(broker, vhost, queue, max_count, offset, by_whom=actor.who, raise_limit=raise_limit)
-        done.sentence = _describe_read_and_archived_counts(report.count, report.archived)
+        done.detail = _describe_read_and_archived_counts(report.count, report.archived)
     return report
 
 
@@ -82,7 +82,7 @@ def scan_messages(
         report = scanning.peek_and_group_messages(
             broker, vhost, queue, max_count, which=which, by_whom=actor.who, raise_limit=True
         )
-        done.sentence = _describe_read_and_archived_counts(report.peek.count, report.peek.archived)
+        done.detail = _describe_read_and_archived_counts(report.peek.count, report.peek.archived)
     return report
 
 
@@ -93,7 +93,7 @@ def archive_messages(
     with _audit_message_action(actor, "take", Permission.PEEK, broker, vhost, queue, letters=max_count) as done:
         check_no_active_replay(broker, vhost, queue)
         archived = archiving.archive_messages(broker, vhost, queue, max_count, actor.who, at_most_s=at_most_s)
-        done.sentence = f"Archived {format_message_count(len(archived.ids))}."
+        done.detail = f"Archived {format_message_count(len(archived.ids))}."
     return archived
 
 
@@ -130,7 +130,7 @@ def export_queue_messages(
             archive_if_needed=archive_if_needed,
             archive=archive,
         )
-        done.sentence = _describe_read_and_archived_counts(report.read, report.archived)
+        done.detail = _describe_read_and_archived_counts(report.read, report.archived)
     return report
 
 
@@ -142,7 +142,7 @@ def restore_archived_messages(
         messages = archiving.get_archived_messages(broker, vhost, queue) & messages
         chosen = messages.count()
         back = archiving.republish_archived_messages(broker, vhost, queue, messages, actor.who)
-        done.sentence = f"Put {format_message_count(back)} back in the queue."
+        done.detail = f"Put {format_message_count(back)} back in the queue."
         if back < chosen:
             why = messages.exclude(note="").values_list("note", flat=True).first() or ""
             raise ActionRefusedError(
@@ -186,9 +186,9 @@ def publish_messages(
                         on_outcome(outcome if sees_all_vhosts or not outcome.by_broker else replace(outcome, reason=""))
             except BrokerError as error:
                 # For the audit log.
-                error.sentence += _describe_partial_publish_results(counts)
+                error.detail += _describe_partial_publish_results(counts)
                 raise
-            done.sentence = f"{_format_counts(counts) or 'Nothing'}."
+            done.detail = f"{_format_counts(counts) or 'Nothing'}."
     except ActionRefusedError as error:
         if sees_all_vhosts:
             raise
@@ -214,7 +214,7 @@ def _audit_message_action(
         try:
             yield done
         except (PeekRefusedError, QueueBusyError, QueueFullError, DiskFullError) as error:
-            raise ActionRefusedError(f"{error.sentence} {error.remedy}".strip()) from error
+            raise ActionRefusedError(f"{error.detail} {error.remedy}".strip()) from error
 
 
 def _describe_partial_publish_results(counts: Counter[PublishStatus]) -> str:

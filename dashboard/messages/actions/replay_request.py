@@ -22,7 +22,7 @@ from dashboard.common.failures import explain_broker_error
 
 Away = Literal["", "inbox", "nowhere"]
 MOST_A_SECOND = 1_000_000
-RATE_SENTENCE = "The rate must be more than 0 and at most 1,000,000 messages per second."
+INVALID_RATE_DETAIL = "The rate must be more than 0 and at most 1,000,000 messages per second."
 LONGEST_NAME = 255
 LONGEST_TEXT = 10_000  # of the text filter
 TOO_LONG = f"Names and routing keys are limited to {LONGEST_NAME} bytes."
@@ -34,8 +34,8 @@ _NOT_ALLOWED = 530
 class UnavailableSourceOrTargetError(ActionRefusedError):
     """A replay's source or target is missing or inaccessible. `field` names the invalid request field."""
 
-    def __init__(self, field: str, sentence: str) -> None:
-        super().__init__(sentence)
+    def __init__(self, field: str, detail: str) -> None:
+        super().__init__(detail)
         self.field = field
 
 
@@ -122,7 +122,7 @@ class ReplayRequest:
         if self.first is not None and self.first < 1:
             return "The number of messages must be at least 1."
         if self.rate is not None and not 0 < self.rate <= MOST_A_SECOND:
-            return RATE_SENTENCE
+            return INVALID_RATE_DETAIL
         if self.max_backlog is not None and self.max_backlog < 1:
             return "The backlog limit must be at least 1."
         if self.canary < 0 or (self.stop_after is not None and self.stop_after < 1):
@@ -219,7 +219,7 @@ def _connect_to_vhost(rights: Rights, broker: Broker, vhost: str, field: str) ->
     try:
         return connect(get_amqp_address(broker, vhost), "Warren: check replay target")
     except BrokerError as error:
-        if error.status == _NOT_ALLOWED and "not found" in error.sentence:
+        if error.status == _NOT_ALLOWED and "not found" in error.detail:
             raise UnavailableSourceOrTargetError(field, f"{broker.name} has no vhost {vhost}.") from error
         raise UnavailableSourceOrTargetError(field, explain_broker_error(rights, broker, error)) from error
 
@@ -250,9 +250,9 @@ def _convert_lookup_errors(rights: Rights, broker: Broker, field: str, what: str
         # missing object.
         return
     except BrokerError as error:
-        sentence = (
+        detail = (
             f"{broker.name} has no {what}."
             if error.status == _NOT_FOUND
             else explain_broker_error(rights, broker, error)
         )
-        raise UnavailableSourceOrTargetError(field, sentence) from error
+        raise UnavailableSourceOrTargetError(field, detail) from error

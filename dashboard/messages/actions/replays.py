@@ -43,8 +43,8 @@ from dashboard.messages.actions.replay_confirmation import (
     preview_marking_messages_as_delivered,
 )
 from dashboard.messages.actions.replay_request import (
+    INVALID_RATE_DETAIL,
     MOST_A_SECOND,
-    RATE_SENTENCE,
     ReplayRequest,
     check_source_and_target,
 )
@@ -72,7 +72,7 @@ def simulate_replay(actor: Actor, broker: Broker, request: ReplayRequest) -> Dry
         ) as done,
     ):
         report = _perform_dry_run(actor, broker, request, check_source_and_target(actor.rights, broker, request))
-        done.sentence = (
+        done.detail = (
             f"Read {format_count_with_noun(report.examined, 'message')}. Nothing was sent."
             if report.examined
             else report.why
@@ -102,7 +102,7 @@ def _perform_dry_run(actor: Actor, broker: Broker, request: ReplayRequest, ready
         else:
             report = dry_run_replay(broker, request.job_spec, request.to_broker, actor.who)
     except (PeekRefusedError, QueueBusyError, ReplayError) as error:
-        raise ActionRefusedError(f"{error.sentence} {error.remedy}".strip()) from error
+        raise ActionRefusedError(f"{error.detail} {error.remedy}".strip()) from error
     # The management API counts messages with a delay.
     return report if ready is None else replace(report, total=max(ready, report.examined))
 
@@ -224,7 +224,7 @@ def resolve_unconfirmed_messages(
                 settling_job = start_job_for_unconfirmed_messages(job, lines, actor.who, again=again)
                 done.hand_over_to_background_job(settling_job)
         except ReplayError as error:
-            raise ActionRefusedError(error.sentence) from error
+            raise ActionRefusedError(error.detail) from error
     return settling_job
 
 
@@ -234,7 +234,7 @@ def set_replay_rate(actor: Actor, job: Job, rate: float | None) -> None:
     A `rate` of None removes the limit. Raises RefusedError and ActionRefusedError.
     """
     if rate is not None and not 0 < rate <= MOST_A_SECOND:
-        raise ActionRefusedError(RATE_SENTENCE)
+        raise ActionRefusedError(INVALID_RATE_DETAIL)
     _change_stopped_replay(actor, "letters.set_replay_rate", job, "rate", {"rate": rate})
 
 
@@ -286,7 +286,7 @@ def pause_resume_or_cancel_replay(actor: Actor, job: Job, verb: Verb) -> Job:
             clock.sleep(0.1)
             steered.refresh_from_db()
         stops = " It will stop after the messages in flight." if steered.asked else ""
-        done.sentence = f"The replay is {steered.state}.{stops}"
+        done.detail = f"The replay is {steered.state}.{stops}"
     return steered
 
 

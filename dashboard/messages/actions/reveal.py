@@ -40,5 +40,5 @@ def get_masked_or_unmasked_content_reader(
         subject=queue,
         intent=intent,
     ) as done:
-        done.sentence = f"Reason: {reason}"
+        done.detail = f"Reason: {reason}"
     return reader.without_masking()

@@ -32,7 +32,7 @@ def start_scan(actor: Actor, broker: Broker, vhost: str, queue: str, limit: int,
                     job = scanning.start_scan(broker, vhost, queue, limit, actor.who)
                 done.hand_over_to_background_job(job)
         except BusyError as busy:
-            done.sentence = "A scan of this queue was already in progress."
+            done.detail = "A scan of this queue was already in progress."
             return busy.job
     return job
 
@@ -47,7 +47,7 @@ def cancel_scan(actor: Actor, broker: Broker, vhost: str, queue: str, *, is_arch
 
 def record_export_in_audit_log(actor: Actor, scan: Scan, count: int) -> None:
     with _begin_audited_scan_action(actor, "export", scan.broker, scan.vhost, scan.queue, messages=count) as done:
-        done.sentence = f"Started a download from the {'archive' if scan.is_archive else 'scan'}."
+        done.detail = f"Started a download from the {'archive' if scan.is_archive else 'scan'}."
 
 
 def record_scan_view_in_audit_log(actor: Actor, scan: Scan) -> None:
@@ -77,7 +77,7 @@ def add_note(actor: Actor, group: FailureGroup, text: str) -> GroupEvent:
         actor, "describe_group", group.broker, group.vhost, group.queue, group=group.key
     ) as done:
         note = group.events.create(kind=GroupEvent.Kind.NOTE, at_ms=clock.now_ms(), by_whom=actor.who[:150], text=text)
-        done.sentence = "Added a note."
+        done.detail = "Added a note."
     return note
 
 
@@ -91,7 +91,7 @@ def set_group_silenced(actor: Actor, group: FailureGroup, *, silenced: bool) -> 
                 kind = GroupEvent.Kind.SILENCED if silenced else GroupEvent.Kind.UNSILENCED
                 group.events.create(kind=kind, at_ms=clock.now_ms(), by_whom=actor.who[:150])
         group.silenced = silenced
-        done.sentence = "Silenced the group." if silenced else "Unsilenced the group."
+        done.detail = "Silenced the group." if silenced else "Unsilenced the group."
 
 
 def _begin_audited_scan_action(

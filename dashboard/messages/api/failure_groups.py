@@ -288,7 +288,7 @@ def _open_latest_scan(
     try:
         yield refresh_scan(scan)
     except ScanUnavailableError as error:
-        raise ProblemError(503, error.sentence, headers={"Retry-After": "5"}) from error
+        raise ProblemError(503, error.detail, headers={"Retry-After": "5"}) from error
 
 
 def _serialize_scan_status(

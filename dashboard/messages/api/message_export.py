@@ -29,7 +29,7 @@ def stream_messages(request: HttpRequest, actor: Actor, exports: Sequence[ScanEx
                     break
                 yield piece
         except ScanUnavailableError as error:
-            reason = error.sentence
+            reason = error.detail
         if reason:
             yield msgspec.json.encode({"error": reason})
             raise BrokenOffError

@@ -301,5 +301,5 @@ def serialize_peek_plan(
         "redelivered": plan.changes.redelivered,
         "delivery_count": plan.changes.delivery_count,
         "returns_left": plan.returns_left,
-        "left_on_broker": left.sentence if left else "",
+        "left_on_broker": left.detail if left else "",
     }

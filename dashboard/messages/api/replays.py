@@ -118,7 +118,7 @@ def start_replay(
         field = "to_broker_id" if error.field == "to_broker" else error.field
         raise ProblemError(422, errors={field: str(error)}) from error
     except JobError as error:
-        raise ProblemError(409, error.sentence) from error
+        raise ProblemError(409, error.detail) from error
     response.headers["Location"] = f"{API_ROOT}/replays/{job.pk}"
     return Status(HTTPStatus.CREATED, serialize_replay(_get_replay_or_404(request, job.pk)))
 
@@ -231,8 +231,8 @@ def resolve_unconfirmed_messages(
     replay = _get_replay_or_404(request, replay_id)
     lines = None if body.lines is None else [ledger.parse_ledger_entry_id(line) for line in body.lines]
     if body.again and (body.dry_run or body.confirmation or body.expected_messages is not None):
-        sentence = "Sending again deletes nothing. Omit `dry_run`, `confirmation` and `expected_messages`."
-        raise ProblemError(422, errors={"again": sentence})
+        detail = "Sending again deletes nothing. Omit `dry_run`, `confirmation` and `expected_messages`."
+        raise ProblemError(422, errors={"again": detail})
     if body.dry_run:
         preview = acting.preview_deleting_unconfirmed_messages(get_api_actor(request), replay.job, lines)
         return Status(HTTPStatus.OK, Previewed(preview=PreviewOut.from_preview(get_api_actor(request), preview)))
@@ -241,7 +241,7 @@ def resolve_unconfirmed_messages(
             get_api_actor(request), replay.job, lines, again=body.again, consent=body.to_consent()
         )
     except JobError as error:
-        raise ProblemError(409, error.sentence) from error
+        raise ProblemError(409, error.detail) from error
     response.headers["Location"] = f"{API_ROOT}/replays/{job.pk}"
     return Status(HTTPStatus.CREATED, serialize_replay(_get_replay_or_404(request, job.pk)))
 
@@ -251,7 +251,7 @@ def _change_replay_state(request: HttpRequest, replay_id: int, verb: acting.Verb
     try:
         acting.pause_resume_or_cancel_replay(get_api_actor(request), replay.job, verb)
     except JobError as error:
-        raise ProblemError(409, error.sentence) from error
+        raise ProblemError(409, error.detail) from error
     return serialize_replay(_get_replay_or_404(request, replay_id))
 
 
@@ -299,7 +299,7 @@ def _limit_replay_to_scanned_messages(
         selection = Selection(chosen.groups, chosen.digests, chosen.text, variants=tuple(variants), query=query)
         selected = select_messages(refresh_scan(scan), selection, scan_id)
     except ScanUnavailableError as error:
-        raise ProblemError(409, error.sentence) from error
+        raise ProblemError(409, error.detail) from error
     return limit_to_selection(spec, scan, selected)
 
 
@@ -329,8 +329,8 @@ def _generate_replay_messages_csv(
     messages = map(serialize_ledger_entry, ledger.read_ledger_messages(replay, outcomes))
     while some := list(islice(messages, _ROWS_A_PIECE)):
         yield encode_csv([_escape_csv_cell(getattr(entry, name)) for name in _COLUMNS] for entry in some)
-        if sentence := why_not():
-            yield encode_csv([[f"error: {sentence}"]])
+        if detail := why_not():
+            yield encode_csv([[f"error: {detail}"]])
             raise BrokenOffError
 
 

@@ -14,10 +14,10 @@ from brokers.nul_characters import remove_nul_characters
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.messages.actions.replay_request import (
+    INVALID_RATE_DETAIL,
     LONGEST_NAME,
     LONGEST_TEXT,
     MOST_A_SECOND,
-    RATE_SENTENCE,
     Away,
     ReplayRequest,
 )
@@ -71,7 +71,7 @@ class ReplayForm(Form):
         "Rate limit",
         "Messages per second. Leave blank for no limit.",
         implied_unit="/s",
-        error_messages={"invalid": RATE_SENTENCE},
+        error_messages={"invalid": INVALID_RATE_DETAIL},
     )
     stop_after = _build_count_field(
         "Failure limit",
@@ -115,7 +115,7 @@ class ReplayForm(Form):
         if values["header_value"] and not values["header"]:
             self.add_error("header", "Enter a header name.")
         if values.get("rate") is not None and not 0 < values["rate"] <= MOST_A_SECOND:
-            self.add_error("rate", RATE_SENTENCE)
+            self.add_error("rate", INVALID_RATE_DETAIL)
         if not all(re.fullmatch("[0-9a-f]{32}", digest) for digest in self.data["digests"]):
             self.add_error(None, "These messages can no longer be identified. Select them again.")
 

@@ -8,7 +8,7 @@ from typing import Final
 from django import forms
 
 from brokers.messages.replay.spec import DEFAULT_BACKLOG
-from dashboard.messages.actions.replay_request import MOST_A_SECOND, RATE_SENTENCE, ReplayRequest
+from dashboard.messages.actions.replay_request import INVALID_RATE_DETAIL, MOST_A_SECOND, ReplayRequest
 from dashboard.messages.forms.replay import PROTECTION, ReplayForm
 from dashboard.web.forms.base import Form
 from dashboard.web.forms.fields import Choice
@@ -50,7 +50,7 @@ class SelectionReplayForm(Form):
         if values.get("to") == "exchange" and not values.get("to_exchange"):
             self.add_errors({"to_exchange": "Enter an exchange name."})
         if values.get("rate") is not None and not 0 < values["rate"] <= MOST_A_SECOND:
-            self.add_error("rate", RATE_SENTENCE)
+            self.add_error("rate", INVALID_RATE_DETAIL)
 
     def apply_to_replay_request(self, request: ReplayRequest) -> ReplayRequest:
         """Return a copy of the replay request with this form's values applied."""

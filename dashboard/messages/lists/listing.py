@@ -104,19 +104,19 @@ class LostLetters(BaseModel):
     fault: LetterFault
 
 
-def _serialize_misconfiguration(fault: DeadLetterProblem, sentence: str) -> dict[str, Any]:
+def _serialize_misconfiguration(fault: DeadLetterProblem, detail: str) -> dict[str, Any]:
     fields = {name: value or None for name, value in msgspec.structs.asdict(fault).items()}
     return fields | {
         "exchange": fault.exchange if fault.code in {Code.NO_EXCHANGE, Code.NO_ROUTE} else None,
         "key": fault.key if fault.code is Code.NO_ROUTE else None,
         "ttl_ms": fault.ttl_ms,
         "kept": fault.kept,
-        "sentence": sentence,
+        "sentence": detail,
     }
 
 
 def _serialize_misconfigured_queues(group: LossyQueueGroup) -> dict[str, Any]:
-    fault = _serialize_misconfiguration(group.fault, group.sentence)
+    fault = _serialize_misconfiguration(group.fault, group.detail)
     return {"vhost": group.vhost, "name": group.name, "queues": group.queues, "fault": fault}
 
 

@@ -33,7 +33,7 @@ class LossyQueueGroup:
     url: str
     queues: int
     fault: DeadLetterProblem
-    sentence: str
+    detail: str
 
     @property
     def more_queues_label(self) -> str:
@@ -76,7 +76,7 @@ def _summarize_visible_queues(part: BrokerQueues, group: _MisconfiguredQueueGrou
         url=build_queue_url(part.broker_id, group.vhost, first),
         queues=len(kept),
         fault=fault,
-        sentence=describe_routing_problem(fault, group.set_by),
+        detail=describe_routing_problem(fault, group.set_by),
     )
 
 

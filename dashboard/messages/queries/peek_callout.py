@@ -90,7 +90,7 @@ def fetch_peek_notice(
     try:
         info, plan = prepare_peek(broker, vhost, queue, number, raise_limit=True)
     except BrokerError as error:
-        title, detail = (error.sentence, error.remedy) if sees_all_vhosts else (f"Could not query {broker.name}.", "")
+        title, detail = (error.detail, error.remedy) if sees_all_vhosts else (f"Could not query {broker.name}.", "")
         return PeekNotice("critical", title, detail, number, why_no_peek=title, why_no_archive=title, unasked=True)
     if plan.method in {PeekMethod.REFUSE, PeekMethod.OFFSET}:
         return build_peek_notice(info.facts, plan, queue, missing)

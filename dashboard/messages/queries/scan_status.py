@@ -96,7 +96,7 @@ def get_scan_status(rights: Rights, broker: Broker, vhost: str, queue: str, *, i
     except ScanOutdatedError:
         return ScanStatus(progress=get_scan_progress(jobs[0]), is_archive=is_archive)
     except ScanUnavailableError as unavailable:
-        scan, error = None, unavailable.sentence
+        scan, error = None, unavailable.detail
     if job is not None and job.is_automatic and (scan or not job.is_live):
         # Its end would reload the page under the user, and the page reports its errors elsewhere.
         job = None
@@ -115,7 +115,7 @@ def describe_scan_failure(rights: Rights, broker: Broker, job: Job) -> str:
     """
     if job.progress.get("broker_error") and not rights.can_see_whole_broker(broker.pk):
         return f"Could not read the queue on {broker.name}. An administrator can see why in the audit log."
-    return job.sentence
+    return job.detail
 
 
 def get_scan_progress(job: Job) -> ScanProgress:

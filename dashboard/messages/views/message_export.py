@@ -30,7 +30,7 @@ def export_selection(request: HttpRequest, broker_id: int) -> HttpResponseBase:
         found = find_selected_messages(rights, get_broker_or_404(rights, broker_id), request.GET)
     except ScanUnavailableError as error:
         back_url = build_dead_letters_url(broker_id, read_param(request.GET, "vhost"), read_param(request.GET, "name"))
-        return render_action_error(request, "Export", error.sentence, back_url)
+        return render_action_error(request, "Export", error.detail, back_url)
     export = ScanExport(found.scan, found.selected.index, found.selected.mask)
     return render_export(request, [export], found.facts, found.back_url)
 

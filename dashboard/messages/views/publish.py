@@ -52,13 +52,13 @@ def publish_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         return _handle_post(request, broker, vhost)
     except RequestDataTooBig:
         most = f"{(settings.DATA_UPLOAD_MAX_MEMORY_SIZE or 0) / (1 << 20):g} MiB"
-        sentence = f"This form accepts at most {most}. Publish a larger message from a file."
+        detail = f"This form accepts at most {most}. Publish a larger message from a file."
         if get_dialog_parent_url(request):
             status = HTTPStatus.REQUEST_ENTITY_TOO_LARGE
-            return render(request, "messages/publish_too_large.html", {"error": sentence}, status=status)
+            return render(request, "messages/publish_too_large.html", {"error": detail}, status=status)
         form = PublishForm(initial)
         form.errors.clear()  # these errors concern the URL's values, not the submitted ones
-        form.add_error("body", sentence)
+        form.add_error("body", detail)
         return _render_publish_form(request, broker, vhost, form, unread=True)
 
 

@@ -79,9 +79,7 @@ def replay_archive_or_delete_dialog(request: HttpRequest, broker_id: int, away: 
     try:
         found = find_selected_messages(rights, broker, query)
     except ScanUnavailableError as error:
-        return render_action_error(
-            request, _VERBS[away], error.sentence, build_dead_letters_url(broker.pk, vhost, queue)
-        )
+        return render_action_error(request, _VERBS[away], error.detail, build_dead_letters_url(broker.pk, vhost, queue))
     # A list posts its checkboxes. Without any, the selection would be the whole scan.
     if request.method == "POST" and "shown" not in request.POST and not ({"digest", "group"} & set(request.POST)):
         return render_action_error(

@@ -130,10 +130,10 @@ def _run_batch(
         report = OperationTotals(len(steps))
         runner = StepRunner(broker, done.entry_id, allowance, counter)
         run_steps(runner, steps, report, lambda error: failures.explain_broker_error(actor.rights, broker, error))
-        done.sentence = _describe_result(operation, report)
+        done.detail = _describe_result(operation, report)
         if report.has_only_failed_steps:
-            raise ActionRefusedError(done.sentence)
-    return OperationResult(done.entry_id, done.sentence, has_undo(done.entry_id), report.deleted, bool(report.problems))
+            raise ActionRefusedError(done.detail)
+    return OperationResult(done.entry_id, done.detail, has_undo(done.entry_id), report.deleted, bool(report.problems))
 
 
 def _create_job(actor: Actor, broker: Broker, steps: Sequence[Step], allowance: Allowance, done: AuditedAction) -> Job:
@@ -159,7 +159,7 @@ def run(running: RunningJob) -> None:
         raise JobFailedError("The broker was removed.")
     if "allowance" not in params:
         AuditedAction(job.audit_id).add_details(undo=running.progress.get("undo", []))
-        running.sentence = "Stopped by a Warren upgrade. Select the remaining objects again."
+        running.detail = "Stopped by a Warren upgrade. Select the remaining objects again."
         return
     operation = OPERATIONS[params["operation"]]
     steps = [Step(operation.name, values) for values in params["every"]]
@@ -168,7 +168,7 @@ def run(running: RunningJob) -> None:
         with StepRunner(job.broker, job.audit_id, Allowance.from_json(params["allowance"])) as runner:
             run_steps(runner, steps, report, get_job_error_formatter(running), running)
     finally:
-        running.sentence = _describe_result(operation, report)
+        running.detail = _describe_result(operation, report)
 
 
 def _describe_result(operation: Operation, report: OperationTotals) -> str:

@@ -46,7 +46,7 @@ def grant_monitoring_access(actor: Actor, broker: Broker, new_vhosts: Iterable[s
         ) as done:
             client = get_management_user_client(broker)
             added = sum(_add_blank_permissions_if_missing(client, vhost, user) for vhost in vhosts)
-            done.sentence = (
+            done.detail = (
                 f"Added the monitoring user {user} to {format_count_with_noun(added, 'vhost')} so that Warren can "
                 "list the queues. The user got no configure, write or read permission."
                 if added
@@ -54,7 +54,7 @@ def grant_monitoring_access(actor: Actor, broker: Broker, new_vhosts: Iterable[s
             )
     except BrokerError as error:
         return (
-            f"The monitoring user {user} might not be able to list the new queues. {error.sentence} "
+            f"The monitoring user {user} might not be able to list the new queues. {error.detail} "
             "Add this user to each new vhost, leaving the configure, write and read permissions blank."
         )
     return ""

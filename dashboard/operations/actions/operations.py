@@ -41,7 +41,7 @@ class OperationResult:
     """
 
     entry_id: int
-    sentence: str
+    detail: str
     undoable: bool
     deleted: int | None = 0
     has_problems: bool = False
@@ -91,11 +91,11 @@ def run(
                 row = StepRunner(broker, done.entry_id, allowance, counter).run(0, step)
             except UnverifiedChangeError as error:
                 raise outcome_checks.schedule_outcome_check(actor, broker, done, change, error) from error
-            done.sentence = _describe_result(change, row)
-    sentence = done.sentence
+            done.detail = _describe_result(change, row)
+    detail = done.detail
     if operation.name == "vhost.set" and change.record is None:
-        sentence = f"{sentence} {grant_monitoring_access(actor, broker, [step.values['vhost']])}".strip()
-    return OperationResult(done.entry_id, sentence, bool(row.sealed_undo), row.deleted_messages)
+        detail = f"{detail} {grant_monitoring_access(actor, broker, [step.values['vhost']])}".strip()
+    return OperationResult(done.entry_id, detail, bool(row.sealed_undo), row.deleted_messages)
 
 
 def fetch_current_object_state(
@@ -208,10 +208,10 @@ def _build_preview(counter: QueueCounter, step: Step, change: Change) -> Preview
 
 
 def _describe_result(change: Change, row: AuditStep) -> str:
-    sentence = change.operation.done.format_map({**change.values, "subject": change.object_display_name})
+    detail = change.operation.done.format_map({**change.values, "subject": change.object_display_name})
     if row.deleted_messages == 0 and not change.operation.loses_messages:
-        return sentence
+        return detail
     if change.operation.loses_messages:
-        return f"{sentence} This deleted {format_message_count(row.deleted_messages)}."
+        return f"{detail} This deleted {format_message_count(row.deleted_messages)}."
     at_most = "" if row.deleted_messages is None else "up to "
-    return f"{sentence} RabbitMQ will drop {at_most}{format_message_count(row.deleted_messages)} as a result."
+    return f"{detail} RabbitMQ will drop {at_most}{format_message_count(row.deleted_messages)} as a result."

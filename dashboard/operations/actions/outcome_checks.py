@@ -26,9 +26,9 @@ class OutcomePendingError(ActionRefusedError):
 
     outcome_unknown = True
 
-    def __init__(self, sentence: str) -> None:
-        super().__init__(sentence)
-        self.sentence = sentence
+    def __init__(self, detail: str) -> None:
+        super().__init__(detail)
+        self.detail = detail
 
 
 def schedule_outcome_check(
@@ -40,7 +40,7 @@ def schedule_outcome_check(
     an error for the caller to raise.
     """
     if not error.state_before:
-        return OutcomePendingError(f"{error.sentence} {error.remedy}")
+        return OutcomePendingError(f"{error.detail} {error.remedy}")
     operation = change.operation
     # A job's parameters aren't encrypted, so an edit stores only the values that name its object.
     names = (
@@ -54,7 +54,7 @@ def schedule_outcome_check(
         done.hand_over_to_background_job(
             jobs.create_job(KIND, title=title, broker=broker, params=params, by_whom=actor.who)
         )
-    return OutcomePendingError(f"{error.sentence} Warren is checking, and the audit log will show the result.")
+    return OutcomePendingError(f"{error.detail} Warren is checking, and the audit log will show the result.")
 
 
 def run(running: RunningJob) -> None:
@@ -71,10 +71,10 @@ def run(running: RunningJob) -> None:
     with StepRunner(job.broker, job.audit_id, Allowance()) as runner:
         while not has_object_changed(runner.calls, step, params["state_before"]):
             if clock.monotonic() >= deadline:
-                running.sentence = "Outcome unknown: the broker did not respond, and the change has not shown up."
+                running.detail = "Outcome unknown: the broker did not respond, and the change has not shown up."
                 return
             clock.sleep(_EVERY_S)
             running.raise_if_stop_requested()
         runner.mark_step_done(0)
     running.save_progress(progress={"outcome_unknown": False})
-    running.sentence = "The broker did not respond in time, but it made the change."
+    running.detail = "The broker did not respond in time, but it made the change."

@@ -57,17 +57,17 @@ class OperationTotals:
 
     def describe_step_outcomes(self) -> list[str]:
         """Return sentences that report deleted messages and failed or skipped steps."""
-        sentences = [] if self.deleted == 0 else [f"This deleted {format_message_count(self.deleted)}."]
+        details = [] if self.deleted == 0 else [f"This deleted {format_message_count(self.deleted)}."]
         if gone := self.states[State.GONE]:
-            sentences.append(f"{gone:,} {'was' if gone == 1 else 'were'} already gone.")
+            details.append(f"{gone:,} {'was' if gone == 1 else 'were'} already gone.")
         if failed := self.states[State.FAILED]:
-            sentences.append(f"{failed:,} failed.")
+            details.append(f"{failed:,} failed.")
         if unknown := self.states[State.UNKNOWN]:
-            sentences.append(f"{unknown:,} {'has' if unknown == 1 else 'have'} an unknown outcome.")
-        sentences += self.problems[:_PROBLEMS_NAMED]
+            details.append(f"{unknown:,} {'has' if unknown == 1 else 'have'} an unknown outcome.")
+        details += self.problems[:_PROBLEMS_NAMED]
         if skipped := self.total - self.states.total():
-            sentences.append(f"{skipped:,} skipped.")
-        return sentences
+            details.append(f"{skipped:,} skipped.")
+        return details
 
 
 def run_steps(
@@ -102,5 +102,5 @@ def get_job_error_formatter(running: RunningJob) -> Callable[[BrokerError], str]
     If the user who started the job has access to only some vhosts, the message is generic, to hide the broker's URL.
     """
     if running.params["whole"]:
-        return lambda error: error.sentence
+        return lambda error: error.detail
     return lambda _error: "The broker rejected the request or is unreachable."

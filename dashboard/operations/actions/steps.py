@@ -170,7 +170,7 @@ class StepRunner:
         try:
             row.sealed_undo = encrypt_undo_steps([UndoStep(step, self._fetch_object_state_hash(step)) for step in undo])
         except BrokerError as error:
-            logger.warning("Undoing entry %s will not notice later changes: %s", self.entry_id, error.sentence)
+            logger.warning("Undoing entry %s will not notice later changes: %s", self.entry_id, error.detail)
         row.state, row.problem = State.DONE, ""
         row.save()
         return row
@@ -229,7 +229,7 @@ class StepRunner:
 
         Raises UnverifiedChangeError if the change doesn't appear.
         """
-        row.state, row.problem = State.UNKNOWN, error.sentence
+        row.state, row.problem = State.UNKNOWN, error.detail
         row.save()
         before = compute_state_digest(change.operation, change.record) if can_verify_operation(change.operation) else ""
         deadline = clock.monotonic() + CHECK_FOR_S
@@ -287,7 +287,7 @@ def has_object_changed(calls: OperationCalls, step: Step, state_before: str) -> 
     try:
         return calls.fetch_object_hash(step) != state_before
     except BrokerError as error:
-        logger.info("The outcome of %s is still unknown: %s", step.operation, error.sentence)
+        logger.info("The outcome of %s is still unknown: %s", step.operation, error.detail)
         return False
 
 

@@ -105,10 +105,10 @@ def undo_audit_entry(
                 lambda error: failures.explain_broker_error(actor.rights, broker, error),
                 with_undo=False,
             )
-            done.sentence = _describe_undo_result(entry, steps, report)
+            done.detail = _describe_undo_result(entry, steps, report)
             if not report.has_fully_succeeded:
-                raise ActionRefusedError(done.sentence)
-    return OperationResult(done.entry_id, done.sentence, undoable=False, deleted=report.deleted)
+                raise ActionRefusedError(done.detail)
+    return OperationResult(done.entry_id, done.detail, undoable=False, deleted=report.deleted)
 
 
 def run(running: RunningJob) -> None:
@@ -126,9 +126,9 @@ def run(running: RunningJob) -> None:
         with StepRunner(job.broker, job.audit_id, Allowance.from_json(params["allowance"])) as runner:
             run_steps(runner, steps, report, get_job_error_formatter(running), running, with_undo=False)
     finally:
-        running.sentence = _describe_undo_result(entry, steps, report)
+        running.detail = _describe_undo_result(entry, steps, report)
     if not report.has_fully_succeeded:
-        raise JobFailedError(running.sentence)
+        raise JobFailedError(running.detail)
 
 
 def _load_undoable_entry(actor: Actor, broker: Broker, entry_id: int) -> tuple[AuditEntry, list[UndoStep]]:
@@ -187,7 +187,7 @@ def _build_undo_preview(counter: QueueCounter, entry: AuditEntry, undo_steps: Se
     _refuse_if_objects_changed(counter.calls, entry, undo_steps)
     later = _describe_side_effects_of_undo(counter.calls, steps)
     losses = count_messages_lost_by_steps(counter, steps)
-    change = f"Change to undo: {entry.sentence}" if entry.outcome == ActionOutcome.DONE else ""
+    change = f"Change to undo: {entry.detail}" if entry.outcome == ActionOutcome.DONE else ""
     # An action records this if its undo has consequences that the steps don't show.
     consequences = entry.intent.get("after_undo", "")
     return Preview(
@@ -314,15 +314,15 @@ def _describe_undo_result(entry: AuditEntry, steps: Sequence[Step], report: Oper
                 *report.describe_step_outcomes(),
             )
         )
-    sentences = []
+    details = []
     for verb, deletes in (("Restored", False), ("Removed", True)):
         own = [step for step in steps if OPERATIONS[step.operation].is_delete == deletes]
         if own:
-            sentences.append(f"{verb} {_describe_objects(own)}.")
+            details.append(f"{verb} {_describe_objects(own)}.")
     if report.deleted != 0:
-        sentences.append(f"This deleted {format_message_count(report.deleted)}.")
-    sentences += [_describe_lost_messages(entry), entry.intent.get("after_undo", "")]
-    return " ".join(filter(None, sentences))
+        details.append(f"This deleted {format_message_count(report.deleted)}.")
+    details += [_describe_lost_messages(entry), entry.intent.get("after_undo", "")]
+    return " ".join(filter(None, details))
 
 
 def _describe_lost_messages(entry: AuditEntry) -> str:

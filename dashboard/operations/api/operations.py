@@ -144,7 +144,7 @@ def _register_operation_endpoint(operation: Operation) -> None:
 
 def _serialize_result(done: acting.OperationResult, warnings: list[str]) -> Done:
     return Done(
-        sentence=done.sentence,
+        sentence=done.detail,
         entry=done.entry_id,
         undoable=done.undoable,
         deleted_messages=done.deleted,
@@ -154,9 +154,9 @@ def _serialize_result(done: acting.OperationResult, warnings: list[str]) -> Done
 
 
 def _serialize_dry_run(user: Actor, preview: Preview, warnings: list[str]) -> Done:
-    sentence = f"Dry run: nothing was changed. {preview.summary}"
+    detail = f"Dry run: nothing was changed. {preview.summary}"
     return Done(
-        sentence=sentence,
+        sentence=detail,
         entry=0,
         undoable=False,
         deleted_messages=0,

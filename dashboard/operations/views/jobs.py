@@ -38,7 +38,7 @@ def operation_job_page(request: HttpRequest, broker_id: int, job_id: int) -> Htt
         try:
             jobs.cancel_job(job.pk)
         except jobs.JobEndedError as error:
-            messages.warning(request, error.sentence)
+            messages.warning(request, error.detail)
         return redirect(request.get_full_path())
     context = {
         "broker": broker,

@@ -210,7 +210,7 @@ def flash_operation_result(request: HttpRequest, broker: Broker, done: acting.Op
     if done is None:
         messages.success(request, "Nothing was changed.")
     else:
-        messages.success(request, done.sentence, extra_tags=build_undo_url(broker, done))
+        messages.success(request, done.detail, extra_tags=build_undo_url(broker, done))
 
 
 def build_undo_url(broker: Broker, done: acting.OperationResult) -> str:

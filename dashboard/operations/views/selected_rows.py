@@ -81,7 +81,7 @@ def _build_bulk_action_view(listing: Listing[Any, Any, Any]) -> Any:
                 messages.warning(request, f"{place}{done}")
             elif not isinstance(done, Job):
                 tell = messages.warning if done.has_problems else messages.success
-                tell(request, f"{place}{done.sentence}", extra_tags=build_undo_url(broker, done))
+                tell(request, f"{place}{done.detail}", extra_tags=build_undo_url(broker, done))
             listing.invalidate_cache(broker.pk)
         return redirect(next((build_job_url(done, back) for _, done in results if isinstance(done, Job)), back))
 

@@ -27,5 +27,5 @@ def set_group_resolved(actor: Actor, group: FailureGroup, *, resolved: bool) -> 
         while resolved != (group.state == GroupState.RESOLVED):
             group.change_state(state, clock.now_ms(), kind, actor.who)
         sync_failure_problems(clock.now_ms())
-        done.sentence = f"Marked the group as {kind}."
+        done.detail = f"Marked the group as {kind}."
     clear_problem_count_cache()

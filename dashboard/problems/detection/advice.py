@@ -60,7 +60,7 @@ def collect_configuration_advice(broker: Broker, now_ms: int) -> CheckResult:
             continue  # The vhost was just deleted.
         except BrokerError as error:
             result.unread_vhosts |= {vhost, ""}
-            result.error = result.error or f"Vhost “{vhost}”: {error.sentence}"
+            result.error = result.error or f"Vhost “{vhost}”: {error.detail}"
             continue
         ready, consumers = (
             {queues.objects[row].name: float(values[row]) for row in rows.get(vhost, ())}

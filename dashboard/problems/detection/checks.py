@@ -124,7 +124,7 @@ def run_check(check: Check, read: Callable[[Broker, int], CheckResult], now_ms: 
     try:
         result = read(check.broker, now_ms)
     except BrokerError as error:
-        outcome = {"error": f"{error.sentence} {error.remedy}".strip()}
+        outcome = {"error": f"{error.detail} {error.remedy}".strip()}
     except DecryptionError as error:
         outcome = {"error": str(error)}
     else:

@@ -53,8 +53,8 @@ def _build_detail_lines_by_alert_id(alerts: Sequence[Alert]) -> dict[int, str]:
     if first.rule.measure == STALENESS:
         state = PollState.objects.filter(broker=first.broker_id).first()
         return (
-            {first.pk: truncate_as_single_line(state.error_sentence.rstrip("."), 300)}
-            if state and state.error_sentence
+            {first.pk: truncate_as_single_line(state.error_detail.rstrip("."), 300)}
+            if state and state.error_detail
             else {}
         )
     snapshot = get_latest_snapshot(first.broker_id) if first.kind == Kind.QUEUE else None

@@ -32,7 +32,7 @@ def beat() -> bool:
         logger.warning("Skipped the heartbeat because the database is unavailable: %s", error)
         return False
     except DeliveryError as error:
-        logger.warning("Could not send the heartbeat: %s", error.sentence)
+        logger.warning("Could not send the heartbeat: %s", error.detail)
         return False
     return True
 

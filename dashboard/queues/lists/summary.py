@@ -23,8 +23,8 @@ def summarize_matching_queues(rows: QueueRows, selection: Selection, query: Queu
         if query.vhost
         else len(rows)
     )
-    sentence = f"{formats.format_count(len(matches))} of {number}" if query.has_filters else number
-    sentence += f" on {where}" if where else ""
+    detail = f"{formats.format_count(len(matches))} of {number}" if query.has_filters else number
+    detail += f" on {where}" if where else ""
     fresh = rows.get_boolean_column("fresh")[matches]
     counted = matches[fresh] if fresh.any() else matches
     left_out = len(matches) - len(counted)
@@ -33,12 +33,12 @@ def summarize_matching_queues(rows: QueueRows, selection: Selection, query: Queu
     ready = rows.get_metric("ready")[counted]
     unknown = int(np.isnan(ready).sum())
     if len(counted) == unknown:
-        return f"{sentence}."
-    sentence += f", {formats.format_count(float(np.nansum(ready)))} ready"
+        return f"{detail}."
+    detail += f", {formats.format_count(float(np.nansum(ready)))} ready"
     notes = [f"{formats.format_queue_count(unknown)} not reporting"] if unknown else []
     if left_out:
         notes.append(f"excluding {format_quantity(left_out, 'stale queue')}")
-    return f"{sentence} ({'; '.join(notes)})." if notes else f"{sentence}."
+    return f"{detail} ({'; '.join(notes)})." if notes else f"{detail}."
 
 
 def describe_backlogs(rows: QueueRows, selection: Selection) -> str:
@@ -62,9 +62,9 @@ def describe_backlogs(rows: QueueRows, selection: Selection) -> str:
     if not backlog:
         return ""
     has = "queue has" if backlog == 1 else "queues have"
-    sentence = f"{formats.format_count(backlog)} {has} a backlog"
+    detail = f"{formats.format_count(backlog)} {has} a backlog"
     if lonely == backlog:
-        return f"{sentence} and no consumers."
+        return f"{detail} and no consumers."
     if not lonely:
-        return f"{sentence}."
-    return f"{sentence}, including {formats.format_count(lonely)} with no consumers."
+        return f"{detail}."
+    return f"{detail}, including {formats.format_count(lonely)} with no consumers."

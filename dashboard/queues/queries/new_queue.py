@@ -62,7 +62,7 @@ def preview_new_queue(
     except DecryptionError as error:
         return NewQueuePreview(problem=str(error))
     except BrokerError as error:
-        return NewQueuePreview(problem=error.sentence)
+        return NewQueuePreview(problem=error.detail)
     policy, operator = applying
     settings = get_effective_settings(own, policy, operator, kind, version)
     return NewQueuePreview(

@@ -157,7 +157,7 @@ def build_queue_page(
             zone=zone,
         ),
         f"{queue.key}.state": Cell(text=status.badges[0].word, state=status.badges[0].icon),
-        "page.says": Cell(text=standing.sentence),
+        "page.says": Cell(text=standing.description),
         "page.evidence": Cell(text=standing.evidence, hidden=not standing.evidence),
         "page.age": cell_builders.build_data_age_cell(facts),
     }

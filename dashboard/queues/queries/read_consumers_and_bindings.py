@@ -156,11 +156,11 @@ def _fetch_details(broker: Broker, visible: VisibleQueue) -> FetchedQueueDetails
         management = Management(pool.endpoint, client=pool.management)
         queue = management.fetch_queue(visible.vhost, visible.name)
     except NoVhostPermissionsError as error:
-        return FetchedQueueDetails(problem=error.sentence, remedy=error.remedy, closed=True)
+        return FetchedQueueDetails(problem=error.detail, remedy=error.remedy, closed=True)
     except NotFoundError:
         return FetchedQueueDetails(gone=True, problem=f"The queue no longer exists on {broker.name}.")
     except BrokerError as error:
-        return FetchedQueueDetails(problem=error.sentence, remedy=error.remedy)
+        return FetchedQueueDetails(problem=error.detail, remedy=error.remedy)
     except DecryptionError as error:
         return FetchedQueueDetails(problem=str(error))
     answer = _build_queue_and_consumer_details(queue)
@@ -181,7 +181,7 @@ def _fetch_details(broker: Broker, visible: VisibleQueue) -> FetchedQueueDetails
         try:
             answer = read(answer, management, queue)
         except BrokerError as error:
-            answer = replace(answer, problem=error.sentence, remedy=error.remedy)
+            answer = replace(answer, problem=error.detail, remedy=error.remedy)
     return answer
 
 

@@ -31,12 +31,12 @@ EVIDENCE_METRICS = ("ready",)
 class QueueStateSummary:
     """A queue's state, formatted for display.
 
-    `word` is a short label, `sentence` is a longer description, and `evidence` names the data behind the description.
+    `word` is a short label, `description` is the full text, and `evidence` names the data behind the description.
     """
 
     icon: str
     word: str
-    sentence: str
+    description: str
     evidence: str = ""
     # None if there are no metrics to derive a state from.
     state: State | None = None
@@ -113,20 +113,20 @@ def summarize_queue_state(
         return QueueStateSummary(*broken, evidence, State.MINORITY if detail.state == "minority" else State.DOWN)
     if math.isnan(judged.signs.ready):
         return QueueStateSummary("unknown", *_explain_why_metrics_are_missing(around), evidence)
-    icon, word, sentence = _describe_running_queue(detail, around, judged)
+    icon, word, description = _describe_running_queue(detail, around, judged)
     # The start time is known only for consumer states.
     lasts = f"{word} {around.lasts}." if around.lasts and judged.state not in {State.LOSING, *FAILURE_STATES} else ""
-    return QueueStateSummary(icon, word, sentence, f"{lasts} {evidence}".strip(), judged.state)
+    return QueueStateSummary(icon, word, description, f"{lasts} {evidence}".strip(), judged.state)
 
 
 def _summarize_deleted_or_stale_queue(around: QueueContext) -> QueueStateSummary | None:
     if around.gone_at:
-        sentence = f"The queue was deleted or expired at about {around.gone_at}. Its history is still available."
-        return QueueStateSummary("unknown", "Deleted", sentence)
+        description = f"The queue was deleted or expired at about {around.gone_at}. Its history is still available."
+        return QueueStateSummary("unknown", "Deleted", description)
     if around.stale:
         since = around.figures_of or around.stale_since
-        sentence = f"No new data from {around.broker} since {since}." if since else f"No data from {around.broker}."
-        return QueueStateSummary("stale", "Stale", sentence)
+        description = f"No new data from {around.broker} since {since}." if since else f"No data from {around.broker}."
+        return QueueStateSummary("stale", "Stale", description)
     return None
 
 
@@ -169,10 +169,10 @@ def _describe_running_queue(
         named = float(ConsumerState.IDLE)
     if judged.state is State.LOSING:
         return badge.icon, badge.word, f"{around.full} {explain_consumer_state(named, signs, detail, '')}"
-    sentence = explain_consumer_state(named, signs, detail, around.full)
+    description = explain_consumer_state(named, signs, detail, around.full)
     if judged.state is State.FLOW:
-        sentence = f"{badge.says} {sentence}"
-    return badge.icon, badge.word, sentence
+        description = f"{badge.says} {description}"
+    return badge.icon, badge.word, description
 
 
 def _describe_delayed_messages(detail: QueueDetail, signs: ConsumerStateMetrics) -> str:

@@ -68,7 +68,7 @@ class QueueStatus:
 
 def build_queue_status(rights: Rights, queue: VisibleQueue, standing: QueueStateSummary, now_ms: int) -> QueueStatus:
     """Combine a queue's state with its problems and alerts, without contacting the broker."""
-    plain = Badge(standing.icon, standing.word, standing.sentence)
+    plain = Badge(standing.icon, standing.word, standing.description)
     if queue.gone_ms is not None or queue.is_purged:
         return QueueStatus((plain,), (_build_status_message_from_badge(plain),), {})
     found = list_problems_for_object(rights, queue.facts.id, "queue", queue.vhost, queue.name, now_ms)
@@ -160,7 +160,7 @@ def _build_stalled_queue_status(
     [badge] = select_badges(State.STALLED, BadgeInputs(stuck=count))
     line = StatusMessage(badge.icon, badge.tone, badge.word, "page.stuck.0")
     if len(stuck) != 1:
-        return line, standing.sentence
+        return line, standing.description
     return replace(
         line, handle=stuck[0].handle
     ), f"{formats.isolate_bidi_text(stuck[0].name)} {stuck[0].stuck_consumer_description}"

@@ -184,8 +184,8 @@ def _peek_messages(
     try:
         offset = parse_stream_offset(begin, timezone.get_current_timezone())
     except ValueError as error:
-        sentence = "Enter an offset (1200), a time (2026-11-23 03:04), first or last."
-        raise ActionRefusedError(sentence) from error
+        detail = "Enter an offset (1200), a time (2026-11-23 03:04), first or last."
+        raise ActionRefusedError(detail) from error
     return group_peeked_messages(
         acting.peek_at_messages(actor, broker, queue.vhost, queue.name, count, offset), which, queue.name
     )

@@ -127,12 +127,12 @@ class FrameCache:
         self._frames.clear()
 
 
-def build_error_frame(sub: str | None, sentence: str) -> Frame:
+def build_error_frame(sub: str | None, detail: str) -> Frame:
     """Return a WebSocket frame with an error message.
 
     If `sub` names a subscription, the frame also ends that subscription.
     """
-    return {"op": "refused", "sub": sub, "sentence": sentence} if sub else {"op": "refused", "sentence": sentence}
+    return {"op": "refused", "sub": sub, "sentence": detail} if sub else {"op": "refused", "sentence": detail}
 
 
 def _build_full_chart_frame(points: ChartPoints) -> ChartFrame:

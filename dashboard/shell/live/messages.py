@@ -51,11 +51,11 @@ Message = Subscribe | Unsubscribe | Ack | Hide | Show
 
 
 class InvalidMessage(Exception):  # noqa: N818 # it is an answer, not a failure
-    """A browser sent an invalid message. `sentence` is the error message."""
+    """A browser sent an invalid message. `detail` is the error message."""
 
-    def __init__(self, sentence: str) -> None:
-        super().__init__(sentence)
-        self.sentence = sentence
+    def __init__(self, detail: str) -> None:
+        super().__init__(detail)
+        self.detail = detail
 
 
 def parse_message(text: str | None) -> Message:

@@ -84,7 +84,7 @@ class LiveSocket:
         self._looked = 0.0
         self._faults = 0
         # Error frames to send before any view.
-        self._sentences: list[frames.Frame] = []
+        self._error_frames: list[frames.Frame] = []
         self._news = asyncio.Event()
         self._lost = False
 
@@ -144,7 +144,7 @@ class LiveSocket:
             try:
                 self._handle_message(parse_message(event.get("text")))
             except InvalidMessage as fault:
-                self._report_client_error(None, fault.sentence)
+                self._report_client_error(None, fault.detail)
             if self._faults >= MOST_FAULTS:
                 return TOO_MANY_FAULTS
             self._news.set()
@@ -172,7 +172,7 @@ class LiveSocket:
             brokers = topic.brokers(message.params)
         except SubscriptionRefused as refused:
             self._subscriptions.unsubscribe(message.sub)
-            self._report_client_error(message.sub, refused.sentence)
+            self._report_client_error(message.sub, refused.detail)
             return
         if not self._subscriptions.subscribe(
             message.sub, message.topic, message.params, brokers, markup=message.markup
@@ -181,9 +181,9 @@ class LiveSocket:
                 message.sub, f"This page has reached the limit of {MOST_SUBSCRIPTIONS} live subscriptions."
             )
 
-    def _report_client_error(self, sub: str | None, sentence: str) -> None:
+    def _report_client_error(self, sub: str | None, detail: str) -> None:
         self._faults += 1
-        self._sentences.append(frames.build_error_frame(sub, sentence))
+        self._error_frames.append(frames.build_error_frame(sub, detail))
 
     # Sending
 
@@ -215,8 +215,8 @@ class LiveSocket:
         return self._newest_epoch > self._epoch or clock.monotonic() - self._looked >= LOOK_AGAIN_S
 
     async def _send_pending_updates(self) -> None:
-        while self._sentences and not self._subscriptions.hidden:
-            await self._send_frame(self._sentences.pop(0))
+        while self._error_frames and not self._subscriptions.hidden:
+            await self._send_frame(self._error_frames.pop(0))
         while (subscription := self._subscriptions.get_next_subscription_to_update()) is not None:
             # Any change from this point on marks the subscription as due again.
             subscription.due = False
@@ -234,7 +234,7 @@ class LiveSocket:
         try:
             view = await get_view_cache().get_view(subscription.topic, subscription.params, self._rights, self._zone)
         except SubscriptionRefused as refused:
-            await self._refuse_subscription(subscription, begun_in, refused.sentence)
+            await self._refuse_subscription(subscription, begun_in, refused.detail)
             return
         except DatabaseError:
             raise
@@ -255,10 +255,10 @@ class LiveSocket:
         if frame is not None:
             await self._send_frame(frame)
 
-    async def _refuse_subscription(self, subscription: Subscription, begun_in: int, sentence: str) -> None:
+    async def _refuse_subscription(self, subscription: Subscription, begun_in: int, detail: str) -> None:
         if self._subscriptions.can_send_update(subscription, begun_in):
             self._subscriptions.unsubscribe(subscription.sub)
-            await self._send_frame(frames.build_error_frame(subscription.sub, sentence))
+            await self._send_frame(frames.build_error_frame(subscription.sub, detail))
         else:
             subscription.due = True
 

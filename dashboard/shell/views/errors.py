@@ -16,9 +16,9 @@ _DJANGOS_OWN = "matches the given query."
 @requires_csrf_token
 def not_found(request: HttpRequest, exception: Exception) -> HttpResponse:
     """Render the 404 page. The exception's message is shown unless it is one of Django's generic messages."""
-    sentence = exception.args[0] if exception.args else ""
-    ours = isinstance(sentence, str) and not sentence.endswith(_DJANGOS_OWN)
-    return render(request, "404.html", {"sentence": sentence if ours else ""}, status=404)
+    detail = exception.args[0] if exception.args else ""
+    ours = isinstance(detail, str) and not detail.endswith(_DJANGOS_OWN)
+    return render(request, "404.html", {"detail": detail if ours else ""}, status=404)
 
 
 def csrf_failure(request: HttpRequest, reason: str = "") -> HttpResponse:
@@ -31,5 +31,5 @@ def csrf_failure(request: HttpRequest, reason: str = "") -> HttpResponse:
 @requires_csrf_token
 def permission_denied(request: HttpRequest, exception: Exception) -> HttpResponse:
     """Render the 403 page, naming the missing role or permission."""
-    sentence = str(exception) if isinstance(exception, RefusedError) else ""
-    return render(request, "403.html", {"sentence": sentence}, status=403)
+    detail = str(exception) if isinstance(exception, RefusedError) else ""
+    return render(request, "403.html", {"detail": detail}, status=403)

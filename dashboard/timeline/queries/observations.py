@@ -81,7 +81,7 @@ def read_node_events(selection: EventSelection) -> Iterator[Event]:
     if Category.NODES not in selection.categories:
         return
     whole = [broker_id for broker_id in selection.brokers if selection.rights.can_see_whole_broker(broker_id)]
-    visible = Q(broker_id__in=whole) & selection.build_search_filter("sentence", "detail")
+    visible = Q(broker_id__in=whole) & selection.build_search_filter("title", "detail")
     if not selection.search:
         visible |= Q(broker_id__in=selection.brokers, kind=EventKind.NODE_RESTARTED)
     rows = BrokerEvent.objects.filter(visible, selection.build_period_filter("at_ms"))
@@ -153,5 +153,5 @@ def _format_authors(*authors: str) -> str:
 
 def _update_broker_name_in_message(row: BrokerEvent, broker: str) -> str:
     wordings = _AFTER_BROKER_NAME.get(row.kind, ())
-    stored = next((wording for wording in wordings if wording in row.sentence), None)
-    return row.sentence if stored is None else f"{broker}{wordings[0]}{row.sentence.partition(stored)[2]}"
+    stored = next((wording for wording in wordings if wording in row.title), None)
+    return row.title if stored is None else f"{broker}{wordings[0]}{row.title.partition(stored)[2]}"

@@ -294,20 +294,20 @@ class Shovels(Listing[ShovelsQuery, ShovelListData, LinkRowData]):
 
     def explain_why_list_is_incomplete(self, rows: ShovelListData) -> str:
         """Explain which brokers did not report their shovels and links, and why."""
-        sentences = []
+        details = []
         for facts, reading in rows.readings:
             if reading is None:
-                sentences.append(f"{facts.name} has not responded yet.")
+                details.append(f"{facts.name} has not responded yet.")
             elif reading.problem:
                 why = reading.problem if facts.sees_all_vhosts else "The request failed."
-                sentences.append(f"{facts.name}: {why}")
+                details.append(f"{facts.name}: {why}")
             elif len(reading.missing) > 1:
                 plugins = " ".join(reading.missing)
-                sentences.append(
+                details.append(
                     f"The shovel and federation management plugins are not enabled on {facts.name}. Run: "
                     f"rabbitmq-plugins enable {plugins}"
                 )
-        return " ".join(sentences)
+        return " ".join(details)
 
 
 def list_shovels_and_federation_links(rights: Rights, facts: VisibleBrokerState, vhost: str) -> list[Link]:

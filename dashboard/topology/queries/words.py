@@ -59,12 +59,12 @@ def describe_dead_letter_outcome(fate: DeadLetterStep, *, is_dead_letter: bool) 
         return "critical", f"{when}, it is lost because the dead-letter exchange {fate.exchange} does not exist."
     if fate.end is End.NO_ROUTE:
         return "critical", f"{when}, it is lost because {via} does not route to any queue."
-    sentence = f"{when}, it goes to {join_names(fate.queues)} via {via}."
+    detail = f"{when}, it goes to {join_names(fate.queues)} via {via}."
     if fate.again:
-        sentence += (
+        detail += (
             f" This is a cycle through {join_names(fate.again)}, so RabbitMQ drops the message unless it was rejected."
         )
-    return "", sentence
+    return "", detail
 
 
 def _describe_dead_letter_triggers(fate: DeadLetterStep) -> str:

@@ -12,7 +12,7 @@ from pydantic import Field
 CONTENT_TYPE = "application/problem+json"
 
 # The default error message for each status.
-SENTENCES: dict[int, str] = {
+DEFAULT_DETAILS: dict[int, str] = {
     400: "The request is malformed.",
     401: "Send a token (`Authorization: Bearer wrn_…`) or sign in. You can create tokens on your account page.",
     403: "You don't have permission to do this.",
@@ -70,7 +70,7 @@ def build_error_response(
     """
     if not detail:
         alone = next(iter(errors.values())) if errors and len(errors) == 1 else ""
-        detail = alone or SENTENCES.get(status, "The request failed.")
+        detail = alone or DEFAULT_DETAILS.get(status, "The request failed.")
     body = Problem(
         type="about:blank",
         title=HTTPStatus(status).phrase,

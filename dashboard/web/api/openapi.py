@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from dashboard.web.api.errors import CONTENT_TYPE, SENTENCES
+from dashboard.web.api.errors import CONTENT_TYPE, DEFAULT_DETAILS
 
 
 def remove_field_default(field: dict[str, Any]) -> None:
@@ -24,6 +24,6 @@ def build_openapi_media_types(kinds: Mapping[str, str]) -> dict[str, Any]:
 def build_openapi_error_response(status: int) -> dict[str, Any]:
     """Build the OpenAPI response object for an error status."""
     return {
-        "description": SENTENCES[status],
+        "description": DEFAULT_DETAILS[status],
         "content": {CONTENT_TYPE: {"schema": {"$ref": "#/components/schemas/Problem"}}},
     }

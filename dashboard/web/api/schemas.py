@@ -134,28 +134,28 @@ def serialize_metrics(values: Mapping[str, float], names: Iterable[str]) -> Figu
 
 
 def explain_missing_metric_values(
-    values: Mapping[str, float | str | None], kind: Kind, sentences: Mapping[str, str], otherwise: str
+    values: Mapping[str, float | str | None], kind: Kind, details: Mapping[str, str], otherwise: str
 ) -> dict[str, str]:
     """Return an explanation for each metric in `values` whose value is None.
 
-    `sentences` holds the known explanations, keyed by "<kind>.<metric>". A derived metric without its own entry uses
+    `details` holds the known explanations, keyed by "<kind>.<metric>". A derived metric without its own entry uses
     the explanation for one of its inputs. `otherwise` is the fallback text.
     """
     return {
-        name: explain_missing_metric_value(kind, name, sentences) or otherwise
+        name: explain_missing_metric_value(kind, name, details) or otherwise
         for name, value in values.items()
         if value is None
     }
 
 
-def explain_missing_metric_value(kind: Kind, name: str, sentences: Mapping[str, str]) -> str:
+def explain_missing_metric_value(kind: Kind, name: str, details: Mapping[str, str]) -> str:
     """Return why a metric or one of its inputs is unknown, or "" if no reason is recorded."""
-    sentence = sentences.get(f"{kind}.{name}")
-    if sentence:
-        return sentence
+    detail = details.get(f"{kind}.{name}")
+    if detail:
+        return detail
     definition = get_metric_definition(kind, name)
     parts = (
-        explain_missing_metric_value(kind, need, sentences)
+        explain_missing_metric_value(kind, need, details)
         for need in (definition.needs if definition is not None else ())
     )
     return next(filter(None, parts), "")

@@ -129,5 +129,5 @@ def _q(name: str) -> str:
 
 def describe_plan(plan: Plan) -> str:
     """Return the plan's outcome and steps, for use in assertion messages."""
-    rows = plan.steps.values_list("kind", "user", "vhost", "before", "after", "outcome", "sentence")
-    return "\n".join([plan.sentence, *(str(row) for row in rows.order_by("number"))])
+    rows = plan.steps.values_list("kind", "user", "vhost", "before", "after", "outcome", "detail")
+    return "\n".join([plan.detail, *(str(row) for row in rows.order_by("number"))])

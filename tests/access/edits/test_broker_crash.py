@@ -80,7 +80,7 @@ def test_plan_can_be_resumed_after_a_broker_crash(
     undo.refresh_from_db()
     made = undo.steps.filter(outcome=StepOutcome.DONE).count()
     assert (undo.state, undo.job.state) == (PlanState.STOPPED, JobState.FAILED)
-    assert f"{made} of {VHOSTS} changes applied" in undo.sentence
+    assert f"{made} of {VHOSTS} changes applied" in undo.detail
     own_broker.start()
     assert VHOSTS - len(rows(real)) in {made, made + 1}
     acting.apply_plan(get_command_line_actor(), undo, UNCHECKED)

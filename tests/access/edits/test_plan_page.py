@@ -29,7 +29,7 @@ def test_page_shows_progress_and_offers_to_resume() -> None:
     )
     for number, outcome in enumerate((StepOutcome.DONE, StepOutcome.FAILED, StepOutcome.NONE), 1):
         PlanStep.objects.create(
-            plan=plan, number=number, kind="vhost", vhost=f"v{number}", after={}, outcome=outcome, sentence="Too long."
+            plan=plan, number=number, kind="vhost", vhost=f"v{number}", after={}, outcome=outcome, detail="Too long."
         )
     browser = make_api_client(None).client
     browser.force_login(make_user("root", Role.ADMINISTRATOR))

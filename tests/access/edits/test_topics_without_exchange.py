@@ -30,7 +30,7 @@ def test_clearing_one_topic_permission_keeps_the_others(place: BrokerSandbox) ->
     # Other entries may be added after the plan was checked.
     result = plan_runner.run_plan(alone, lease, lambda *_: None)
     plan_runner.finish_plan(alone, lease, result.problem)
-    assert "rabbitmqctl" in alone.steps.get().sentence, describe_plan(alone)
+    assert "rabbitmqctl" in alone.steps.get().detail, describe_plan(alone)
     assert exchanges() == {"", "amq.topic"}
     # Clearing all entries deletes them one by one, the one with an empty exchange last.
     plan, _ = place.apply(clear)

@@ -24,7 +24,7 @@ def test_vhost_is_not_deleted_if_messages_arrive_after_confirmation(any_place, m
     job = run_job_inline(plan.job)
 
     assert job.state == "failed"
-    assert "“late” would now lose 1 message, but only 0 were confirmed" in job.sentence
+    assert "“late” would now lose 1 message, but only 0 were confirmed" in job.detail
     assert any_place.real.api("GET", f"vhosts/{vhost}")
 
 

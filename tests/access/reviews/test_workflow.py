@@ -98,7 +98,7 @@ def test_a_closed_review_has_an_immutable_report(shop):
     assert ana.post("close").json()["state"] == "closed"
 
     report = ana.api.call("GET", f"{ana.path}/report").content
-    assert hashlib.sha256(report).hexdigest() in AuditEntry.objects.latest("pk").sentence
+    assert hashlib.sha256(report).hexdigest() in AuditEntry.objects.latest("pk").detail
     place.apply({"operation": "set_permissions", "user": shop.worker, "vhost": shop.vhost, **EVERYTHING})
     attempts = [ana.decide(shop.reports, "remove"), *map(ana.post, ("refresh", "plan", "close"))]
     assert {answer.status_code for answer in (*attempts, ana.api.call("DELETE", ana.path))} == {409}
@@ -235,4 +235,4 @@ def test_removing_a_broker_with_reviews_requires_a_confirmation(shop):
     assert b"This deletes 1 access review." in refused.content
     token = ana.api.call("DELETE", f"{path}&dry_run=true").json()["preview"]["confirmation"]
     assert ana.api.status(f"{path}&confirmation={token}", "DELETE") == 204
-    assert "Deleted 1 access review." in AuditEntry.objects.latest("pk").sentence
+    assert "Deleted 1 access review." in AuditEntry.objects.latest("pk").detail

@@ -124,7 +124,7 @@ def test_pagination_works_both_ways_and_keeps_filters(client: Client) -> None:
 def test_page_escapes_html_in_names(client: Client) -> None:
     admin = make_user("mara", Role.ADMINISTRATOR)
     name = "<script>alert(1)</script>\u202e\"'%2F"
-    entry("x", admin, make_broker(name), vhost=name, subject=name, intent={name: name}, sentence=name)
+    entry("x", admin, make_broker(name), vhost=name, subject=name, intent={name: name}, detail=name)
     client.force_login(admin)
     page = read_html(client.get(AUDIT))
     assert "<script>alert" not in page
@@ -163,7 +163,7 @@ def test_broker_error_details_are_hidden_from_vhost_operators(client: Client) ->
     shop = make_broker("shop")
     noor = make_user("noor", (Role.OPERATOR, shop, "tenant-*"))
     said = "10.0.0.7:5672 closed the connection."
-    entry("letters.look", noor, shop, vhost="tenant-a", outcome="failed", sentence=said)
+    entry("letters.look", noor, shop, vhost="tenant-a", outcome="failed", detail=said)
     for user, reads in ((noor, False), (make_user("ann", (Role.ADMINISTRATOR, shop)), True)):
         client.force_login(user)
         assert (said in read_html(client.get(AUDIT))) == reads

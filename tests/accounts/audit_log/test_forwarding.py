@@ -222,7 +222,7 @@ def test_doctor_connects_even_if_no_entry_is_pending(webhook: Receiver, settings
         settings.WARREN_AUDIT_FORWARD = parse_destination(f"{scheme}://127.0.0.1:{closed.getsockname()[1]}")
         (finding,) = check_audit_forwarding()
     assert finding.remedy
-    assert "refused the connection" in finding.sentence
+    assert "refused the connection" in finding.detail
 
 
 def test_resend_accepts_a_time(webhook: Receiver, capsys: pytest.CaptureFixture[str]) -> None:

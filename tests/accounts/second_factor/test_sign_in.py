@@ -44,7 +44,7 @@ def test_each_code_works_only_once(noor: User) -> None:
         first, second = enter_password(noor), enter_password(noor)
         first.post(VERIFY, {"code": code})
         assert is_signed_in(first)
-        assert method in AuditEntry.objects.filter(action="user.sign_in", outcome="done")[0].sentence
+        assert method in AuditEntry.objects.filter(action="user.sign_in", outcome="done")[0].detail
         cache.clear()  # as in another web process
         assert second.post(VERIFY, {"code": code}).status_code == 422
         assert not is_signed_in(second)
@@ -58,7 +58,7 @@ def test_incorrect_codes_lock_the_account_across_browsers(noor: User, settings: 
         assert "incorrect or has expired" in enter_password(noor).post(VERIFY, {"code": "é1"}).text
     client = enter_password(noor, REMOTE_ADDR="127.0.0.2")
     assert "Too many incorrect codes" in client.post(VERIFY, {"code": generate_totp_code(secret)}).text
-    assert AuditEntry.objects.filter(address="127.0.0.2", sentence__contains="too many incorrect codes").exists()
+    assert AuditEntry.objects.filter(address="127.0.0.2", detail__contains="too many incorrect codes").exists()
     CodeAttempts.objects.update(failed_at=timezone.now() - timedelta(minutes=16))
     client.post(VERIFY, {"code": generate_totp_code(secret)})
     assert is_signed_in(client)

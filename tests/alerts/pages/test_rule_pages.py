@@ -86,7 +86,7 @@ def test_rule_form_can_run_a_backtest(shop, admin):
 
 
 def test_rule_form_shows_validation_errors(shop, admin):
-    for wrong, sentence in (
+    for wrong, detail in (
         ({"threshold": "many"}, "Enter a duration such as"),
         ({"threshold": "1,5"}, "Use a period for decimals, such as 1.5."),
         ({"threshold": "0,500"}, "Use a period for decimals, such as 0.500."),
@@ -98,7 +98,7 @@ def test_rule_form_shows_validation_errors(shop, admin):
     ):
         answer = admin.post("/alerts/rules/new", ASKED | wrong)
         assert answer.status_code == 422, wrong
-        assert sentence in get_page_text(answer), wrong
+        assert detail in get_page_text(answer), wrong
     assert not Rule.objects.exists()
 
 

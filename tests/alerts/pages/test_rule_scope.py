@@ -51,8 +51,8 @@ def test_backtest_is_limited_to_the_scope_unless_the_rule_is_outside_it(admin):
 
 def test_backtest_claims_no_more_than_its_data(admin):
     Broker.objects.update(created_at=clock.now() - timedelta(days=30))
-    sentence = admin.get("/alerts/rules/past", RULE).context["past"].summary_sentence
-    assert sentence.startswith("This rule would have fired once in the available data (about 10 min")
+    detail = admin.get("/alerts/rules/past", RULE).context["past"].summary
+    assert detail.startswith("This rule would have fired once in the available data (about 10 min")
 
 
 def test_list_counts_only_alerts_in_the_scope(shop, admin):

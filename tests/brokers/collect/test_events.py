@@ -134,4 +134,4 @@ def test_single_failure_to_list_nodes_creates_no_events(tick: Poll) -> None:
         for answer in (respond_with("oops", 500), respond_with(nodes)):
             paths["/api/nodes"] = answer
             assert tick(row) is poll.PollOutcome.STORED
-        assert [event.sentence for event in BrokerEvent.objects.filter(broker_id=row.id)] == []
+        assert [event.title for event in BrokerEvent.objects.filter(broker_id=row.id)] == []

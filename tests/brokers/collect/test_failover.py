@@ -39,7 +39,7 @@ def test_polling_switches_to_another_node_and_back(tick: Poll, monkeypatch: pyte
         away = get_unreachable_status(row)
         assert away is not None
         assert (away.node, away.instead in {TWO, THREE}) == (ONE, True)
-        assert "refused the connection" in away.sentence
+        assert "refused the connection" in away.detail
         assert get_running_by_node(row) == {ONE: 0.0, TWO: 1.0, THREE: 1.0}
         assert get_broker_state(row, PollState.objects.get(broker=row).last_ok_ms or 0).condition is Condition.LIVE
         assert list(BrokerEvent.objects.filter(broker=row).values_list("severity", "node")) == [("critical", ONE)]
@@ -82,6 +82,6 @@ def test_prometheus_failure_falls_back_to_management_api(tick: Poll) -> None:
         assert tick(row) is PollOutcome.STORED
         cluster.refuses["/metrics/detailed?family=queue_coarse_metrics"] = (500, "")
         assert tick(row) is PollOutcome.FAILED
-        assert tick(row) is PollOutcome.STORED, PollState.objects.get(broker=row).error_sentence
+        assert tick(row) is PollOutcome.STORED, PollState.objects.get(broker=row).error_detail
         assert load_latest_snapshot(row).table(Kind.QUEUE).column("ready").tolist() == [7]
         assert not BrokerEvent.objects.filter(broker=row).exists()

@@ -140,7 +140,7 @@ def test_invalid_response_is_reported_and_not_stored(
         held["rest"] = behaviour
         for _ in range(2):
             assert poll_once(row) is poll.PollOutcome.FAILED
-        assert says in PollState.objects.get(broker=row).error_sentence
+        assert says in PollState.objects.get(broker=row).error_detail
         assert Snapshot.objects.filter(broker_id=row.id).count() == 1
         assert says in fetch_collector_page().replace("&quot;", '"')
         held["rest"] = good
@@ -168,7 +168,7 @@ def test_changed_password_is_reported_until_restored(any_broker: TestBroker, vho
         assert state.error_kind == "unauthorised"
         page = fetch_collector_page()
         assert name in page
-        assert "first" not in state.error_sentence + state.error_remedy
+        assert "first" not in state.error_detail + state.error_remedy
         assert tick(row) is poll.PollOutcome.STORED
         set_password("first")
         assert tick(watched) is poll.PollOutcome.STORED

@@ -61,7 +61,7 @@ def poll_until_settled(row: Broker, tick: Poll, good: Callable[[], object]) -> N
     """Poll until `good` returns no differences or `SETTLED_S` passes."""
     end = time.monotonic() + SETTLED_S
     while time.monotonic() < end:
-        assert tick(row) == poll.PollOutcome.STORED, PollState.objects.get(broker=row).error_sentence
+        assert tick(row) == poll.PollOutcome.STORED, PollState.objects.get(broker=row).error_detail
         if not good():
             return
         time.sleep(0.5)
@@ -149,5 +149,5 @@ def poll_until_broker_is_back(row: Broker, tick: Poll, queues: tuple[str, ...]) 
     while tick(row) is not poll.PollOutcome.STORED or len(load_latest_snapshot(row).table(Kind.QUEUE).slots) < len(
         queues
     ):
-        assert time.monotonic() < end, PollState.objects.get(broker=row).error_sentence
+        assert time.monotonic() < end, PollState.objects.get(broker=row).error_detail
         time.sleep(0.5)

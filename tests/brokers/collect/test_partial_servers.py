@@ -90,7 +90,7 @@ def test_lavinmq_metrics_are_collected(tick: Poll) -> None:
         assert state.unknown["queue.redelivered"] == "LavinMQ does not report this metric."
         assert "Not found on" in state.unknown["node.memory_used"]
         assert "no Prometheus endpoint" in state.unknown["broker.dead_lettered"]
-        assert any("LavinMQ" in sentence for sentence in costs.decode_costs(state.measures).plan)
+        assert any("LavinMQ" in detail for detail in costs.decode_costs(state.measures).plan)
 
 
 def test_unsupported_endpoint_is_requested_only_once(tick: Poll) -> None:
@@ -168,7 +168,7 @@ def test_poll_fails_only_if_no_response_is_usable(tick: Poll) -> None:
         Broker.objects.filter(id=row.id).update(management_url=there.url, revision=2)
         row.refresh_from_db()
         assert tick(row) == poll.PollOutcome.FAILED
-        assert "Router login" in PollState.objects.get(broker=row).error_sentence
+        assert "Router login" in PollState.objects.get(broker=row).error_detail
 
 
 def test_server_that_returns_the_overview_for_every_path_is_not_live(tick: Poll) -> None:

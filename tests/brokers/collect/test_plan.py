@@ -33,7 +33,7 @@ def test_rabbitmq_4_is_polled_through_prometheus() -> None:
     assert chosen.nodes
     assert chosen.unknown == {}
     assert Tier.LISTS not in chosen.tiers
-    assert any("2 nodes" in sentence for sentence in chosen.sentences)
+    assert any("2 nodes" in detail for detail in chosen.details)
 
 
 def test_rabbitmq_3_counters_come_from_the_management_api() -> None:
@@ -64,7 +64,7 @@ def test_management_api_is_polled_if_prometheus_is_unavailable() -> None:
     assert set(chosen.tiers) == {Tier.DEPTH, Tier.COUNTERS, Tier.LISTS}
     assert "There is no Prometheus here." in chosen.unknown["broker.dead_lettered"]
     assert "There is no Prometheus here." in chosen.unknown["queue.stream_lag"]
-    assert "There is no Prometheus here." in chosen.sentences
+    assert "There is no Prometheus here." in chosen.details
 
 
 def test_forbidden_endpoints_are_skipped_with_a_reason() -> None:

@@ -83,8 +83,8 @@ def test_data_from_two_clusters_is_never_mixed(tick: Poll, read: Poll, monkeypat
             balancer.setattr(here, "build_response", route_management_to(there, here))
             assert (tick(row), read(row)) == (PollOutcome.FAILED, PollOutcome.FAILED)
             state = PollState.objects.get(broker=row)
-            assert "rabbit@there instead of rabbit@here" in state.error_sentence
-            assert state.error_sentence == state.definitions_error
+            assert "rabbit@there instead of rabbit@here" in state.error_detail
+            assert state.error_detail == state.definitions_error
 
         assert (tick(row), read(row)) == (PollOutcome.STORED, PollOutcome.STORED)
         names = {known.name for known in load_directory(row).by_slot[Kind.QUEUE].values()}
@@ -124,7 +124,7 @@ def test_node_that_lost_its_disk_is_a_different_cluster(
                 balancer.setattr(cluster, "build_response", route_management_to(lost, cluster))
                 assert (tick(row), read(row)) == (PollOutcome.FAILED, PollOutcome.FAILED)
             assert {tick(row), read(row)} == {PollOutcome.FAILED if turn else PollOutcome.STORED}
-        assert "r2@localhost instead of r0@localhost, r1@localhost." in PollState.objects.get(broker=row).error_sentence
+        assert "r2@localhost instead of r0@localhost, r1@localhost." in PollState.objects.get(broker=row).error_detail
         assert not BrokerEvent.objects.filter(kind__in=["node_left", "node_joined"]).exists()
         assert get_gone_ms(row, Kind.QUEUE, "/", "orders") is None
 

@@ -42,7 +42,7 @@ OTHER_BROKER = "another broker with the same name"
 
 def poll_problem(row: Broker, tick: Poll) -> str:
     """Poll, and return why Prometheus wasn't used. The other broker's queue must never appear."""
-    assert tick(row) is PollOutcome.STORED, PollState.objects.get(broker=row).error_sentence
+    assert tick(row) is PollOutcome.STORED, PollState.objects.get(broker=row).error_detail
     assert load_directory(row).get_object_id(Kind.QUEUE, "/", "foreign") is None
     cached = decode_capabilities(PollState.objects.get(broker=row).capabilities)
     problem = describe_prometheus_problems(cached)
@@ -58,7 +58,7 @@ def let_a_minute_pass(row: Broker) -> None:
 
 def run_prometheus_checks(row: Broker) -> dict[CheckStatus, str]:
     steps = run_connection_test(get_broker_endpoint(row), total_s=120)
-    return {step.verdict: step.sentence for step in steps if step.name.startswith("Prometheus")}
+    return {step.verdict: step.detail for step in steps if step.name.startswith("Prometheus")}
 
 
 @pytest.fixture
@@ -92,7 +92,7 @@ def test_endpoint_is_not_used_while_its_verification_keeps_failing(ours, tick):
 def test_doctor_reports_endpoints_that_match_only_by_name(ours):
     ours.refuses |= {"/api/auth": (403, {}), "/api/global-parameters": (403, {})}
     make_broker(management_url=ours.url())
-    assert "can't verify" in next(check_brokers()).sentence
+    assert "can't verify" in next(check_brokers()).detail
 
 
 def test_recreated_broker_keeps_its_metrics(ours, tick):

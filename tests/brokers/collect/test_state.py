@@ -34,7 +34,7 @@ def test_broker_is_live_after_a_successful_poll() -> None:
 
 def test_broker_is_unreachable_after_two_failed_polls() -> None:
     one = replace(
-        LIVE, failures=1, failing_since_ms=NOW - 1000, error_sentence="rabbit:15672 refuses.", error_remedy="R."
+        LIVE, failures=1, failing_since_ms=NOW - 1000, error_detail="rabbit:15672 refuses.", error_remedy="R."
     )
     assert determine_broker_state(one, NOW).condition is Condition.LATE
     assert determine_broker_state(one, NOW).reason == "rabbit:15672 refuses."
@@ -65,7 +65,7 @@ def test_stopped_collector_is_not_mistaken_for_an_unresponsive_broker() -> None:
 
 def test_stopped_collector_is_reported_for_an_unreachable_broker() -> None:
     facts = replace(
-        LIVE, failures=7, failing_since_ms=NOW - 90_000, error_sentence="It refused.", last_tick_ms=NOW - 60_000
+        LIVE, failures=7, failing_since_ms=NOW - 90_000, error_detail="It refused.", last_tick_ms=NOW - 60_000
     )
     state = determine_broker_state(facts, NOW)
     assert state.condition is Condition.UNREACHABLE

@@ -74,7 +74,7 @@ def poll_until(row: Broker, tick: Poll, good: Callable[[Snapshot], bool]) -> Sna
     """Poll until a snapshot satisfies `good` or 60 s pass, and return the last snapshot."""
     end = time.monotonic() + 60
     while True:
-        assert tick(row) == poll.PollOutcome.STORED, PollState.objects.get(broker=row).error_sentence
+        assert tick(row) == poll.PollOutcome.STORED, PollState.objects.get(broker=row).error_detail
         snapshot = load_latest_snapshot(row)
         if good(snapshot) or time.monotonic() > end:
             return snapshot

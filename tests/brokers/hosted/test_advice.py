@@ -62,5 +62,5 @@ def test_unreachable_node_names_produce_a_single_warning() -> None:
     answers = {url: error for urls in found.addresses.values() for url in urls}
     [step] = check_prometheus_endpoints(found, [], VerifiedEndpoints(answers, "", proven=False))
     assert step.verdict is CheckStatus.WARNING
-    assert "All queues are monitored" in step.sentence
+    assert "All queues are monitored" in step.detail
     assert "spelling" not in step.remedy

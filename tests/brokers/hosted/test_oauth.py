@@ -115,7 +115,7 @@ def test_client_secret_is_posted_if_basic_auth_is_refused() -> None:
 def test_identity_provider_errors_are_explained(status: int, response: Any, message: str) -> None:
     with pytest.raises(TokenError) as raised:
         request_token(CLIENT, lambda *_: (status, json.dumps(response).encode()))
-    assert message in raised.value.sentence
+    assert message in raised.value.detail
 
 
 def test_oauth_token_is_used_only_for_the_monitoring_user() -> None:

@@ -35,7 +35,7 @@ def steps(endpoint: Endpoint) -> dict[str, ConnectionCheck]:
 
 def failure(endpoint: Endpoint) -> str:
     step = next(step for step in run_connection_test(endpoint, total_s=120) if step.verdict is CheckStatus.CRITICAL)
-    return f"{step.name}: {step.sentence} {step.remedy}"
+    return f"{step.name}: {step.detail} {step.remedy}"
 
 
 def works(found: dict[str, ConnectionCheck]) -> set[str]:
@@ -52,7 +52,7 @@ def open_amqp_1_0(endpoint: Endpoint) -> None:
 def check_oauth(secured: SecuredBroker) -> None:
     endpoint = Endpoint(**secured.oauth())
     found = steps(endpoint)
-    assert "valid for 10 minutes" in found["Token"].sentence
+    assert "valid for 10 minutes" in found["Token"].detail
     assert {"Replay", "Flow probe"} <= works(found)
     open_amqp_1_0(endpoint)
     assert Management(replace(endpoint, oauth_client_id="client_secret_post")).whoami().name == "client_secret_post"
@@ -80,7 +80,7 @@ def check_topic_scopes(secured: SecuredBroker) -> None:
     assert "rabbitmq.write:*/*/* rabbitmq.read:*/*/*" in found["Features"].remedy
     job = replay(row, "/")
     assert (job.state, job.counts.get("in_doubt", 0), shop.count("work")) == ("failed", 0, 0)
-    assert "rabbitmq.write:*/*/*" in job.sentence
+    assert "rabbitmq.write:*/*/*" in job.detail
     refusal = read_html(api.call("POST", f"/brokers/{row.pk}/operations/binding.add", binding))
     assert "rabbitmq.read:*/*/*" in refusal
 

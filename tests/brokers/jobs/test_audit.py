@@ -63,7 +63,7 @@ def test_entry_is_in_progress_until_the_job_ends(
     runs: Callable[[RunFunction], None], worker: Worker, client: Client
 ) -> None:
     def run(running: RunningJob) -> None:
-        running.sentence = "3 messages were sent."
+        running.detail = "3 messages were sent."
 
     runs(run)
     job = replay()
@@ -78,7 +78,7 @@ def test_entry_is_in_progress_until_the_job_ends(
     worker.start_waiting_jobs()
     assert worker.join(20)
     entry = AuditEntry.objects.get()
-    assert (entry.outcome, entry.sentence, entry.intent) == ("done", "3 messages were sent.", {"first": 3})
+    assert (entry.outcome, entry.detail, entry.intent) == ("done", "3 messages were sent.", {"first": 3})
     assert entry.finished_at is not None
     assert list_entry_states("running") == list_entry_states("doubt") == []
     assert list_entry_states("done") == ["done"]
@@ -93,7 +93,7 @@ def test_audit_log_shows_why_a_job_failed(runs: Callable[[RunFunction], None], w
     worker.start_waiting_jobs()
     assert worker.join(20)
     entry = AuditEntry.objects.get()
-    assert (entry.outcome, entry.sentence) == ("failed", Job.objects.get().sentence)
+    assert (entry.outcome, entry.detail) == ("failed", Job.objects.get().detail)
 
 
 def test_audit_entry_is_completed_if_the_job_already_ended() -> None:
@@ -101,7 +101,7 @@ def test_audit_entry_is_completed_if_the_job_already_ended() -> None:
         job = services.create_job("test", title="Replay")
         services.cancel_job(job.pk)
         done.hand_over_to_background_job(job)
-    assert AuditEntry.objects.get().sentence == "The job was canceled."
+    assert AuditEntry.objects.get().detail == "The job was canceled."
 
 
 def test_started_job_stays_logged_as_running_if_its_page_fails() -> None:
@@ -115,7 +115,7 @@ def test_entry_is_closed_if_job_creation_rolls_back() -> None:
         replay(ActionRefusedError("The queue is empty."), undone=True)
     assert not Job.objects.exists()
     entry = AuditEntry.objects.get()
-    assert (entry.outcome, entry.sentence) == ("refused", "The queue is empty.")
+    assert (entry.outcome, entry.detail) == ("refused", "The queue is empty.")
 
 
 def test_interrupted_action_has_an_unknown_outcome() -> None:

@@ -48,14 +48,14 @@ def test_worker_runs_job_and_saves_its_counts(runs: Runs, worker: Worker) -> Non
     def run(running: RunningJob) -> None:
         running.save_progress(counts={"sent": running.params["first"]}, progress={"offset": 7})
         running.save_progress(counts={"held": 1})
-        running.sentence = "3 messages were sent."
+        running.detail = "3 messages were sent."
 
     runs(run)
     job = services.create_job("test", title="Replay", params={"first": 3}, by_whom="anna")
     assert has_waiting_jobs(now_ms())
     assert worker.start_waiting_jobs() == 1
     wait_for(job, JobState.DONE)
-    assert (job.counts, job.progress, job.sentence) == ({"sent": 3, "held": 1}, {"offset": 7}, "3 messages were sent.")
+    assert (job.counts, job.progress, job.detail) == ({"sent": 3, "held": 1}, {"offset": 7}, "3 messages were sent.")
     assert job.created_ms <= job.started_ms <= job.ended_ms
     assert worker.start_waiting_jobs() == 0
     assert not has_waiting_jobs(now_ms())
@@ -135,7 +135,7 @@ def test_running_job_is_canceled_between_steps(runs: Runs, worker: Worker) -> No
     # A pause request doesn't override a cancel request.
     services.pause_job(job.pk)
     asked.set()
-    assert wait_for(job, JobState.CANCELLED).sentence == "The job was canceled."
+    assert wait_for(job, JobState.CANCELLED).detail == "The job was canceled."
 
 
 def test_job_waits_for_confirmation_and_then_continues(runs: Runs, worker: Worker) -> None:
@@ -146,7 +146,7 @@ def test_job_waits_for_confirmation_and_then_continues(runs: Runs, worker: Worke
     runs(run)
     job = services.create_job("test", title="Replay")
     worker.start_waiting_jobs()
-    assert wait_for(job, JobState.WAITING).sentence == "3 messages were sent. Send the other 97?"
+    assert wait_for(job, JobState.WAITING).detail == "3 messages were sent. Send the other 97?"
     assert worker.start_waiting_jobs() == 0
     services.resume_job(job.pk)
     worker.start_waiting_jobs()
@@ -212,7 +212,7 @@ def test_job_fails_after_too_many_interruptions(runs: Runs, worker: Worker) -> N
     job = services.create_job("test", title="Replay")
     Job.objects.update(state=JobState.RUNNING, claim="dead", claimed_until_ms=1, interruptions=MOST_INTERRUPTIONS)
     worker.start_waiting_jobs()
-    assert "was interrupted 6 times in a row" in wait_for(job, JobState.FAILED).sentence
+    assert "was interrupted 6 times in a row" in wait_for(job, JobState.FAILED).detail
     assert ran == []
 
 
@@ -232,18 +232,18 @@ def test_lease_expires_when_a_step_takes_too_long(runs: Runs, worker: Worker, mo
 class BlockedError(Exception):
     """An error with a user-facing message."""
 
-    sentence = "The exchange orders is gone."
+    detail = "The exchange orders is gone."
 
 
 @pytest.mark.parametrize(
-    ("error", "sentence"),
+    ("error", "detail"),
     [
         (BlockedError("detail"), "The exchange orders is gone."),
         (ValueError("secret"), "The job failed with ValueError. See the worker's log for details."),
     ],
 )
 def test_failed_job_records_an_error_message(
-    error: Exception, sentence: str, runs: Runs, worker: Worker, caplog: pytest.LogCaptureFixture
+    error: Exception, detail: str, runs: Runs, worker: Worker, caplog: pytest.LogCaptureFixture
 ) -> None:
     def run(running: RunningJob) -> None:
         running.save_progress(counts={"sent": 5})
@@ -253,7 +253,7 @@ def test_failed_job_records_an_error_message(
     job = services.create_job("test", title="Replay")
     worker.start_waiting_jobs()
     wait_for(job, JobState.FAILED)
-    assert (job.sentence, job.counts) == (sentence, {"sent": 5})
+    assert (job.detail, job.counts) == (detail, {"sent": 5})
     assert "Traceback" in caplog.text
 
 

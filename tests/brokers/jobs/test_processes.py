@@ -76,7 +76,7 @@ def test_job_continues_in_another_worker_process(workers: dict[int, subprocess.P
     job = Job.objects.get()
     assert {*job.progress["pids"]} == {*workers}
     assert job.counts["steps"] >= steps
-    assert AuditEntry.objects.get().sentence == "The job was canceled."
+    assert AuditEntry.objects.get().detail == "The job was canceled."
 
     Job.objects.all().delete()
     services.create_job("count", title="Replay")

@@ -54,7 +54,7 @@ def test_interrupted_archive_job_still_counts_the_archived_messages(any_broker, 
     then(job.pk)
     job.refresh_from_db()
     if job.is_live:
-        assert run_job_inline(job).sentence == "30 archived."
+        assert run_job_inline(job).detail == "30 archived."
     assert job.counts["to_inbox"] == ArchivedMessage.objects.count() == count
 
 

@@ -359,7 +359,7 @@ def test_unarchiving_stops_if_the_queue_lock_is_lost(slow: list[int], monkeypatc
     monkeypatch.setattr(archiving, "publish_messages", overtaken)
     with pytest.raises(queue_lock.QueueBusyError) as error:
         archiving.republish_archived_messages(here, "/", "dlq", ArchivedMessage.objects.all())
-    assert error.value.sentence.endswith("1 message was put back before the error.")
+    assert error.value.detail.endswith("1 message was put back before the error.")
     assert [bytes(one.body) for one in archiving.get_archived_messages(here, "/", "dlq")] == [b"2", b"3"]
 
 

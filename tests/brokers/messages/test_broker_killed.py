@@ -56,7 +56,7 @@ def test_messages_are_not_resent_after_a_broker_crash(own_broker, kind):
         own_broker.start()
     (ended,) = done
     at_target, in_queue = count_bodies(broker, vhost, kind)
-    assert ended.state == "done", ended.sentence
+    assert ended.state == "done", ended.detail
     assert set(at_target) | set(in_queue) == {b"%d" % number for number in range(1200)}
     assert max(at_target.values()) == 1
     # Every message that is in both places is listed as in doubt.
@@ -105,7 +105,7 @@ def test_messages_lost_in_a_broker_crash_are_reported(own_broker, monkeypatch, w
     missing = ended.counts.get("missing", 0)
     # The broker may or may not have persisted the messages in doubt.
     assert missing <= gone <= missing + ended.counts["in_doubt"]
-    assert f"{missing:,} messages are missing" in ended.sentence or not missing
+    assert f"{missing:,} messages are missing" in ended.detail or not missing
     assert not (waits and gone)
 
 
@@ -122,6 +122,6 @@ def test_broker_crash_during_replay_loses_no_identical_messages(own_broker):
     (ended,) = done
     at_target, in_queue = count_bodies(broker, vhost, "quorum")
     assert at_target.total() + in_queue.total() >= 500
-    assert not ended.counts.get("missing") or "Up to" in ended.sentence
+    assert not ended.counts.get("missing") or "Up to" in ended.detail
     # Every message still in the queue is listed as in doubt.
-    assert in_queue.total() == ended.counts["in_doubt"] == count_in_doubt(ended), (ended.state, ended.sentence)
+    assert in_queue.total() == ended.counts["in_doubt"] == count_in_doubt(ended), (ended.state, ended.detail)

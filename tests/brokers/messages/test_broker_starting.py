@@ -77,18 +77,18 @@ def test_queue_without_statistics_is_not_considered_empty(rabbit, monkeypatch):
     # The queue gets its messages back only after the replay has waited.
     monkeypatch.setattr(QueueReplayAttempt, "_sleep_with_heartbeats", finish_starting)
     job = replay_all()
-    assert (job.state, job.sentence) == ("done", "5 sent.")
+    assert (job.state, job.detail) == ("done", "5 sent.")
     assert arrived(rabbit) == BODIES
 
 
 def test_downtime_does_not_count_toward_the_startup_timeout(rabbit, monkeypatch, clock):
     fail_first(monkeypatch, clock, [(300, DOWN), (60, STARTING)])
     job = replay_all()
-    assert (job.state, job.sentence) == ("done", "5 sent.")
+    assert (job.state, job.detail) == ("done", "5 sent.")
     assert arrived(rabbit) == BODIES
 
 
 def test_replay_fails_if_broker_never_finishes_starting(rabbit, monkeypatch, clock):
     fail_first(monkeypatch, clock, [(300, DOWN), (60, STARTING), (60, STARTING)])
     job = replay_all()
-    assert (job.state, job.sentence, job.counts["left"]) == ("failed", STARTING.sentence, 5)
+    assert (job.state, job.detail, job.counts["left"]) == ("failed", STARTING.detail, 5)

@@ -40,10 +40,10 @@ def test_peeking_updates_a_replays_count_of_repeated_failures():
         source=build_queue_lock_key(broker.pk, "/", "dead"),
         params={"token": "abc"},
         counts={"sent": 9, "came_back": 0},
-        sentence=dead_lettered_again.describe_test_batch({"sent": 9, "came_back": 0}),
+        detail=dead_lettered_again.describe_test_batch({"sent": 9, "came_back": 0}),
         created_ms=1,
     )
     dead_lettered_again.record_repeated_failure_counts(Counter({"abc": 3, "": 5}), broker.pk, "/", "dead")
     job.refresh_from_db()
     assert job.counts["came_back"] == 3
-    assert "3 of them failed again" in job.sentence
+    assert "3 of them failed again" in job.detail

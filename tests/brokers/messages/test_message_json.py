@@ -137,9 +137,9 @@ WRONG: list[tuple[Any, str]] = [
 ]
 
 
-@all_cases(("value", "sentence"), WRONG)
-def test_validation_error_names_the_field(value: object, sentence: str) -> None:
-    with pytest.raises(InvalidMessageError, match=sentence):
+@all_cases(("value", "detail"), WRONG)
+def test_validation_error_names_the_field(value: object, detail: str) -> None:
+    with pytest.raises(InvalidMessageError, match=detail):
         message_from_json(value)
 
 

@@ -58,7 +58,7 @@ def test_exported_messages_can_be_published(vhost: str, shop: Shop, run: Run) ->
     status, counts, said = run("publish", "shop", vhost, "orders", "--key", "order.again", stdin=lines.encode())
     assert (status, json.loads(counts), said) == (0, NONE | {"routed": 3}, "")
     assert shop.bodies("work") == shop.bodies("dead") == bodies
-    actions = AuditEntry.objects.order_by("id").values_list("action", "outcome", "sentence")
+    actions = AuditEntry.objects.order_by("id").values_list("action", "outcome", "detail")
     assert list(actions) == [("letters.export", "done", "Read 3 messages."), ("letters.publish", "done", "3 routed.")]
 
 

@@ -136,7 +136,7 @@ class DeadLetterQueueMachine(RuleBasedStateMachine):
             elif job.is_live and asked != "nothing":
                 {"pause": jobs.pause_job, "cancel": jobs.cancel_job}[asked](job.pk)
             job.refresh_from_db()
-        assert job.state == "done" or asked == "cancel", job.sentence
+        assert job.state == "done" or asked == "cancel", job.detail
         if first is None and not from_archive and job.state == JobState.DONE:
             self.assert_duplicates_are_listed()
 

@@ -86,7 +86,7 @@ def test_peeks_and_replays_survive_a_node_failure(local_cluster, monkeypatch):
         )
     wait_until(lambda: ready("peeked") == 2500, 30, "the peek's messages are ready again")
     (ended,) = done
-    assert (ended.state, ended.counts["sent"] + ended.counts["in_doubt"]) == ("done", 250), ended.sentence
+    assert (ended.state, ended.counts["sent"] + ended.counts["in_doubt"]) == ("done", 250), ended.detail
 
     row.refresh_from_db()
     to_classic = Target("queue", queue="classic-target")
@@ -103,7 +103,7 @@ def test_peeks_and_replays_survive_a_node_failure(local_cluster, monkeypatch):
         wait_for_job(from_down, waits_for("classic-source is not running"))
         wait_for_job(to_down, waits_for("classic-target is down"))
         local_cluster.restart(2)
-    assert [(job.state, job.sentence) for job in first + other] == [("done", "5 sent.")] * 2
+    assert [(job.state, job.detail) for job in first + other] == [("done", "5 sent.")] * 2
     assert ready("classic-target") == 5
     arrived = Counter(channel.basic_get("work", auto_ack=True)[2] for _ in range(ready("work")))
     assert max(arrived.values()) == 1
@@ -151,7 +151,7 @@ def test_node_failure_while_a_consumer_is_canceled_interrupts_the_replay(local_c
     job = replay(row, vhost, target=to_work, rate=20, select=MessageSelection(text="odd"))
     # The consumer was not canceled while messages were still being sent.
     assert sent_at_cancel == [150]
-    assert (job.state, HOW_TO_FREE in job.sentence, ready("dead")) == ("failed", True, 0), job.sentence
+    assert (job.state, HOW_TO_FREE in job.detail, ready("dead")) == ("failed", True, 0), job.detail
 
     local_cluster.restart(2)
     wait_until(lambda: is_listening(cluster, nodes[1]), 60, "node 2 accepts connections")

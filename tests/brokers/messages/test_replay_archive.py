@@ -59,7 +59,7 @@ def test_replay_stops_after_too_many_failures(archived, vhost):
     nowhere = Target("exchange", exchange="orders", key="nobody")
     job = run_job_inline(enqueue_replay(archived[0], vhost, from_archive=True, stop_after=2, target=nowhere))
     assert (job.state, job.counts["unroutable"], job.counts["left"]) == ("failed", 2, 6)
-    assert "still in the archive" in job.sentence
+    assert "still in the archive" in job.detail
 
 
 def test_replay_and_search_match_the_same_messages(archived, vhost):
@@ -93,7 +93,7 @@ def test_selected_messages_can_be_archived(broker, vhost):
     shop, source = Shop(broker, vhost), register_test_broker(broker)
     shop.dead_letter([b"keep %d" % number if number % 2 else b"other" for number in range(6)])
     job = run_job_inline(enqueue_replay(source, vhost, target=Target("inbox"), select=MessageSelection(text="keep")))
-    assert (job.state, job.sentence, job.counts["left"]) == ("done", "3 archived.", 3)
+    assert (job.state, job.detail, job.counts["left"]) == ("done", "3 archived.", 3)
     assert [bytes(one.body) for one in archiving.get_archived_messages(source, vhost, "dead")] == [
         b"keep 1",
         b"keep 3",

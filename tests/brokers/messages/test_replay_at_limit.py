@@ -71,7 +71,7 @@ def test_unselected_messages_survive_the_replay(broker, vhost, shop, settings):
     job = run_job_inline(
         enqueue_replay(register_test_broker(broker), vhost, **{"target": Target("queue", queue="work"), **settings})
     )
-    assert job.counts["sent"] == settings.get("first", settings.get("canary", 0)), job.sentence
+    assert job.counts["sent"] == settings.get("first", settings.get("canary", 0)), job.detail
     # Wait, so that any duplicate shows up too.
     time.sleep(1)
     assert collect_all_bodies(shop) == MESSAGES
@@ -82,7 +82,7 @@ def test_replay_counts_messages_moved_to_the_archive(broker, vhost, open_shop):
         enqueue_replay(register_test_broker(broker), vhost, target=Target("queue", queue="work"), first=3)
     )
     stored = ArchivedMessage.objects.filter(place=Place.HERE).count()
-    assert (job.counts["sent"], job.counts.get("to_inbox", 0)) == (3, stored), job.sentence
+    assert (job.counts["sent"], job.counts.get("to_inbox", 0)) == (3, stored), job.detail
     assert collect_all_bodies(open_shop) == MESSAGES
 
 
@@ -99,7 +99,7 @@ def test_replay_stops_before_reaching_the_delivery_limit(broker, vhost, monkeypa
         monkeypatch.setattr(module, "PASS_AT_MOST_S", 0.2)
     job = replay(source, vhost, rate=10, select=chosen)
     assert (job.state, job.counts.get("to_inbox", 0)) == ("failed", 0)
-    assert "Start the replay again without a rate" in job.sentence
+    assert "Start the replay again without a rate" in job.detail
     assert collect_all_bodies(shop) == MESSAGES
     shop.close()
 

@@ -75,7 +75,7 @@ def wait_for_job(job, condition, seconds=60):
         found = Job.objects.get(pk=job.pk)
         if condition(found):
             return found
-        assert time.monotonic() < end, (found.state, found.counts, found.progress, found.sentence)
+        assert time.monotonic() < end, (found.state, found.counts, found.progress, found.detail)
         time.sleep(0.05)
 
 
@@ -110,7 +110,7 @@ def test_messages_are_not_sent_without_write_permission(any_broker, vhost, shop,
     may_write("^$")
     ended = run_job_inline(enqueue_replay(source, vhost, from_archive=from_archive))
     any_broker.delete_user(name)
-    assert (ended.state, "access to exchange" in ended.sentence) == ("failed", True), ended.sentence
+    assert (ended.state, "access to exchange" in ended.detail) == ("failed", True), ended.detail
     assert (ended.counts.get("in_doubt", 0), ended.counts.get("sent", 0)) == (0, 0)
     assert len(shop.bodies("dead")) == COUNT - archived
     assert ArchivedMessage.objects.filter(place="here").count() == archived
@@ -128,11 +128,11 @@ def test_revoking_write_permission_midway_loses_no_message(any_broker, vhost, sh
         wait_for_job(job, lambda _: _disconnect(any_broker, name))
     (ended,) = done
     any_broker.delete_user(name)
-    assert ended.state in {"done", "failed"}, ended.sentence
+    assert ended.state in {"done", "failed"}, ended.detail
     told = counts(ended)
     assert told["left"] > 0
     there = shop.bodies("work") + shop.bodies("dead")
-    assert set(there) == set(BODIES), (told, ended.sentence)
+    assert set(there) == set(BODIES), (told, ended.detail)
     # Messages in flight when the connection closed are listed as in doubt.
     assert len(there) - COUNT <= told["in_doubt"]
 
@@ -172,7 +172,7 @@ def test_replay_waits_for_an_exclusive_consumer(any_broker, vhost, shop):
         other.close()
     (ended,) = done
     if ended.state == "failed":
-        assert ended.sentence
+        assert ended.detail
         assert sorted(shop.bodies("dead")) == sorted(BODIES)
     else:
         # The message held by the other consumer wasn't ready when the replay started.

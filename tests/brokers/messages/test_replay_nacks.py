@@ -46,7 +46,7 @@ def test_replay_skips_messages_that_a_full_queue_would_reject(broker, vhost, sho
     assert [(copy.queue, copy.count) for copy in forecast.duplicates] == [("small", 10)]
     job = replay(source, vhost)
     assert (job.state, outcomes(job)) == ("done", (10, 40, 0, 0))
-    assert job.sentence == "10 sent, 40 held back. A target queue was full or down."
+    assert job.detail == "10 sent, 40 held back. A target queue was full or down."
     assert {line.entry.note for line in ledger.iter_logged_messages(job.pk, {MessageOutcome.HELD})} == {
         forecast.stay[0].reason
     }
@@ -77,7 +77,7 @@ def test_nacked_message_may_have_reached_another_queue(broker, vhost, shop, monk
     sent, held, in_doubt, not_delivered = outcomes(job)
     assert (sent, held + in_doubt, not_delivered) == (10, 40, 0)
     assert 0 < in_doubt <= 2 * mover.BATCH_SIZE
-    assert "may still have reached a queue" in job.sentence
+    assert "may still have reached a queue" in job.detail
     assert {record.cause for record in doubt_log.read_unconfirmed_batch_records(job.progress).values()} == {
         doubt_log.Cause.NACKED
     }

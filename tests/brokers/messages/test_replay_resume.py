@@ -42,7 +42,7 @@ def test_resumed_replay_sends_the_remaining_messages(broker, vhost, shop):
         )
     )
     assert (job.state, job.counts["sent"]) == ("waiting", 5)
-    assert job.sentence.startswith("Sent a test batch of 5 messages")
+    assert job.detail.startswith("Sent a test batch of 5 messages")
     jobs.resume_job(job.pk)
     job = run_job_inline(job)
     assert (job.state, counts(job)) == ("done", SENT | {"sent": 8})
@@ -221,7 +221,7 @@ def test_replay_reports_unconfirmed_messages_that_cannot_be_resent(broker, vhost
     shop.channel.queue_delete("work")
     job = run_job_inline(job)
     assert job.counts["in_doubt_gone"] == job.counts["in_doubt"] == 3 - job.counts.get("missing", 0)
-    assert "can't be sent again" in job.sentence
+    assert "can't be sent again" in job.detail
     shop.close()
 
 

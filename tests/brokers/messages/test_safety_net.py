@@ -89,7 +89,7 @@ def test_archiving_works_if_a_leftover_queue_cannot_be_deleted(narrow: Broker, b
     assert len(archiving.archive_messages(narrow, vhost, "dlq", 2, "").ids) == 2
     left = queue_lock.find_leftover_temporary_policy(narrow, vhost, "dlq")
     assert left is not None
-    assert "the queue warren.safety.a" in left.sentence
+    assert "the queue warren.safety.a" in left.detail
     assert "refused access to queue" in left.reason
     # An administrator grants the missing permission.
     broker.api("PUT", f"permissions/{vhost}/{narrow.username}", {"configure": ".*", "write": ".*", "read": ".*"})

@@ -90,7 +90,7 @@ def test_api_and_gateway_report_the_limit(any_broker, row, vhost):
 
 def test_filtered_replay_sends_what_it_reached_and_requeues_the_rest(any_broker, row, vhost):
     job = replay(row, vhost, target=TO_WORK, select=MessageSelection(text="7 "))
-    assert (job.state, ARCHIVE_ADVICE in job.sentence, job.counts["in_doubt"]) == ("failed", True, 0), job.sentence
+    assert (job.state, ARCHIVE_ADVICE in job.detail, job.counts["in_doubt"]) == ("failed", True, 0), job.detail
     sent = consume_positions(any_broker, vhost, "work", job.counts["sent"] + 1)[1:]
     assert sent == list(range(7, 10 * max(50, len(sent)), 10))
     assert consume_positions(any_broker, vhost, "dead", COUNT - len(sent)) == sorted(set(range(COUNT)) - set(sent))
@@ -99,7 +99,7 @@ def test_filtered_replay_sends_what_it_reached_and_requeues_the_rest(any_broker,
 def test_last_message_that_a_peek_reached_can_be_replayed(row, vhost):
     last = peek_queue(row, vhost, "dead", COUNT).messages[-1]
     job = replay(row, vhost, target=TO_WORK, select=MessageSelection(digests=(last.digest,)))
-    assert (job.state, job.counts["sent"]) == ("done", 1), job.sentence
+    assert (job.state, job.counts["sent"]) == ("done", 1), job.detail
 
 
 @pytest.mark.faults
@@ -121,7 +121,7 @@ def test_alarm_releases_a_waiting_replay_and_the_queue_can_still_be_drained(own_
         wait_for_job(plain, lambda found: "is low on memory" in found.progress.get("waits_for", ""), 90)
         wait_until(lambda: fetch_queue_record(row, vhost, "other").messages_unacknowledged == 0, 30, "the requeue")
         jobs.cancel_job(plain.pk)
-    assert (done[0].state, "has a memory alarm" in done[0].sentence) == ("failed", True), done[0].sentence
+    assert (done[0].state, "has a memory alarm" in done[0].detail) == ("failed", True), done[0].detail
     assert memory.count_alarms() == 1
     wait_until(lambda: memory.fetch_node()["mem_alarm"], 30, "the node reports the alarm")
 
@@ -165,7 +165,7 @@ def test_waiting_job_without_a_filter_releases_its_prefetch_during_an_alarm(any_
             wait_until(lambda: ready("work") >= 3, 60, "the job continues")
         finally:
             jobs.cancel_job(job.pk)
-    assert done[0].state != "failed", done[0].sentence
+    assert done[0].state != "failed", done[0].detail
 
 
 def test_partial_target_search_is_not_reported_as_not_found(row, vhost):
@@ -182,5 +182,5 @@ def test_channel_limit_ends_a_peek_but_not_a_drain(any_broker, tmp_path, monkeyp
         fill_queue(broker, vhost, "dead", "classic", [10] * 500)
         assert "channel limit" in peek_queue(row, vhost, "dead", 500).fewer
         job = replay(row, vhost, target=Target("inbox"))
-    assert job.state == "done", job.sentence
+    assert job.state == "done", job.detail
     assert [int(bytes(message.body)) for message in ArchivedMessage.objects.order_by("pk")] == list(range(500))

@@ -34,7 +34,7 @@ def test_restricted_routing_keys_are_predicted_and_reported_as_refusals(any_brok
 
     job = replay(row, vhost)
     assert (job.state, job.counts.get("in_doubt", 0), shop.count("work")) == ("failed", 0, 0)
-    assert "write topic permission" in job.sentence
+    assert "write topic permission" in job.detail
     shop.wait("dead", 2)
 
     messages = [RawMessage(b"", b"no" if number == 80 else b"ok", body=b"%d" % number) for number in range(1, 101)]

@@ -186,7 +186,7 @@ def test_port_forwarded_to_the_wrong_broker_is_detected(twins, monkeypatch, cloc
                 next(processes.generate_load(endpoint, mapping.url, LoadTestSettings()))
             step = next(step for step in run_connection_test(endpoint) if step.name == "AMQP")
     assert step.verdict is not CheckStatus.OK
-    assert "different broker" in step.sentence
+    assert "different broker" in step.detail
     with connect(build_amqp_address(other, "/"), "test") as connection:
         assert connection.channel().fetch_queue_counts(b"orders") == (3, 0)
 
@@ -200,8 +200,8 @@ def test_another_node_of_the_same_cluster_is_accepted(local_cluster: LocalCluste
     open_each_protocol(cluster, build_address_from_url(Endpoint(cluster.management, user, password), second, "/"))
     with port_forward(second) as balancer:
         address = build_address_from_url(build_amqp_address(cluster, "/").endpoint, balancer.url, "/")
-        assert [flow.run_probe(address, "quorum").sentence for _ in range(2)] == [""] * 2
+        assert [flow.run_probe(address, "quorum").detail for _ in range(2)] == [""] * 2
         atoms = int(local_cluster.ctl("eval", "erlang:system_info(atom_count)."))
-        assert [flow.run_probe(address, "quorum").sentence for _ in range(20)] == [""] * 20
+        assert [flow.run_probe(address, "quorum").detail for _ in range(20)] == [""] * 20
     # The CLI's own node name is an atom too.
     assert int(local_cluster.ctl("eval", "erlang:system_info(atom_count).")) - atoms < 10

@@ -71,10 +71,10 @@ def test_all_steps_run_against_a_real_broker(broker: TestBroker, watcher: tuple[
     node = broker.nodes[0]["name"]
     assert list(found) == [*ORDER[:-2], f"Prometheus of {node}", "AMQP", "Features"]
     assert {name for name, step in found.items() if step.verdict is not CheckStatus.OK} <= {"Permissions", "Features"}
-    assert f"RabbitMQ {broker.version}." in found["Plugins"].sentence
-    assert "Responding at http://127.0.0.1:" in found[f"Prometheus of {node}"].sentence
+    assert f"RabbitMQ {broker.version}." in found["Plugins"].detail
+    assert "Responding at http://127.0.0.1:" in found[f"Prometheus of {node}"].detail
     # The broker also has other tests' vhosts. The monitoring user can access only `/` and this one.
-    assert vhost not in found["Permissions"].sentence
+    assert vhost not in found["Permissions"].detail
     assert build_grant_command(vhost, watcher[0]) not in found["Permissions"].commands
 
 
@@ -107,17 +107,17 @@ def test_reports_the_missing_user_tag(broker: TestBroker, tags: str, step: str, 
     finally:
         broker.delete_user(name)
     assert found[step].verdict is CheckStatus.CRITICAL
-    assert words in found[step].sentence
+    assert words in found[step].detail
     assert f"rabbitmqctl set_user_tags {name} " in f"{found[step].remedy}{found[step].commands}"
     if step == "Permissions":
         assert found["Plugins"].verdict is CheckStatus.OK
-        assert "with the monitoring tag" in found["Prometheus"].sentence
+        assert "with the monitoring tag" in found["Prometheus"].detail
 
 
 def test_reports_a_wrong_password(broker: TestBroker) -> None:
     found = steps(Endpoint(broker.management, username=broker.username, password="wrong"))
     assert found["Sign-in"].verdict is CheckStatus.CRITICAL
-    assert "does not accept the credentials" in found["Sign-in"].sentence
+    assert "does not accept the credentials" in found["Sign-in"].detail
     assert [found[name].verdict for name in ORDER[4:]] == [CheckStatus.IDLE] * 4
 
 
@@ -126,8 +126,8 @@ def test_healthy_broker_has_no_problems() -> None:
     found = run_check(well, listening)
     assert {name for name, step in found.items() if step.verdict is not CheckStatus.OK} == {"AMQP", "Features"}
     assert found["AMQP"].verdict is CheckStatus.IDLE
-    assert "is not listening for AMQP connections. Monitoring works without AMQP." in found["AMQP"].sentence
-    assert found["Permissions"].sentence == "watch has the monitoring tag and can access the only vhost."
+    assert "is not listening for AMQP connections. Monitoring works without AMQP." in found["AMQP"].detail
+    assert found["Permissions"].detail == "watch has the monitoring tag and can access the only vhost."
 
 
 @all_cases(
@@ -228,7 +228,7 @@ def test_each_step_reports_the_expected_result(
     path: str, behaviour: Behaviour, step: str, verdict: CheckStatus, words: str
 ) -> None:
     found = run_check_with_override(path, behaviour)
-    assert (found[step].verdict, words in found[step].sentence) == (verdict, True), found[step]
+    assert (found[step].verdict, words in found[step].detail) == (verdict, True), found[step]
     if verdict is CheckStatus.CRITICAL:
         assert found[step].remedy
 
@@ -237,7 +237,7 @@ def test_warns_if_prometheus_belongs_to_another_broker() -> None:
     other = IDENTITY.replace(NODE, "rabbit@two")
     found = run_check_with_override("/metrics/detailed", server.respond_with(other, content_type="text/plain"))
     step = found[f"Prometheus of {NODE}"]
-    assert (step.verdict, "another broker (node “rabbit@two”" in step.sentence) == (CheckStatus.WARNING, True)
+    assert (step.verdict, "another broker (node “rabbit@two”" in step.detail) == (CheckStatus.WARNING, True)
 
 
 @pytest.mark.slow
@@ -257,7 +257,7 @@ def test_check_times_out_on_a_slow_server(monkeypatch: pytest.MonkeyPatch, silen
         assert not up.closing.is_set()
     slow = [step for step in found.values() if step.verdict is CheckStatus.CRITICAL]
     assert len(slow) == 1
-    assert "did not finish responding within" in slow[0].sentence
+    assert "did not finish responding within" in slow[0].detail
 
 
 def test_remaining_steps_are_skipped_after_total_timeout(clock) -> None:
@@ -268,7 +268,7 @@ def test_remaining_steps_are_skipped_after_total_timeout(clock) -> None:
         rest = list(run)
     assert first.verdict is CheckStatus.OK
     assert [step.verdict for step in rest] == [CheckStatus.CRITICAL, *[CheckStatus.IDLE] * 6]
-    assert "within 1.5 s" in rest[0].sentence
+    assert "within 1.5 s" in rest[0].detail
 
 
 def test_warns_about_unencrypted_credentials(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -276,7 +276,7 @@ def test_warns_about_unencrypted_credentials(monkeypatch: pytest.MonkeyPatch) ->
     well, listening = build_fake_broker()
     found = run_check(well, listening)
     assert found["TLS"].verdict is CheckStatus.WARNING
-    assert "unencrypted" in found["TLS"].sentence
+    assert "unencrypted" in found["TLS"].detail
 
 
 @pytest.mark.slow

@@ -58,7 +58,7 @@ def test_available_features_depend_on_permissions(broker: TestBroker, place: End
         (amqp, _), by_vhost = run_amqp_checks(place, overview, [vhost], lambda most: most)
         step = add_permission_advice(check_available_features(GrantedPermissions(user, tags, tags, by_vhost, 1)), place)
         assert (amqp.verdict, step.verdict) == (CheckStatus.OK, CheckStatus.WARNING)
-        assert "It is the same broker" in amqp.sentence
+        assert "It is the same broker" in amqp.detail
         assert FeatureCheck(feature, CheckStatus.IDLE, f"Requires {missing} in vhost “{vhost}”.") in step.features
         assert step.commands == (
             f"rabbitmqctl set_user_tags {user} monitoring policymaker",
@@ -85,7 +85,7 @@ def test_distinguishes_wrong_password_from_wrong_amqp_url(any_broker: TestBroker
     found = steps(replace(place, acting_password="wrong"))
     assert found["AMQP"].verdict is CheckStatus.OK
     assert found["Management user"].verdict is CheckStatus.CRITICAL
-    assert "refused the AMQP login" in found["Management user"].sentence
+    assert "refused the AMQP login" in found["Management user"].detail
     port = any_broker.management.rpartition(":")[2]
     for address, words in {
         "amqp://127.0.0.1:9": "refused the connection",
@@ -94,7 +94,7 @@ def test_distinguishes_wrong_password_from_wrong_amqp_url(any_broker: TestBroker
     }.items():
         found = steps(replace(place, amqp_urls=(address,)))
         assert found["AMQP"].verdict is CheckStatus.CRITICAL
-        assert words in found["AMQP"].sentence
+        assert words in found["AMQP"].detail
         assert "management" not in found["AMQP"].remedy
         assert "Management user" not in found
 
@@ -124,7 +124,7 @@ def test_features_can_differ_between_vhosts() -> None:
     step = check_available_features(
         GrantedPermissions("mover", tags, tags, {"open": VHOST_NEEDS, "closed": frozenset()}, 45)
     )
-    assert "Tested 2 of 45 vhosts" in step.sentence
+    assert "Tested 2 of 45 vhosts" in step.detail
     assert FeatureCheck("Publish", CheckStatus.WARNING, "Requires permissions in vhost “closed”.") in step.features
     assert [command.split()[1:4] for command in step.grant.build_rabbitmqctl_commands()] == [
         ["set_permissions", "-p", "closed"]

@@ -87,7 +87,7 @@ def test_credentials_are_split_from_the_url() -> None:
 def test_invalid_url_has_a_specific_error(typed: str, words: str) -> None:
     with pytest.raises(BadEndpointError) as raised:
         parse(typed)
-    assert words in raised.value.sentence
+    assert words in raised.value.detail
     assert raised.value.remedy
 
 

@@ -42,8 +42,8 @@ def capture_error(behaviour: Behaviour, limits: Limits = PATIENT) -> tuple[Broke
         with Management(endpoint, limits) as management, pytest.raises(BrokerError) as raised:
             management.whoami()
     error = raised.value
-    assert PASSWORD not in f"{error!r}{error}{error.sentence}{error.remedy}{error.__dict__}"
-    assert f"127.0.0.1:{served.port}" in error.sentence
+    assert PASSWORD not in f"{error!r}{error}{error.detail}{error.remedy}{error.__dict__}"
+    assert f"127.0.0.1:{served.port}" in error.detail
     assert error.remedy.strip()
     return error, served
 
@@ -97,7 +97,7 @@ HTML = server.respond_with("<html><head><title>Sign in to the router</title></he
 )
 def test_bad_response_raises_a_descriptive_error(behaviour: Behaviour, kind: ErrorKind, words: str) -> None:
     error, _ = capture_error(behaviour, IMPATIENT if kind is ErrorKind.TOO_SLOW else PATIENT)
-    assert (error.kind, words in error.sentence) == (kind, True), error
+    assert (error.kind, words in error.detail) == (kind, True), error
 
 
 AWAY = {"status": 302, "Location": "http://elsewhere.example/"}
@@ -173,7 +173,7 @@ def test_distinguishes_wrong_credentials_from_missing_tags() -> None:
     for reason in ("Login failed", "Not_Authorized"):
         wrong = refusal(reason, 401, "not_authorized")
         assert isinstance(wrong, UnauthorizedError)
-        assert "does not accept the credentials of watch." in wrong.sentence
+        assert "does not accept the credentials of watch." in wrong.detail
     for reason, tag in [
         ("Not management user", "monitoring"),
         ("Not monitor user", "monitoring"),
@@ -188,15 +188,15 @@ def test_distinguishes_wrong_credentials_from_missing_tags() -> None:
     assert isinstance(forbidden, ForbiddenError)
     assert "rabbitmqctl set_user_tags watch management" in forbidden.remedy
     local = refusal("User can only log in via localhost", 401, "not_authorized")
-    assert "from localhost only" in local.sentence
+    assert "from localhost only" in local.detail
 
 
 def test_escaped_error_messages_are_decoded() -> None:
     error = refusal('<<"vhost &lt;&lt;\\"a&amp;b\\"&gt;&gt;\n is gone">>', 500)
     assert isinstance(error, ServerSideError)
-    assert "&lt;" not in error.sentence
-    assert "\n" not in error.sentence
-    assert "is gone" in error.sentence
+    assert "&lt;" not in error.detail
+    assert "\n" not in error.detail
+    assert "is gone" in error.detail
 
 
 def test_refused_connection_is_reported() -> None:
@@ -206,7 +206,7 @@ def test_refused_connection_is_reported() -> None:
         with Management(endpoint) as management, pytest.raises(UnreachableError) as raised:
             management.fetch_overview()
     assert raised.value.kind is ErrorKind.REFUSED
-    assert "refused the connection" in raised.value.sentence
+    assert "refused the connection" in raised.value.detail
 
 
 @pytest.mark.parametrize(
@@ -224,7 +224,7 @@ def test_reports_dns_failure(monkeypatch: pytest.MonkeyPatch, failed: socket.gai
     with Management(Endpoint("http://rabbit.example:15672")) as management, pytest.raises(BrokerError) as raised:
         management.fetch_overview()
     assert raised.value.kind is ErrorKind.DNS
-    assert words in raised.value.sentence
+    assert words in raised.value.detail
     assert "getent hosts rabbit.example" in raised.value.remedy
 
 
@@ -274,7 +274,7 @@ def test_cross_origin_redirect_is_not_followed() -> None:
         for location in (elsewhere.url + "/api/whoami", elsewhere.url.replace("127.0.0.1", "localhost"), "//evil/"):
             error, _ = capture_error(server.respond_with("", 302, Location=location))
             assert error.kind is ErrorKind.REDIRECTED
-            assert "does not send credentials" in error.sentence
+            assert "does not send credentials" in error.detail
         assert elsewhere.requests == []
 
 
@@ -289,7 +289,7 @@ def test_same_origin_redirect_is_followed() -> None:
         assert management.whoami().name == "watch"
     error, served = capture_error(server.respond_with("", 302, Location="/api/whoami"))
     assert error.kind is ErrorKind.REDIRECTED
-    assert "too many times" in error.sentence
+    assert "too many times" in error.detail
     assert len(served.requests) == 4
 
 

@@ -195,14 +195,14 @@ def test_distinguishes_inaccessible_vhost_from_missing_vhost(broker: TestBroker,
         broker.delete_vhost(closed)
     with pytest.raises(NotFoundError) as gone:
         watching.list_queues(closed)
-    assert "There is no vhost" in gone.value.sentence
+    assert "There is no vhost" in gone.value.detail
 
 
 def test_not_found_error_names_the_object(management: Management, watching: Management, vhost: str) -> None:
     for api in (management, watching):
         with pytest.raises(NotFoundError) as raised:
             api.fetch_queue(vhost, "nowhere")
-        assert f"There is no queue “nowhere” in vhost “{vhost}”" in raised.value.sentence
+        assert f"There is no queue “nowhere” in vhost “{vhost}”" in raised.value.detail
         with pytest.raises(NotFoundError, match="There is no exchange"):
             api.fetch_exchange(vhost, "nowhere")
 

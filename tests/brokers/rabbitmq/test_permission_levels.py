@@ -123,7 +123,7 @@ class Features:
         for protocol in flow.PROTOCOLS if self.broker.release >= (4,) else flow.PROTOCOLS[:1]:
             for queue_type in ("classic", "quorum"):
                 rounds = probes.probe_broker(self.row, probes.ProbeSettings(self.vhost, queue_type, protocol))
-                assert {one.sentence for one in rounds} == {""}
+                assert {one.detail for one in rounds} == {""}
 
     def load_test(self) -> None:
         address = get_amqp_address(self.row, self.vhost)

@@ -87,7 +87,7 @@ def test_bad_response_raises_a_descriptive_error(behaviour: Behaviour, kind: Err
     calls = client(IMPATIENT if kind is ErrorKind.TOO_SLOW else LIMITS)
     with misbehaving_server(behaviour) as up, calls, pytest.raises(BrokerError) as raised:
         Prometheus(calls, up.url, node="r@b").fetch_metrics(["up"])
-    assert (raised.value.kind, words in raised.value.sentence) == (kind, True), raised.value
+    assert (raised.value.kind, words in raised.value.detail) == (kind, True), raised.value
     assert raised.value.remedy
 
 

@@ -48,11 +48,11 @@ def test_connects_to_server_with_a_trusted_ca(tmp_path: Path) -> None:
     error, step = connect_to_tls_server(tmp_path, GOOD)
     assert error is None
     assert step.verdict is CheckStatus.OK
-    assert "TLS 1.3. The certificate is for localhost, 127.0.0.1, signed by “Burrow Test CA”" in step.sentence
+    assert "TLS 1.3. The certificate is for localhost, 127.0.0.1, signed by “Burrow Test CA”" in step.detail
 
 
 @pytest.mark.parametrize(
-    ("pair", "kind", "sentence", "remedy"),
+    ("pair", "kind", "detail", "remedy"),
     [
         (
             make_certificate("rabbit", "127.0.0.1", signed_by=AUTHORITY, days=(-40, -10)),
@@ -88,14 +88,14 @@ def test_connects_to_server_with_a_trusted_ca(tmp_path: Path) -> None:
     ids=["expired", "not yet", "wrong host", "unknown authority", "self-signed"],
 )
 def test_invalid_certificate_has_a_specific_error(
-    tmp_path: Path, pair: CertificatePair, kind: ErrorKind, sentence: str, remedy: str
+    tmp_path: Path, pair: CertificatePair, kind: ErrorKind, detail: str, remedy: str
 ) -> None:
     error, step = connect_to_tls_server(tmp_path, pair)
     assert error is not None
     assert error.kind is kind
     assert error.remedy
     assert step.verdict is CheckStatus.CRITICAL
-    assert sentence in step.sentence
+    assert detail in step.detail
     assert remedy in step.remedy
 
 
@@ -104,17 +104,17 @@ def test_warns_before_a_certificate_expires(tmp_path: Path) -> None:
         tmp_path, make_certificate("rabbit", "127.0.0.1", signed_by=AUTHORITY, days=(-9, 6))
     )
     assert step.verdict is CheckStatus.WARNING
-    assert "It expires in 5 days." in step.sentence
+    assert "It expires in 5 days." in step.detail
 
 
 def test_certificate_is_inspected_even_without_verification(tmp_path: Path) -> None:
     error, step = connect_to_tls_server(tmp_path, make_certificate("rabbit", "127.0.0.1"), verify=False)
     assert error is None
     assert step.verdict is CheckStatus.WARNING
-    assert "could intercept the password. Verification would fail: " in step.sentence
-    assert "is self-signed" in step.sentence
+    assert "could intercept the password. Verification would fail: " in step.detail
+    assert "is self-signed" in step.detail
     _, step = connect_to_tls_server(tmp_path, GOOD, verify=False)
-    assert "but the certificate is valid" in step.sentence
+    assert "but the certificate is valid" in step.detail
     assert "Enable “Verify" in step.remedy
 
 
@@ -140,7 +140,7 @@ def test_reports_missing_or_rejected_client_certificate(tmp_path: Path) -> None:
     )
     assert error is not None
     assert error.kind in {ErrorKind.TLS_CLIENT_CERTIFICATE, ErrorKind.RESET}
-    assert "does not accept the client certificate" in step.sentence
+    assert "does not accept the client certificate" in step.detail
 
 
 def test_reports_http_and_https_mismatch(tmp_path: Path) -> None:
@@ -180,7 +180,7 @@ def test_no_credentials_are_sent_to_an_untrusted_server(tmp_path: Path) -> None:
 def test_unusable_certificate_or_key_is_rejected(fields: dict[str, str], words: str) -> None:
     with pytest.raises(BadEndpointError, match=words) as raised:
         tls.create_broker_tls_context(Endpoint("https://127.0.0.1:1", **fields))
-    assert "PRIVATE KEY" not in f"{raised.value.sentence}{raised.value!r}"
+    assert "PRIVATE KEY" not in f"{raised.value.detail}{raised.value!r}"
 
 
 def test_certificates_are_verified_by_default() -> None:

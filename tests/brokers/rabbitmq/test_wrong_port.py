@@ -28,17 +28,17 @@ def find_failed_step(url: str) -> ConnectionCheck:
 @pytest.mark.parametrize("scheme", ["http", "https"])
 def test_identifies_amqp_and_prometheus_ports(broker: TestBroker, scheme: str) -> None:
     amqp = find_failed_step(f"{scheme}://127.0.0.1:{urlsplit(broker.amqp).port}")
-    assert "is an AMQP port, not the management API" in amqp.sentence
+    assert "is an AMQP port, not the management API" in amqp.detail
     assert "15672" in amqp.remedy
     metrics = find_failed_step(f"{scheme}://127.0.0.1:{urlsplit(broker.prometheus).port}")
-    assert f"is the Prometheus port of {broker.nodes[0]['name']}" in metrics.sentence
+    assert f"is the Prometheus port of {broker.nodes[0]['name']}" in metrics.detail
 
 
 def test_suggests_https_if_the_port_expects_tls(tmp_path: Path) -> None:
     context = make_server_context(tmp_path, make_certificate("rabbit", "127.0.0.1"))
     with misbehaving_server(server.respond_with({"name": "watch"}), tls=context) as up:
         step = find_failed_step(up.url.replace("https", "http"))
-    assert (step.sentence, step.remedy) == (f"127.0.0.1:{up.port} expects TLS.", "Use https:// in the URL.")
+    assert (step.detail, step.remedy) == (f"127.0.0.1:{up.port} expects TLS.", "Use https:// in the URL.")
 
 
 @all_cases(
@@ -84,8 +84,8 @@ def test_detects_proxy_that_mishandles_encoded_slashes(decodes: bool, says: str)
         step = next(one for one in connect_check.run_connection_test(endpoint) if one.name == "Permissions")
         with Management(endpoint) as api, pytest.raises(BrokerError) as raised:
             api.fetch_queue("/", "parcels")
-    for sentence, remedy in ((step.sentence, step.remedy), (raised.value.sentence, raised.value.remedy)):
-        assert says in sentence
+    for detail, remedy in ((step.detail, step.remedy), (raised.value.detail, raised.value.remedy)):
+        assert says in detail
         assert "AllowEncodedSlashes" in remedy
 
 

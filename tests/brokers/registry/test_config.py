@@ -23,7 +23,7 @@ ORDERS = {"name": "orders", "management_url": "http://orders.svc/", "username": 
 
 
 def register(*entries: dict[str, Any]) -> list[str]:
-    return [result.sentence or result.outcome.value for result in register_brokers_from_config(json.dumps(entries))]
+    return [result.detail or result.outcome.value for result in register_brokers_from_config(json.dumps(entries))]
 
 
 def test_changing_the_password_keeps_other_settings(tmp_path: Path) -> None:
@@ -64,8 +64,8 @@ def test_invalid_entries_are_reported_without_their_secrets() -> None:
         assert "s3cret" not in error
     assert last == "added"
     assert Broker.objects.get().name == "orders"
-    assert "invalid JSON at line 1, column 3" in register_brokers_from_config("[{]")[0].sentence
-    assert "must be a list" in register_brokers_from_config("{}")[0].sentence
+    assert "invalid JSON at line 1, column 3" in register_brokers_from_config("[{]")[0].detail
+    assert "must be a list" in register_brokers_from_config("{}")[0].detail
 
 
 def test_setup_fails_on_invalid_entries(settings: Any, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -122,7 +122,7 @@ def test_pattern_advice(pattern: str, advice: str) -> None:
     assert advice in explain_pattern_mistake(pattern)
 
 
-def test_garbage_is_parsed_or_refused_with_a_sentence() -> None:
+def test_garbage_is_parsed_or_refused_with_an_error_message() -> None:
     rng = random.Random(57)
     pieces = [*"0159.,_ -+e:%/kMmsh<\\|([*)\x00²\ud800", "000", "now", "GB", "2026-11-24", "Nov", "Z", "e999"]
     parsers = [lambda text, unit=unit: parse_whole_quantity(text, unit) for unit in ("", "ms", "kB/s", "/s", "%")]

@@ -28,7 +28,7 @@ def node(host: str, *, version: str = "4.3.2", partitions: tuple[str, ...] = (),
 
 
 @all_cases(
-    ("second", "state", "sentences"),
+    ("second", "state", "details"),
     [
         (node("two"), "Running", ["No memory or disk alarm", "All 2 nodes running", "RabbitMQ 4.3.2 Erlang 27.3."]),
         (node("two", running=0), "Down", ["1 of 2 nodes running Down: two."]),
@@ -40,7 +40,7 @@ def node(host: str, *, version: str = "4.3.2", partitions: tuple[str, ...] = (),
         (node("two", leaders=10), "Running", ["Queue leaders are unevenly distributed: 40 · 10"]),
     ],
 )
-def test_page_shows_node_state_and_cluster_health(second: SnapshotObject, state: str, sentences: list[str]) -> None:
+def test_page_shows_node_state_and_cluster_health(second: SnapshotObject, state: str, details: list[str]) -> None:
     with misbehaving_server(respond_with([])) as server:
         broker = make_broker(management_url=server.url)
         # A long interval keeps the poll fresh on a busy machine.
@@ -48,5 +48,5 @@ def test_page_shows_node_state_and_cluster_health(second: SnapshotObject, state:
         text = Page.open(signed_in(make_user(None, Role.VIEWER)), f"/brokers/{broker.pk}/cluster").text
     assert "rabbit@one RabbitMQ 4.3.2 Running" in text
     assert re.search(rf"rabbit@two RabbitMQ \S+ {state}", text)
-    for sentence in sentences:
-        assert sentence in text
+    for detail in details:
+        assert detail in text

@@ -60,7 +60,7 @@ def fail(broker: Broker) -> None:
     PollState.objects.filter(broker=broker).update(
         failures=3,
         failing_since_ms=now(),
-        error_sentence=f"Connection refused on {HOST}:15672.",
+        error_detail=f"Connection refused on {HOST}:15672.",
         error_remedy="Start the broker.",
     )
 
@@ -83,7 +83,7 @@ def test_pages_render_for_reachable_and_unreachable_brokers(path: str) -> None:
 @pytest.mark.parametrize("down", [False, True])
 def test_pages_leak_nothing_to_a_vhost_viewer(path: str, down: bool) -> None:
     broker, other = polled(), polled("other-broker")
-    BrokerEvent.objects.create(broker=broker, at_ms=now(), kind="x", severity="notice", sentence="event-of-the-whole")
+    BrokerEvent.objects.create(broker=broker, at_ms=now(), kind="x", severity="notice", title="event-of-the-whole")
     if down:
         fail(broker)
     page = signed_in(make_user("v", (Role.VIEWER, broker, "mine"))).get(path.format(id=broker.pk))
@@ -141,8 +141,8 @@ def test_pages_render_before_the_first_poll() -> None:
 def test_pages_escape_every_name(path: str) -> None:
     broker = polled(HOSTILE[:40], (HOSTILE, "/"))
     fail(broker)
-    PollState.objects.filter(broker=broker).update(failures=0, error_sentence=HOSTILE)
-    BrokerEvent.objects.create(broker=broker, at_ms=now(), kind="x", severity="notice", sentence=HOSTILE)
+    PollState.objects.filter(broker=broker).update(failures=0, error_detail=HOSTILE)
+    BrokerEvent.objects.create(broker=broker, at_ms=now(), kind="x", severity="notice", title=HOSTILE)
     page = signed_in(make_user("a", Role.ADMINISTRATOR)).get(path.format(id=broker.pk))
     assert page.status_code == 200
     assert "<script>alert" not in read_html(page)

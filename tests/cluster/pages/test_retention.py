@@ -120,7 +120,7 @@ def test_deleting_history_requires_confirmation(admin: Client, shop: Broker) -> 
     entry = AuditEntry.objects.get(action="broker.retention")
     assert (entry.outcome, entry.broker) == ("done", shop)
     assert (entry.intent["from"]["raw_h"], entry.intent["to"]["raw_h"]) == (48, 10)
-    assert "of history will be deleted within an hour" in entry.sentence
+    assert "of history will be deleted within an hour" in entry.detail
 
 
 def test_longer_retention_needs_no_confirmation(admin: Client, shop: Broker) -> None:

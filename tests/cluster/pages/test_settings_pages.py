@@ -52,7 +52,7 @@ def test_adding_a_broker_is_audited(admin: Client) -> None:
     assert decrypt_secrets(shop).password == "typed-secret-1b7a"
     entry = AuditEntry.objects.get(action="broker.add")
     assert (entry.outcome, entry.subject) == ("done", "shop")
-    assert "typed-secret" not in f"{entry.intent}{entry.sentence}"
+    assert "typed-secret" not in f"{entry.intent}{entry.detail}"
 
 
 def test_adding_a_broker_with_rejected_credentials_needs_confirmation(admin: Client) -> None:

@@ -90,12 +90,12 @@ def test_only_one_load_test_runs_at_a_time(client, shop):
 
 @pytest.mark.django_db(transaction=True)
 def test_interrupted_load_test_is_not_restarted(shop):
-    for change, sentence in (({"state": "running"}, "not resumed"), ({"created_ms": 1}, "nothing was sent")):
+    for change, detail in (({"state": "running"}, "not resumed"), ({"created_ms": 1}, "nothing was sent")):
         jobs, worker = Job.objects.filter(pk=runs.enqueue_load_test(shop, LoadTestSettings(), "root").pk), Worker()
         jobs.update(**change)
         worker.start_waiting_jobs()
         worker.join()
-        assert sentence in jobs.get(state="failed").sentence
+        assert detail in jobs.get(state="failed").detail
 
 
 def test_load_tests_require_broker_wide_permissions(client, shop):

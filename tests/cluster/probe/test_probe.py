@@ -43,7 +43,7 @@ def test_probe_completes_every_step_and_cleans_up(broker, vhost, queue_type, pro
         assert one.failed == "open"
         assert "RabbitMQ 4.0 or later" in one.remedy
         return
-    assert one.failed == "", one.sentence
+    assert one.failed == "", one.detail
     assert [step for step, _, _ in one.steps] == [step.value for step in flow.Step]
     ends = [began + took for _, began, took in one.steps]
     assert ends == sorted(ends)
@@ -55,7 +55,7 @@ def test_failed_step_is_reported_with_broker_error(any_broker, vhost):
     row = register_test_broker(any_broker)
     (one,) = services.probe_broker(row, ProbeSettings(f"{vhost}-not-there", "classic"))
     assert (one.failed, [step for step, _, _ in one.steps]) == ("open", ["connect"])
-    assert f"{vhost}-not-there" in one.sentence
+    assert f"{vhost}-not-there" in one.detail
     assert not one.not_set_up
 
 
@@ -128,9 +128,9 @@ def test_permission_error_is_not_reported_as_an_outage(broker, vhost):
                 (one,) = services.probe_broker(
                     row, ProbeSettings(vhost, "classic" if permissions else "quorum", protocol)
                 )
-                assert (one.failed, one.not_set_up) == (step, True), one.sentence
-                assert reason in one.sentence
-                assert f"vhost “{vhost}”" in one.sentence
+                assert (one.failed, one.not_set_up) == (step, True), one.detail
+                assert reason in one.detail
+                assert f"vhost “{vhost}”" in one.detail
                 assert get_probe_metrics(row.pk, now_ms()) == {}
     finally:
         broker.delete_user(name)
@@ -145,7 +145,7 @@ def test_concurrent_probes_never_share_a_quorum_queue(broker, vhost, monkeypatch
     address, names, reserve = get_amqp_address(register_test_broker(broker), vhost), [], flow._reserve_queue_name
     monkeypatch.setattr(flow, "_reserve_queue_name", lambda *args: names.append(reserve(*args)) or names[-1])
     for protocol in list_supported_protocols(broker) * 2:
-        assert flow.run_probe(address, "quorum", protocol=protocol).sentence == ""
+        assert flow.run_probe(address, "quorum", protocol=protocol).detail == ""
     ((queue, lock),) = set(names)
 
     with broker.connect(vhost) as other_round:
@@ -154,12 +154,12 @@ def test_concurrent_probes_never_share_a_quorum_queue(broker, vhost, monkeypatch
         channel.queue_declare(queue, durable=True)
         # Several times: over AMQP 1.0, the refused lock ends a session, and the next one races with its cleanup.
         for protocol in list_supported_protocols(broker) * 5:
-            assert flow.run_probe(address, "quorum", protocol=protocol).sentence == ""
+            assert flow.run_probe(address, "quorum", protocol=protocol).detail == ""
             assert names[-1][0] != queue
         channel.queue_declare(queue, passive=True)
         channel.queue_delete(lock)
     # The other round's queue is a leftover now.
-    assert flow.run_probe(address, "quorum").sentence == ""
+    assert flow.run_probe(address, "quorum").detail == ""
     assert names[-1][0] == queue
 
 
@@ -174,7 +174,7 @@ def test_every_configured_url_is_probed(any_broker, vhost):
             "connect",
         ]
     (result,) = services.probe_broker(row, ProbeSettings(vhost, "classic", tls=True))
-    assert "No AMQP listener with TLS" in result.sentence
+    assert "No AMQP listener with TLS" in result.detail
 
 
 def test_probe_fails_to_connect_to_a_stopped_node(any_broker, vhost, monkeypatch):
@@ -186,7 +186,7 @@ def test_probe_fails_to_connect_to_a_stopped_node(any_broker, vhost, monkeypatch
 
 def test_restricted_user_sees_no_host_names(client):
     row = make_broker()
-    failure = {"failed": "connect", "address": "rabbit@secret", "sentence": "rabbit@secret is down."}
+    failure = {"failed": "connect", "address": "rabbit@secret", "detail": "rabbit@secret is down."}
     ProbeRound.objects.create(broker=row, at_ms=now_ms(), vhost="mine", took_ms=0, **failure)
     client.force_login(make_user("vera", (Role.VIEWER, row, "mine")))
     for path in (f"/brokers/{row.pk}/probe", f"/api/v1/brokers/{row.pk}/probe"):

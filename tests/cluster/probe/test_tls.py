@@ -50,7 +50,7 @@ def secured(any_broker, tmp_path):
 def test_probes_and_load_tests_use_tls(any_broker, vhost, secured):
     for protocol in flow.PROTOCOLS if any_broker.release >= (4,) else flow.PROTOCOLS[:1]:
         (result,) = services.probe_broker(secured, services.ProbeSettings(vhost, "classic", protocol))
-        assert (result.sentence, result.tls) == ("", True)
+        assert (result.detail, result.tls) == ("", True)
     assert list(
         processes.generate_load(
             get_broker_endpoint(secured), secured.amqp_urls, LoadTestSettings(vhost, rate=10, seconds=1)
@@ -63,4 +63,4 @@ def test_probe_rejects_an_untrusted_certificate(vhost, secured):
         build_address_from_url(replace(get_broker_endpoint(secured), ca_pem=""), secured.amqp_urls, vhost), "classic"
     )
     assert result.failed is flow.Step.CONNECT
-    assert "certificate" in result.sentence
+    assert "certificate" in result.detail

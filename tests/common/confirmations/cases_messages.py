@@ -37,7 +37,7 @@ def number_after(words: str, text: str) -> int:
 
 def run_jobs() -> None:
     for job in Job.objects.filter(state__in=LIVE):
-        assert run_job_inline(job).state == "done", job.sentence
+        assert run_job_inline(job).state == "done", job.detail
 
 
 def press(page: Page, button: str, typed: str) -> Callable[[], object]:

@@ -39,7 +39,7 @@ def start(database: None, settings: Any) -> Any:
     def check(*keys: str) -> str:
         settings.WARREN_SECRET_KEYS = list(keys)
         finding = check_key_matches_database()
-        return finding.sentence if finding.remedy else ""
+        return finding.detail if finding.remedy else ""
 
     settings.WARREN_SECRET_KEYS = [OLD]
     return check
@@ -130,14 +130,14 @@ def test_lost_key_is_discarded_only_on_request(start: Any) -> None:
     user = store_secrets()
     start(OLD)
     assert start(NEW)
-    assert all(field.label.format("") in check_encryption_keys().sentence for field in ENCRYPTED_FIELDS)
+    assert all(field.label.format("") in check_encryption_keys().detail for field in ENCRYPTED_FIELDS)
     before = dump_database()
     with pytest.raises(CommandError, match="--discard-unreadable"):
         run("rotate_keys")
     assert dump_database() == before
     assert run("rotate_keys", "--discard-unreadable").count("Discarded") == len(ENCRYPTED_FIELDS)
     assert not start(NEW)
-    assert f"Discarded the credentials of {user.username}" in AuditEntry.objects.latest("id").sentence
+    assert f"Discarded the credentials of {user.username}" in AuditEntry.objects.latest("id").detail
     assert Authenticator.objects.filter(user=user, type="totp").exists(), "the password alone must not sign in"
 
 
@@ -206,4 +206,4 @@ def test_upgrade_with_a_wrong_key_is_refused_before_it_migrates(start: Any) -> N
         assert list_unapplied_migrations() == ["keys.0001_initial"]
         run("rotate_keys", "--discard-unreadable")
     assert not start(NEW)
-    assert compute_fingerprint(NEW) in check_encryption_keys().sentence
+    assert compute_fingerprint(NEW) in check_encryption_keys().detail

@@ -91,14 +91,14 @@ def test_data_round_trips_through_postgresql(filled: str, empty: str, tmp_path: 
 def test_restore_pauses_unfinished_jobs(filled: str, empty: str, tmp_path: Path) -> None:
     with use_database(filled):
         Job.objects.filter(pk=2).update(state=JobState.RUNNING, claim="worker", claimed_until_ms=2**50)
-        Job.objects.filter(pk=3).update(state=JobState.DONE, sentence="All sent.")
+        Job.objects.filter(pk=3).update(state=JobState.DONE, detail="All sent.")
         write_backup_file(tmp_path / "backup")
     with use_database(empty):
         assert restore_backup_from_file(tmp_path / "backup", replace=False).paused == 2
         found = list(Job.objects.order_by("id").values_list("state", "claim", "claimed_until_ms"))
         assert found[:2] == [(JobState.PAUSED, "", 0)] * 2
-        assert Job.objects.get(pk=3).sentence == "All sent."
-        assert "check what is left" in Job.objects.get(pk=1).sentence
+        assert Job.objects.get(pk=3).detail == "All sent."
+        assert "check what is left" in Job.objects.get(pk=1).detail
 
 
 def test_firing_alerts_are_resent_after_a_restore(filled: str, empty: str, tmp_path: Path) -> None:

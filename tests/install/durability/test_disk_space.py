@@ -57,9 +57,9 @@ def test_low_disk_space_is_detected() -> None:
 
 
 def test_low_disk_space_warning_includes_the_path_and_sizes() -> None:
-    sentence = DiskSpace("/data", 12 * MIB, 0, 64 * MIB).sentence
-    assert "/data is nearly full (12 MiB free; 64 MiB" in sentence
-    assert DiskSpace("/data", 80 * MIB, 0, 64 * MIB).sentence == ""
+    detail = DiskSpace("/data", 12 * MIB, 0, 64 * MIB).detail
+    assert "/data is nearly full (12 MiB free; 64 MiB" in detail
+    assert DiskSpace("/data", 80 * MIB, 0, 64 * MIB).detail == ""
 
 
 @pytest.mark.django_db
@@ -121,8 +121,8 @@ def test_disk_full_error_from_the_database_is_recorded() -> None:
     assert state.no_room
     assert "could not be stored" in state.reason
     assert "Free up disk space" in state.remedy
-    word, sentence = describe_collector_status([state], NOW)
-    assert (word.text, "will resume automatically" in sentence) == ("Disk full", True)
+    word, detail = describe_collector_status([state], NOW)
+    assert (word.text, "will resume automatically" in detail) == ("Disk full", True)
     assert PollState.objects.get(broker=broker).last_tick_ms == NOW
     # A reported outage ends only when a poll is stored.
     PollState.objects.filter(broker=broker).update(claim="mine", failures=5)

@@ -112,7 +112,7 @@ def test_warren_accepts_the_charts_settings(tools: Tools, tmp_path: Path) -> Non
     [result] = register_brokers_from_config(
         environment(job)["WARREN_BROKER_CONFIG"].replace("/etc/", f"{tmp_path}/etc/")
     )
-    assert result.sentence == ""
+    assert result.detail == ""
     stored = load_broker_settings(Broker.objects.get())
     assert (stored.password, stored.acting_password) == ("orders-default-user/password", "ops/a")
     assert stored.budget_kb_s == 2000

@@ -65,4 +65,4 @@ def test_broker_outage_and_recovery_are_detected(
     wait_for_condition(folder, "mortal", Condition.LIVE, 120, log)
     recovered = read_poll_facts(folder, "mortal")
     assert recovered is not None
-    assert (recovered.failures, recovered.error_sentence, recovered.failing_since_ms) == (0, "", None)
+    assert (recovered.failures, recovered.error_detail, recovered.failing_since_ms) == (0, "", None)

@@ -130,7 +130,7 @@ def test_unusable_data_folder_is_reported(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "value", "sentence"),
+    ("name", "value", "detail"),
     [
         ("WARREN_LOG_LEVEL", "loud", "it must be DEBUG, INFO, WARNING or ERROR."),
         (
@@ -140,9 +140,9 @@ def test_unusable_data_folder_is_reported(tmp_path: Path) -> None:
         ),
     ],
 )
-def test_invalid_log_level_or_database_url_is_reported(tmp_path: Path, name: str, value: str, sentence: str) -> None:
+def test_invalid_log_level_or_database_url_is_reported(tmp_path: Path, name: str, value: str, detail: str) -> None:
     said = run_failing_start(tmp_path / "var", **{name: value})
-    assert sentence in said
+    assert detail in said
     assert "Traceback" not in said
     assert "hush" not in said
 
@@ -155,15 +155,15 @@ def test_unreachable_database_error_hides_the_password(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "value", "sentence"),
+    ("name", "value", "detail"),
     [
         ("WARREN_PORT", "eighty", "WARREN_PORT is 'eighty'; it must be a whole number."),
         ("WARREN_SECRET_KEYS", NOT_A_KEY, "Key 1 in WARREN_SECRET_KEYS is not a Fernet key"),
     ],
 )
-def test_invalid_port_or_secret_key_is_reported(name: str, value: str, sentence: str, tmp_path: Path) -> None:
+def test_invalid_port_or_secret_key_is_reported(name: str, value: str, detail: str, tmp_path: Path) -> None:
     said = run_failing_start(tmp_path / "var", **{name: value})
-    assert sentence in said
+    assert detail in said
 
 
 def test_commands_work_from_any_directory(tmp_path: Path, server: DashboardServer) -> None:

@@ -33,12 +33,12 @@ def test_purge_tool_requires_a_current_confirmation_code(any_broker, vhost):
         ready = lambda: channel.queue_declare("old", passive=True).method.message_count  # noqa: E731
         publish()
         where = (row.name, vhost, "old")
-        for asked, sentence in (
+        for asked, detail in (
             ((Role.ADMINISTRATOR,), "is read-only"),
             ((Role.OPERATOR, Permission.PEEK), "Purge messages|Purging messages"),
         ):
-            set_caller(*asked, may_act=sentence != "is read-only")
-            with pytest.raises(ToolCallError, match=sentence):
+            set_caller(*asked, may_act=detail != "is read-only")
+            with pytest.raises(ToolCallError, match=detail):
                 purge_queue(*where)
         set_caller(Role.OPERATOR, Permission.PURGE)
         said = purge_queue(*where)

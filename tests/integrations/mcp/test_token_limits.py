@@ -83,7 +83,7 @@ def test_mcp_command_reads_permissions_for_every_call(monkeypatch: pytest.Monkey
 
 def test_passwords_in_old_audit_log_entries_are_hidden() -> None:
     uri = "amqps://host/other?password=KEY"
-    entry = AuditEntry(intent={"body": {"dest-uri": [uri]}}, sentence=f"Connected to {uri}", outcome="done")
+    entry = AuditEntry(intent={"body": {"dest-uri": [uri]}}, detail=f"Connected to {uri}", outcome="done")
     details = str(audit_queries.get_visible_details(get_command_line_actor().rights, entry))
     assert details.count("amqps://host/other") == 2
     assert "KEY" not in details

@@ -104,7 +104,7 @@ class Site:
         queues: list[str] = []
         while jobs := self.schedule(0 if queues else after_ms):
             job = run_job_inline(jobs[0])
-            assert job.state != "failed", job.sentence
+            assert job.state != "failed", job.detail
             queues.append(job.params["queue"])
         return queues
 

@@ -58,5 +58,5 @@ def test_a_peek_does_not_delete_an_auto_delete_queue(any_broker, site: Site):
     site.wait_until_ready("a.dlq")
     with pytest.raises(peeking.PeekRefusedError, match="auto-delete"):
         peeking.peek_queue(site.broker, site.vhost, "a.dlq", 1)
-    assert "auto-delete" in replay(site.broker, site.vhost, "a.dlq").sentence
+    assert "auto-delete" in replay(site.broker, site.vhost, "a.dlq").detail
     site.assert_intact("a.dlq")

@@ -123,7 +123,7 @@ def test_hides_vhosts_the_user_cannot_see(shop: Broker) -> None:
 
 
 def test_page_shows_stale_values_for_an_unresponsive_broker(shop: Broker) -> None:
-    PollState.objects.filter(broker=shop).update(failures=3, failing_since_ms=now_ms() - 60_000, error_sentence="No.")
+    PollState.objects.filter(broker=shop).update(failures=3, failing_since_ms=now_ms() - 60_000, error_detail="No.")
     page = get_page(make_user("v", Role.VIEWER))
     assert parse_queue_names(page) == ["orders.dlq", "old.graves", "veiled.dead"]
     assert 'class="is-stale"' in page

@@ -36,12 +36,12 @@ def test_messages_held_by_consumers_are_reported(here: Broker, vhost: str, shop:
     wait_until(
         lambda: shop.broker.api("GET", f"queues/{vhost}/dead").get("messages_unacknowledged") == 4, 30, "4 are unacked"
     )
-    sentence = "4 more messages are held by consumers (unacked)."
+    detail = "4 more messages are held by consumers (unacked)."
     assert dry_run_replay(here, Spec(vhost, "dead")).held_by_consumers == 4
     job = replay(here, vhost)
-    assert job.sentence == f"5 sent. {sentence}"
+    assert job.detail == f"5 sent. {detail}"
     client = client_of(make_user("a", Role.ADMINISTRATOR))
-    assert sentence in read_html(client.get(f"/replays/{job.pk}"))
+    assert detail in read_html(client.get(f"/replays/{job.pk}"))
     page = read_html(client.get(build_queue_url(here, vhost)))
-    assert sentence in page
+    assert detail in page
     assert "is empty" not in page

@@ -86,7 +86,7 @@ def test_preview_predicts_the_outcome_and_publishes_nothing(dialog, empty):
     assert "Published and routed 2 of 3 messages." in page
     assert "Line 2: The message was not routed" in page
     assert empty.count("work") == 2
-    assert AuditEntry.objects.get(action="letters.publish").sentence == "2 routed, 1 unroutable."
+    assert AuditEntry.objects.get(action="letters.publish").detail == "2 routed, 1 unroutable."
 
 
 def test_confirmation_is_valid_once_for_one_file_and_target(dialog, empty):

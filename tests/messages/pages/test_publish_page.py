@@ -89,7 +89,7 @@ def test_unroutable_message_is_reported(here: Broker, vhost: str, empty: Shop) -
 def test_invalid_input_shows_field_error_and_is_preserved(here: Broker, vhost: str, empty: Shop) -> None:
     client = administrator()
     good = {"to": "queue", "queue": "dead", "body": "typed <i>"}
-    for wrong, sentence in (
+    for wrong, detail in (
         ({"queue": ""}, "Enter a queue name."),
         ({"queue": "é" * 200}, "Enter at most 255 bytes."),
         ({"headers": "[1]"}, "Enter a JSON object, such as"),
@@ -107,7 +107,7 @@ def test_invalid_input_shows_field_error_and_is_preserved(here: Broker, vhost: s
         answer = client.post(build_url(here, vhost), good | wrong)
         page = read_html(answer)
         assert (answer.status_code, page.count('aria-invalid="true"')) == (422, 1), wrong
-        assert sentence in page
+        assert detail in page
         assert "Nothing was published. Correct the marked fields first." in page
         assert "typed &lt;i&gt;</textarea>" in page
     large = client.post(build_url(here, vhost, queue="dead"), good | {"body": "x" * 3_000_000})
@@ -156,7 +156,7 @@ def test_default_exchange_routes_by_queue_name(here: Broker, vhost: str, empty: 
 
 
 @all_cases(
-    ("kind", "count", "sentence"),
+    ("kind", "count", "detail"),
     [
         ("classic", 0, "The queue has no consumers."),
         ("classic", 1, "The queue's consumer will receive the message."),
@@ -165,8 +165,8 @@ def test_default_exchange_routes_by_queue_name(here: Broker, vhost: str, empty: 
         ("classic", math.nan, "The queue's consumer count is unknown."),
     ],
 )
-def test_page_says_which_consumers_receive_the_message(kind: str, count: float, sentence: str) -> None:
-    assert describe_delivery_to_consumers(kind, count) == sentence
+def test_page_says_which_consumers_receive_the_message(kind: str, count: float, detail: str) -> None:
+    assert describe_delivery_to_consumers(kind, count) == detail
 
 
 def test_hidden_vhost_returns_404(here: Broker, vhost: str) -> None:

@@ -82,7 +82,7 @@ def test_dry_run_reports_where_messages_would_go(watched_broker, vhost, shop, ad
     assert (found["total"], found["examined"], found["stay"]) == (2, 2, [])
     assert found["go"] == [{"exchange": "orders", "routing_key": "order.created", "queues": ["work"], "count": 2}]
     assert "x-death" in found["left_off"]
-    assert AuditEntry.objects.get().sentence == "Read 2 messages. Nothing was sent."
+    assert AuditEntry.objects.get().detail == "Read 2 messages. Nothing was sent."
 
 
 def test_csv_export_escapes_formulas(watched_broker, vhost, shop, worker, admin):

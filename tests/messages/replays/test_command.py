@@ -120,9 +120,9 @@ def test_dry_run_warns_if_the_target_would_overflow(watched_broker, vhost, shop,
     shop.channel.queue_declare("small", durable=True, arguments={"x-max-length": 2})
     shop.dead_letter([b"a", b"b", b"c"])
     status, found, said = run("shop", vhost, "dead", "--dry-run", "--to-queue", "small")
-    (sentence,) = found["full"]
-    assert sentence.startswith("small holds at most 2 messages (max-length)")
-    assert (status, sentence in said) == (1, True)
+    (detail,) = found["full"]
+    assert detail.startswith("small holds at most 2 messages (max-length)")
+    assert (status, detail in said) == (1, True)
     status, found, _ = run("shop", vhost, "dead", "--dry-run", "--to-queue", "small", "--first", "2")
     assert (status, found["full"]) == (0, [])
 
@@ -148,10 +148,10 @@ WRONG = [
 
 
 def test_invalid_arguments_are_refused_without_creating_a_job(watched_broker, vhost, shop):
-    for arguments, sentence in WRONG:
+    for arguments, detail in WRONG:
         with pytest.raises(CommandError) as refused:
             call_command("replay", *(vhost if one == "V" else one for one in arguments))
-        assert sentence.replace(" V.", f" {vhost}.") in str(refused.value)
+        assert detail.replace(" V.", f" {vhost}.") in str(refused.value)
     assert not Job.objects.exists()
 
 
@@ -167,7 +167,7 @@ def test_fails_if_no_worker_is_running(watched_broker, vhost, shop, clock):
     with pytest.raises(CommandError, match="No worker is running jobs"):
         call_command("replay", "shop", vhost, "dead")
     assert Job.objects.get().state == "cancelled"
-    assert AuditEntry.objects.get().sentence == "The job was canceled."
+    assert AuditEntry.objects.get().detail == "The job was canceled."
     assert shop.count("dead") == 1
 
 

@@ -195,7 +195,7 @@ def test_interrupted_archiving_can_be_repeated(watched_broker: Broker, vhost: st
     page = Dialog(admin, f"/replays/{run_job_inline(job).pk}")
     assert "Recommendation Archive." in page.text
     admin.post(f"/replays/{job.pk}/settle", {"do": "again", "group": page.fields["group"]})
-    assert run_job_inline(Job.objects.get(state__in=LIVE)).sentence == "1 archived."
+    assert run_job_inline(Job.objects.get(state__in=LIVE)).detail == "1 archived."
     assert (shop.count("dead"), ArchivedMessage.objects.count()) == (0, 2)
     assert AuditEntry.objects.filter(action="letters.archive", outcome="done").exists()
     assert get_advice(job) == []

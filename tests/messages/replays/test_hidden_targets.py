@@ -89,9 +89,9 @@ def test_hidden_target_name_never_appears_in_responses(job: Job, otto: User, sho
     root, ann = make_user("root", Role.ADMINISTRATOR), make_user("ann", (Role.ADMINISTRATOR, shop))
     with pytest.raises(BusyError) as busy:
         start_replay(shop, Spec(vhost="pr-shop", queue="orders.dlq"), "otto")
-    assert has_no_secrets(busy.value.sentence)
+    assert has_no_secrets(busy.value.detail)
     place = {"to": "vault in hidden-vhost on quagga", "to_broker_id": job.params["target"]["broker_id"]}
-    for intent, sentence in (
+    for intent, detail in (
         (place | {"to_vhost": "hidden-vhost"}, "quagga takes no messages."),
         # Written before 0.2.
         ({"to": "vault in hidden-vhost on quagga"}, "1 sent."),
@@ -105,10 +105,10 @@ def test_hidden_target_name_never_appears_in_responses(job: Job, otto: User, sho
             broker=shop,
             vhost="pr-shop",
             intent=intent,
-            sentence=sentence,
+            detail=detail,
             outcome="done",
         )
-    Job.objects.filter(pk=job.pk).update(state=JobState.FAILED, sentence="quagga has no queue vault.")
+    Job.objects.filter(pk=job.pk).update(state=JobState.FAILED, detail="quagga has no queue vault.")
     for user in (otto, ann):
         client = Client()
         client.force_login(user)

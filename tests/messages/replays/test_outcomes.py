@@ -138,7 +138,7 @@ def test_test_batch_reports_its_failures(shop, watched_broker, vhost):
         job = replay(watched_broker, vhost, target=SOURCE, canary=3)
         wait_for_headline(job, "1 of 3 failed again")
     assert job.state == "waiting"
-    assert "1 of them failed again" in job.sentence
+    assert "1 of them failed again" in job.detail
 
 
 def test_failures_that_another_job_removed_first_are_not_forgotten(shop, watched_broker, vhost):

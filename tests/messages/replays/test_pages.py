@@ -91,7 +91,7 @@ def test_replaying_directly_to_the_original_queue_avoids_duplicates(watched_brok
 def test_invalid_input_shows_field_errors(watched_broker, vhost, shop, admin):
     address = f"/brokers/{watched_broker.pk}/replay"
     asked = {"vhost": vhost, "queue": "dead", "do": "try", "to": "queue"}
-    for change, sentence in (
+    for change, detail in (
         ({"to_queue": ""}, "Enter a queue name."),
         ({"to_queue": "wirk"}, f"shop has no queue wirk in vhost {vhost}."),
         ({"to_queue": "work", "first": "many"}, "Enter a whole number of 1 or more."),
@@ -101,7 +101,7 @@ def test_invalid_input_shows_field_errors(watched_broker, vhost, shop, admin):
         ({"to_queue": "work", "digest": "x"}, "Select them again."),
     ):
         answer = admin.post(address, asked | change)
-        assert (answer.status_code, sentence in words(answer)) == (422, True), words(answer)
+        assert (answer.status_code, detail in words(answer)) == (422, True), words(answer)
 
 
 def test_replay_pages_enforce_permissions(watched_broker, vhost, shop, admin):

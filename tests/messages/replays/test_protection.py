@@ -28,7 +28,7 @@ def test_replay_to_a_broken_consumer_pauses_early(broker, vhost, kind, prefetch,
         job = replay(register_test_broker(broker), vhost, **PROTECTED | {"max_backlog": max_backlog})
         shop.wait("dead", 20_000, 60)
     record_property("sent", application.rejected)
-    assert (job.state, "too many messages are failing" in job.sentence) == ("paused", True)
+    assert (job.state, "too many messages are failing" in job.detail) == ("paused", True)
     assert application.rejected == job.counts["sent"] < 1000
     assert check_result(job).has_failures
     shop.close()
@@ -64,7 +64,7 @@ def test_another_queues_failures_do_not_pause_the_replay(shop, watched_broker, v
         while not done:
             shop.channel.basic_publish("", "other", b"0", pika.BasicProperties(expiration="0"))
             shop.connection.sleep(0.03)
-        assert done[0].state == "done", done[0].sentence
+        assert done[0].state == "done", done[0].detail
         wait_until(lambda: application.processed == dict.fromkeys(range(200), 1), 10, "all are processed once")
 
 
@@ -84,7 +84,7 @@ def test_replay_pauses_if_nothing_consumes_the_target(shop, watched_broker, vhos
     expire_numbers(shop, 700)
     job = replay(watched_broker, vhost, **PROTECTED)
     assert (job.state, shop.count("work"), shop.count("dead")) == ("paused", 500, 200)
-    assert "haven’t been acked" in job.sentence
+    assert "haven’t been acked" in job.detail
 
 
 def test_replay_stops_if_rejected_messages_are_dropped(shop, watched_broker, vhost, monkeypatch):

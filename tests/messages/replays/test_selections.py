@@ -92,12 +92,12 @@ def test_bulk_actions_ignore_messages_that_arrived_after_the_scan(
 
     shop.channel.basic_get("dead", auto_ack=True)
     assert Dialog(admin, url(scan, "replay", 0)).submit(do="start").status == 302
-    assert run_job().sentence == "44 sent. 1 selected message was no longer in the queue."
+    assert run_job().detail == "44 sent. 1 selected message was no longer in the queue."
     assert delete.submit().submit(typed="dead", do="start").status == 302
-    assert run_job().sentence == "20 deleted."
+    assert run_job().detail == "20 deleted."
     assert "View failure group" in admin.get(f"/replays/{Job.objects.latest('pk').pk}").text
     assert archive.submit(do="start").status == 302
-    assert run_job().sentence == "12 archived."
+    assert run_job().detail == "12 archived."
     assert (shop.count("work"), shop.count("dead"), ArchivedMessage.objects.count()) == (44, depth - 77, 12)
     assert "number of messages has changed" in stale.submit(typed="dead", do="start").text
     actions = AuditEntry.objects.filter(outcome="done", action__startswith="letters.").order_by("pk")
@@ -189,7 +189,7 @@ def test_edited_message_replaces_the_original(here: Broker, vhost: str, shop: Sh
     assert "not routed to any queue" in dialog.submit(body=edited, queue="missing", remove_original=None).text
     assert dialog.submit(body=edited, remove_original=None).status == 302
     assert dialog.submit(body=edited).status == 302
-    assert run_job().sentence == "1 sent."
+    assert run_job().detail == "1 sent."
 
     delivered = shop.take("work")
     assert [data for _, _, data in delivered] == [body.replace(b"XAU", b"EUR")] * 2

@@ -29,13 +29,13 @@ def test_node_addresses_are_hidden_from_vhost_users(said: str, told: str) -> Non
         broker=broker,
         state=JobState.FAILED,
         params={"vhost": "a", "queue": "dlq"},
-        sentence=said,
+        detail=said,
         created_ms=1,
     )
-    for person, sentence in (
+    for person, detail in (
         (make_user("root", Role.ADMINISTRATOR), said),
         (make_user("milo", (Role.OPERATOR, broker, "a")), told),
     ):
         replay = get_visible_replay(load_rights(person), job.pk)
         assert replay is not None
-        assert replay.status_message == sentence
+        assert replay.status_message == detail

@@ -87,7 +87,7 @@ def test_rescan_can_be_stopped_during_its_analysis(here, vhost, shop, admin, mon
         patch.setattr(analysis, "write_entries", stop_and_write)
         patch.setattr("brokers.jobs.running_job.SYNC_S", 0)
         job = run_job_inline(start_scan(here, vhost, "dead", 100, "maya"))
-    assert job.sentence == ("The scan was discarded." if is_discarded else "The job was canceled.")
+    assert job.detail == ("The scan was discarded." if is_discarded else "The job was canceled.")
     assert [len(list(iter_scanned_messages(scan))) for scan in Scan.objects.all()] == ([] if is_discarded else [9])
     assert scan_queue(here, vhost).count == 10
 

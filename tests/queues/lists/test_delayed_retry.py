@@ -41,4 +41,4 @@ def test_total_includes_messages_waiting_for_a_retry(tick: Poll, read: Poll, exp
     known = find_queue(rights, broker.pk, "/", "invoices", shown.at_ms)
     assert known is not None
     standing = build_queue_page(rights, known, dt.UTC, shown.at_ms).standing
-    assert (standing.word, standing.sentence.split(".")[0]) == ("Delayed", "27 messages are waiting to be retried")
+    assert (standing.word, standing.description.split(".")[0]) == ("Delayed", "27 messages are waiting to be retried")

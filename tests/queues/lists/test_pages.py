@@ -272,7 +272,7 @@ def test_last_values_of_unreachable_broker_are_marked_stale() -> None:
     # A poll is under way, however slow the machine is.
     PollState.objects.filter(broker=broker).update(claimed_until_ms=now() + 600_000)
     PollState.objects.filter(broker=broker).update(
-        failures=3, failing_since_ms=now(), error_sentence="Connection refused on 10.4.0.12:15672.", error_remedy="Go."
+        failures=3, failing_since_ms=now(), error_detail="Connection refused on 10.4.0.12:15672.", error_remedy="Go."
     )
     whole = text(signed_in(make_user("v", Role.VIEWER)), build_queue_list_url(broker.pk))
     assert whole.count('class="is-stale"') == 4

@@ -219,7 +219,7 @@ def test_query_count_does_not_reveal_hidden_queues() -> None:
 def test_vhost_viewer_sees_no_nodes_hosts_or_credentials() -> None:
     broker = polled()
     PollState.objects.filter(broker=broker).update(
-        failures=3, failing_since_ms=now(), error_sentence=f"Connection refused on {HOST}:9.", error_remedy="Start it."
+        failures=3, failing_since_ms=now(), error_detail=f"Connection refused on {HOST}:9.", error_remedy="Start it."
     )
     client = signed_in(make_user("v", (Role.VIEWER, broker, "mine")))
     for part in PARTS:

@@ -94,7 +94,7 @@ def make_evidence(named: float = ConsumerState.OK, detail: QueueDetail = CLASSIC
 def test_status_describes_the_message_flow(found: StateWithMetrics, word: str, says: str) -> None:
     shown = summarize_queue_state(CLASSIC, HERE, found, NOW)
     assert shown.word == word
-    assert says in shown.sentence
+    assert says in shown.description
     assert shown.evidence == "Based on 60 polls since 03:04:00."
 
 
@@ -103,21 +103,21 @@ def test_status_describes_overflow_of_a_full_queue() -> None:
     shown = summarize_queue_state(
         CLASSIC, QueueContext("shop", full=full), make_evidence(ConsumerState.STOPPED, ready=100, consumers=0), NOW
     )
-    assert shown.sentence == f"{full} No consumers."
+    assert shown.description == f"{full} No consumers."
 
 
 @pytest.mark.parametrize("state", ["down", "crashed", "stopped"])
 def test_queue_is_down_if_the_broker_says_so(state: str) -> None:
     shown = summarize_queue_state(QueueDetail(type="classic", state=state), HERE, make_evidence(ready=5), NOW)
     assert (shown.icon, shown.word) == ("critical", "Down")
-    assert state in shown.sentence
+    assert state in shown.description
 
 
 def test_queue_without_a_quorum_shows_its_online_replicas() -> None:
     detail = QueueDetail(type="quorum", state="minority", members=("a", "b", "c"), online=("a",))
     shown = summarize_queue_state(detail, HERE, make_evidence(NAN, ready=NAN), NOW)
     assert shown.word == "No majority"
-    assert shown.sentence.startswith("1 of 3 replicas online.")
+    assert shown.description.startswith("1 of 3 replicas online.")
 
 
 def test_stream_messages_are_not_a_backlog() -> None:
@@ -126,7 +126,7 @@ def test_stream_messages_are_not_a_backlog() -> None:
         stream, HERE, make_evidence(detail=stream, ready=5_000_000, consumers=0, publish_rate=10), NOW
     )
     assert shown.icon == "ok"
-    assert "Streams keep messages" in shown.sentence
+    assert "Streams keep messages" in shown.description
 
 
 @pytest.mark.parametrize(
@@ -142,24 +142,24 @@ def test_stream_messages_are_not_a_backlog() -> None:
 def test_dead_letter_queue_needs_no_consumers(detail: QueueDetail, whose: str) -> None:
     shown = summarize_queue_state(detail, HERE, make_evidence(detail=detail, ready=40, consumers=0), NOW)
     assert (shown.icon, shown.word) == ("dead", "Has dead letters")
-    assert shown.sentence.startswith("40 messages waiting.")
-    assert whose in shown.sentence
+    assert shown.description.startswith("40 messages waiting.")
+    assert whose in shown.description
 
 
 def test_delay_queue_needs_no_consumers() -> None:
     waits = QueueDetail(type="classic", waits=True)
     shown = summarize_queue_state(waits, HERE, make_evidence(detail=waits, ready=40, consumers=0, publish_rate=3), NOW)
     assert (shown.icon, shown.word) == ("queued", "Delayed")
-    assert shown.sentence.startswith("40 messages are waiting to expire")
+    assert shown.description.startswith("40 messages are waiting to expire")
     single = summarize_queue_state(waits, HERE, make_evidence(detail=waits, ready=1, consumers=0), NOW)
-    assert single.sentence.startswith("1 message is waiting ")
+    assert single.description.startswith("1 message is waiting ")
     assert summarize_queue_state(waits, HERE, make_evidence(ConsumerState.IDLE, waits), NOW).word == "Idle"
 
 
 def test_outdated_metrics_are_ignored() -> None:
     stale = QueueContext("shop", stale=True, stale_since="03:04:00", figures_of="03:03:55")
     assert summarize_queue_state(CLASSIC, stale, make_evidence(ready=5, consumers=0), NOW).word == "Stale"
-    assert "since 03:03:55." in summarize_queue_state(CLASSIC, stale, make_evidence(), NOW).sentence
+    assert "since 03:03:55." in summarize_queue_state(CLASSIC, stale, make_evidence(), NOW).description
     assert (
         summarize_queue_state(CLASSIC, QueueContext("shop", stale=True, gone_at="02:00:00"), make_evidence(), NOW).word
         == "Deleted"
@@ -208,5 +208,5 @@ def test_status_never_contains_nan(named: float, found: ConsumerStateMetrics, de
     shown = summarize_queue_state(detail, HERE, StateWithMetrics(state, named, found), NOW)
     assert shown.icon in TONES
     assert shown.word
-    assert "nan" not in shown.sentence.lower()
-    assert shown.sentence.endswith(".")
+    assert "nan" not in shown.description.lower()
+    assert shown.description.endswith(".")

@@ -82,7 +82,7 @@ def check_problem(answer: HttpResponse) -> dict[str, Any]:
     assert told["status"] == answer.status_code
     assert told["title"]
     assert told["detail"].strip().endswith((".", "!", "?")), told
-    assert all(sentence.strip() for sentence in told.get("errors", {}).values())
+    assert all(detail.strip() for detail in told.get("errors", {}).values())
     assert "Traceback" not in told["detail"]
     return told
 

@@ -22,7 +22,7 @@ def secret_trouble(shop: Broker) -> Broker:
     """The broker after a failed poll whose error message names a host."""
     PollState.objects.filter(broker=shop).update(
         failures=1,
-        error_sentence="The connection was refused by 10.0.0.7.",
+        error_detail="The connection was refused by 10.0.0.7.",
         error_remedy="Look at 10.0.0.7.",
         unknown={"vhost.ready": "refused by 10.0.0.7", "queue.delivered": "refused by 10.0.0.7"},
     )

@@ -168,7 +168,7 @@ def test_queue_detail_includes_its_definition(admin: Api, shop: Broker) -> None:
 
 
 def test_queues_of_an_unreachable_broker_are_marked_stale(admin: Api, shop: Broker) -> None:
-    PollState.objects.filter(broker=shop).update(failures=3, failing_since_ms=1, error_sentence="Connection refused.")
+    PollState.objects.filter(broker=shop).update(failures=3, failing_since_ms=1, error_detail="Connection refused.")
     told = admin.get(f"/brokers/{shop.pk}/queues/blue/orders")
     assert told["state"] == "stale"
     assert told["figures"]["publish_rate"] is None

@@ -165,9 +165,9 @@ def test_invalid_series_parameters_return_422(
 
 def test_requesting_too_many_points_gives_a_helpful_error(admin: Api, shop: Broker) -> None:
     answer = admin.call("GET", f"/brokers/{shop.pk}/series?kind=broker&step=1&from=0&to=86400")
-    sentence = check_problem(answer)["errors"]["step"]
-    assert sentence.startswith("The request covers 86,400 points, but the limit is 3,000.")
-    assert "at least 29 s" in sentence
+    detail = check_problem(answer)["errors"]["step"]
+    assert detail.startswith("The request covers 86,400 points, but the limit is 3,000.")
+    assert "at least 29 s" in detail
     assert admin.status(f"/brokers/{shop.pk}/series?kind=broker&step=29&from=0&to=86400") == 200
 
 

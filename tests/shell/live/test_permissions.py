@@ -97,13 +97,13 @@ async def test_restricted_user_receives_only_their_vhost() -> None:
 async def test_missing_and_forbidden_brokers_get_same_error() -> None:
     broker, other = await poll_broker(), await poll_broker()
     socket = await open_socket(await create_user((Role.VIEWER, broker)))
-    sentences = set()
+    details = set()
     for wanted in (other.pk, 10**9):
         await socket.subscribe("broker", {"broker": wanted})
         refused = await socket.receive_frame()
         assert refused["op"] == "refused"
-        sentences.add(refused["sentence"])
-    assert len(sentences) == 1
+        details.add(refused["sentence"])
+    assert len(details) == 1
     await socket.leave()
 
 

@@ -229,7 +229,7 @@ async def test_unreachable_broker_is_reported_to_subscribers() -> None:
     def record_failure() -> None:
         poll = broker.poll_state
         poll.failures, poll.failing_since_ms = 2, poll.last_ok_ms
-        poll.error_sentence = "Nobody listens at 127.0.0.1:9."
+        poll.error_detail = "Nobody listens at 127.0.0.1:9."
         poll.save()
 
     await record_failure()

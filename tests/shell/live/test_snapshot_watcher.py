@@ -78,7 +78,7 @@ def test_snapshot_committed_out_of_order_is_reported_once() -> None:
         {"failures": 1},
         {"last_tick_ms": NOW_MS + 1},
         {"definitions_ms": 5},
-        {"error_sentence": "It hangs up.", "failures": 2},
+        {"error_detail": "It hangs up.", "failures": 2},
     ],
 )
 def test_watcher_notices_a_poll_that_stored_no_snapshot(change: dict[str, object]) -> None:
@@ -103,9 +103,7 @@ def test_watcher_notices_when_a_brokers_data_becomes_stale() -> None:
 def test_changing_a_broker_notifies_all_subscribers() -> None:
     broker = make_broker()
     first = read_database_state(DatabaseState(), NOW_MS)
-    BrokerEvent.objects.create(
-        broker=broker, at_ms=1, kind="node_down", severity="critical", sentence="A node is down."
-    )
+    BrokerEvent.objects.create(broker=broker, at_ms=1, kind="node_down", severity="critical", title="A node is down.")
     second = read_database_state(first, NOW_MS)
     assert find_changed_brokers(first, second) is None
     other = make_broker()

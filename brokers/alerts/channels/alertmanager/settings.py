@@ -46,7 +46,7 @@ def validate_settings(settings: Alertmanager) -> dict[str, str]:
         "password": "Enter the password." if settings.username and not settings.password else "",
         "ca_pem": get_ca_certificate_error(settings.ca_pem),
     }
-    return {name: sentence for name, sentence in errors.items() if sentence}
+    return {name: detail for name, detail in errors.items() if detail}
 
 
 def _get_url_list_error(urls: list[str]) -> str:

@@ -41,14 +41,14 @@ def send_with_apprise(service: Service, message: Message, _key: str) -> str:
     began = clock.monotonic()
     for done, incident in enumerate(incidents):
         if done and clock.monotonic() - began >= CLOSES_S:
-            sentence = f"{name} closed {done:,} of {len(incidents):,} incidents. The rest will be closed next."
-            raise DeliveryError(sentence, missing=incidents[done:])
+            detail = f"{name} closed {done:,} of {len(incidents):,} incidents. The rest will be closed next."
+            raise DeliveryError(detail, missing=incidents[done:])
         try:
             _send_incident_notification(service, message, incident, name)
         except DeliveryError as error:
             if not done:
                 raise
-            raise DeliveryError(error.sentence, missing=incidents[done:], again_ms=error.again_ms) from None
+            raise DeliveryError(error.detail, missing=incidents[done:], again_ms=error.again_ms) from None
     return f"{name} accepted the message." if incidents else f"The {name} incident stays open for other alerts."
 
 

@@ -67,7 +67,7 @@ def validate_settings(email: Email) -> dict[str, str]:
         errors["to"] = "Enter at least one address."
     elif len(email.recipients) > MOST_RECIPIENTS:
         errors["to"] = f"Enter at most {MOST_RECIPIENTS} addresses. For more, use a mailing list."
-    return {name: sentence for name, sentence in errors.items() if sentence}
+    return {name: detail for name, detail in errors.items() if detail}
 
 
 def get_destination_of_secrets(email: Email) -> Hashable:

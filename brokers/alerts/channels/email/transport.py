@@ -49,10 +49,10 @@ def send_email(email: Email, message: Message, key: str) -> str:
             raise explained from error
     if refused:
         names = ", ".join(f"{name} ({_format_smtp_reply(*reply)})" for name, reply in refused.items())
-        sentence = f"{where} accepted the message, but not for {truncate_as_single_line(names, 500)}."
+        detail = f"{where} accepted the message, but not for {truncate_as_single_line(names, 500)}."
         if missing := tuple(name for name, (code, _) in refused.items() if code < 500):
-            raise DeliveryError(sentence, missing=missing)
-        return sentence
+            raise DeliveryError(detail, missing=missing)
+        return detail
     return f"{where} accepted the message."
 
 

@@ -67,7 +67,7 @@ def validate_settings(webhook: Webhook) -> dict[str, str]:
         errors["header_value"] = "The header value must be one line of ASCII characters."
     elif webhook.header and not webhook.header_value:
         errors["header_value"] = "Enter the header value."
-    return {name: sentence for name, sentence in errors.items() if sentence}
+    return {name: detail for name, detail in errors.items() if detail}
 
 
 def get_destination_of_secrets(webhook: Webhook) -> Hashable:

@@ -76,7 +76,7 @@ def read_failure_queue(broker: Broker, vhost: str, name: str, counter: FailureCo
         if counter.depth and is_harmless_to_read(broker, vhost, name, counter.depth):
             peeking.peek_queue(broker, vhost, name, counter.depth, each=lambda one: counter.add(one.raw), job_id=job_id)
     except (ForbiddenError, peeking.PeekRefusedError) as error:
-        logger.info("Can't check %s for replayed messages: %s", name, error.sentence)
+        logger.info("Can't check %s for replayed messages: %s", name, error.detail)
     queue.peeks, queue.peeked_ms = queue.peeks + 1, clock.now_ms()
     queue.is_readable = counter.position == counter.depth
     if queue.is_readable:

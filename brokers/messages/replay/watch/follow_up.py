@@ -70,7 +70,7 @@ def check_replay(job: Job) -> None:
             watch.error = ""
             is_rescan_pending = _rescan_if_outdated(job, spec, watch, meter)
         except BrokerError as error:
-            logger.info("Could not check the messages of replay %s: %s", job.pk, error.sentence)
+            logger.info("Could not check the messages of replay %s: %s", job.pk, error.detail)
             watch.error, is_rescan_pending = "Warren can’t query the target’s queues.", False
     is_over = began_ms >= watch.get_end_ms() or (_has_all_failed(job, watch) and not is_rescan_pending)
     interval_ms = min(max(_MIN_INTERVAL_MS, (began_ms - watch.sent_ms) // 5), _MAX_INTERVAL_MS)

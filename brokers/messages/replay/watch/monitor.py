@@ -214,7 +214,7 @@ class ReplayMonitor:
                     queue.level = max(queue.level, counts[0] + read + self._removed.get(name, 0))
         except BrokerError as error:
             # Without new evidence, the replay runs out of allowance and waits.
-            logger.info("Replay %s could not measure its targets: %s", self._running.job.pk, error.sentence)
+            logger.info("Replay %s could not measure its targets: %s", self._running.job.pk, error.detail)
             meter.close()
             return
         for name, sample in samples.items():

@@ -28,8 +28,8 @@ def save_watch(before: Job, watch: Watch, follow_up_ms: int | None) -> None:
         if watch.failed > job.counts.get("came_back", 0):
             job.counts["came_back"] = watch.failed
         if job.state == JobState.WAITING:
-            job.sentence = describe_test_batch(job.counts)
-    job.save(update_fields=["follow_up_ms", "progress", "counts", "sentence"])
+            job.detail = describe_test_batch(job.counts)
+    job.save(update_fields=["follow_up_ms", "progress", "counts", "detail"])
 
 
 def classify_arrivals_in_scan(scan: Scan) -> None:

@@ -38,15 +38,15 @@ class VhostAbilities:
 
     def describe(self, user: str, permissions: Mapping[str, str] | None) -> tuple[str, ...]:
         """Return sentences that say what the user can do. `permissions` is None if the user has none in the vhost."""
-        sentences = ["Can’t connect to this vhost."] if permissions is None else self._describe_patterns(permissions)
+        details = ["Can’t connect to this vhost."] if permissions is None else self._describe_patterns(permissions)
         if permissions and (topics := self._access.topics.get((user, self._vhost))):
-            sentences.append(f"Topic permissions apply to {format_quantity(len(topics), 'exchange')}.")
+            details.append(f"Topic permissions apply to {format_quantity(len(topics), 'exchange')}.")
         tags = self._access.users[user].tag_list if user in self._access.users else ()
         if "administrator" in tags:
-            sentences.append("As a RabbitMQ administrator, can grant itself any permission.")
+            details.append("As a RabbitMQ administrator, can grant itself any permission.")
         elif permissions and "policymaker" in tags:
-            sentences.append("Can set policies, which can drop any queue’s messages.")
-        return tuple(sentences)
+            details.append("Can set policies, which can drop any queue’s messages.")
+        return tuple(details)
 
     def _describe_patterns(self, permissions: Mapping[str, str]) -> list[str]:
         engine, is_partial = self._access.engine, False
@@ -61,15 +61,15 @@ class VhostAbilities:
                 names = names.union(list_matching_built_in_exchanges(pattern, engine))
             if names:
                 verbs_by_objects[kind, names] += verbs
-        sentences = [
+        details = [
             f"Can {join_as_english_list(verbs)} {_describe_objects(*objects, verbs)}."
             for objects, verbs in verbs_by_objects.items()
         ]
         if match_expression(permissions["write"], DEFAULT_EXCHANGE, engine).matches:
-            sentences.append("Can publish to any queue.")
+            details.append("Can publish to any queue.")
         if is_partial:
-            sentences.append("May have more access: Warren couldn’t evaluate a pattern for every name.")
-        return sentences or ["Can connect, but can’t read, publish to or delete any existing queue or exchange."]
+            details.append("May have more access: Warren couldn’t evaluate a pattern for every name.")
+        return details or ["Can connect, but can’t read, publish to or delete any existing queue or exchange."]
 
 
 def _describe_objects(kind: str, names: frozenset[str] | None, verbs: Sequence[str]) -> str:

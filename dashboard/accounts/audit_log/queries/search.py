@@ -160,7 +160,7 @@ def get_visible_details(rights: Rights, entry: AuditEntry) -> tuple[dict[str, An
         pk is None or rights.can_see_whole_broker(pk) for pk in (entry.broker_id, intent.get("to_broker_id"))
     )
     has_error = entry.outcome in {ActionOutcome.FAILED, ActionOutcome.UNKNOWN}
-    return intent, hide_secrets(entry.sentence) if sees_nodes or not has_error else ""
+    return intent, hide_secrets(entry.detail) if sees_nodes or not has_error else ""
 
 
 def _mentions_hidden_vhost(rights: Rights, entry: AuditEntry) -> bool:
@@ -170,7 +170,7 @@ def _mentions_hidden_vhost(rights: Rights, entry: AuditEntry) -> bool:
         # Entries from before 0.2 have only the destination's description, without `to_broker_id` and `to_vhost`.
         return not rights.can_see_vhost(entry.intent.get("to_broker_id") or 0, entry.intent.get("to_vhost") or "")
     # In those releases, the message contained the replay's title: `orders.dlq → orders in shop on another broker`.
-    return " → " in entry.sentence
+    return " → " in entry.detail
 
 
 def list_filter_choices(rights: Rights) -> Choices:

@@ -62,7 +62,7 @@ class CollectorPage:
     brokers: tuple[CollectorRow, ...]
     hidden: int
     running: Cell
-    sentence: str
+    detail: str
     cells: Cells
     at_ms: int
 
@@ -85,21 +85,21 @@ def build_collector_page(rights: Rights, now_ms: int) -> CollectorPage:
     polls = [row.poll_state for row in visible if hasattr(row, "poll_state")]
     last_ms = max((poll.last_tick_ms or 0 for poll in polls), default=0)
     hidden = sum(rights.can_see_broker(row.id) for row in rows) - len(visible)
-    running, sentence = describe_collector_status(list(states.values()), last_ms)
+    running, detail = describe_collector_status(list(states.values()), last_ms)
     if hidden and not visible:
         # Brokers exist, but this user may not see their polling status.
-        running, sentence = Cell(hidden=True), ""
+        running, detail = Cell(hidden=True), ""
     elif (visible or rights.is_global_admin) and (outage := get_redis_outage()):
-        running, sentence = Cell(text=UNAVAILABLE, state="critical"), str(outage)
+        running, detail = Cell(text=UNAVAILABLE, state="critical"), str(outage)
     cells: Cells = {
         "page.collector": running,
-        "page.collector.says": Cell(text=sentence),
+        "page.collector.says": Cell(text=detail),
         "page.last": Cell(since_ms=last_ms or None, text="" if last_ms else "never"),
     }
     ok_ms = {poll.broker_id: poll.last_ok_ms for poll in polls}
     for broker in brokers:
         cells.update(_build_row_cells(broker, ok_ms.get(broker.id)))
-    return CollectorPage(brokers, hidden, running, sentence, cells, last_ms)
+    return CollectorPage(brokers, hidden, running, detail, cells, last_ms)
 
 
 def describe_collector_status(states: Sequence[BrokerState], last_ms: int) -> tuple[Cell, str]:

@@ -102,7 +102,7 @@ def _fetch_flags_and_deprecated_features(broker: Broker) -> Features:
     try:
         flags, deprecated = api.list_feature_flags(), api.list_deprecated_features_in_use()
     except ResponseError as error:
-        return Features(problem=error.sentence)
+        return Features(problem=error.detail)
     enabled = tuple(flag for flag in flags if flag.state == "enabled")
     return Features(enabled, tuple(flag for flag in flags if flag.state != "enabled"), deprecated)
 

@@ -20,7 +20,7 @@ class HealthCheckRow:
     """The result of one cluster health check, as shown on the broker page."""
 
     state: str
-    sentence: str
+    title: str
     detail: str = ""
 
 

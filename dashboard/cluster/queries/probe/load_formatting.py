@@ -64,18 +64,18 @@ def format_load_test_results(run: LoadTestRun) -> dict[str, str]:
 
 def list_load_test_warnings(run: LoadTestRun) -> list[str]:
     """Return warnings about anything that may have distorted a load test's results."""
-    total, load, sentences = run.total, run.settings, []
+    total, load, details = run.total, run.settings, []
     if total is None:
         return []
     if run.blocked_reason:
-        sentences.append(f"The broker blocked the producers: {run.blocked_reason}.")
+        details.append(f"The broker blocked the producers: {run.blocked_reason}.")
     if total.nacked:
-        sentences.append(f"The broker rejected {total.nacked:,} messages. The queue may have been full.")
+        details.append(f"The broker rejected {total.nacked:,} messages. The queue may have been full.")
     if total.sent < _REACHED * load.rate * load.producers * run.elapsed_s:
-        sentences.append("The producers missed the target rate. Latency excludes the time they waited to publish.")
+        details.append("The producers missed the target rate. Latency excludes the time they waited to publish.")
     if load.consumers and total.received + load.producers < _REACHED * total.sent:
-        sentences.append(f"{total.sent - total.received:,} messages were not received and are excluded from latency.")
+        details.append(f"{total.sent - total.received:,} messages were not received and are excluded from latency.")
     if total.client_cpu >= _BUSY_CPU:
         cpu = formats.format_percent(total.client_cpu)
-        sentences.append(f"A client used {cpu} of a core and may be the bottleneck. Add producers and consumers.")
-    return sentences
+        details.append(f"A client used {cpu} of a core and may be the bottleneck. Add producers and consumers.")
+    return details

@@ -146,7 +146,7 @@ def redact_probe_run(rights: Rights, row: ProbeRound) -> ProbeRound:
     redacted = copy(row)
     redacted.address = ""
     if row.failed:
-        redacted.sentence, redacted.remedy = "This step failed.", "Details require access to the whole broker."
+        redacted.detail, redacted.remedy = "This step failed.", "Details require access to the whole broker."
     return redacted
 
 
@@ -229,7 +229,7 @@ def _build_failed_step_row(row: ProbeRound, left: float) -> ProbeStepRow:
         width=round(max(100 - left, 0.5), 1),
         failed=not row.not_set_up,
         refused=row.not_set_up,
-        because=row.sentence,
+        because=row.detail,
         remedy=row.remedy,
     )
 

@@ -138,7 +138,7 @@ def check_upgrade_readiness(rights: Rights, broker: Broker, target_name: str = "
     try:
         entry = _INVENTORIES.get(broker, lambda: _fetch_inventory(broker), last_action)
     except BrokerError as error:
-        reason = f"{error.sentence} {error.remedy}" if sees_whole else f"Can't read the broker. {_ASK_ADMINISTRATOR}"
+        reason = f"{error.detail} {error.remedy}" if sees_whole else f"Can't read the broker. {_ASK_ADMINISTRATOR}"
         raise BrokerUnreadableError(reason.strip()) from error
     inventory = entry.value
     target = _choose_target_release(inventory, target_name)

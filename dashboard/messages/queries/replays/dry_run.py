@@ -61,11 +61,11 @@ class DuplicateDeliveries(msgspec.Struct, frozen=True):
 class StartButton:
     """The text for a replay's start button.
 
-    `button` is the label, which is empty if there is nothing to send. `sentence` is the help text.
+    `button` is the label, which is empty if there is nothing to send. `detail` is the help text.
     """
 
     button: str
-    sentence: str
+    detail: str
 
 
 class DryRunSummary(msgspec.Struct, frozen=True):
@@ -170,13 +170,13 @@ class DryRunSummary(msgspec.Struct, frozen=True):
         if away == "nowhere":
             return StartButton(f"Delete {amount}", "You cannot undo this.")
         if away:
-            sentence = "The messages leave the queue. You can replay, put back or delete them from the archive later."
-            return StartButton(f"Archive {amount}", sentence)
+            detail = "The messages leave the queue. You can replay, put back or delete them from the archive later."
+            return StartButton(f"Archive {amount}", detail)
         if canary and canary < most:
-            sentence = f"Sends {formats.format_count(canary)} of {amount} first. The rest are sent after you confirm."
-            return StartButton(f"Send test batch of {formats.format_count(canary)}", sentence)
-        sentence = "Each message leaves its queue only after the broker has confirmed it."
-        return StartButton(f"{'Replay' if dead else 'Move'} {amount}", sentence)
+            detail = f"Sends {formats.format_count(canary)} of {amount} first. The rest are sent after you confirm."
+            return StartButton(f"Send test batch of {formats.format_count(canary)}", detail)
+        detail = "Each message leaves its queue only after the broker has confirmed it."
+        return StartButton(f"{'Replay' if dead else 'Move'} {amount}", detail)
 
     def describe_result(self, target: str = "") -> str:
         """Summarize the result: `4,790 to send, 22 skipped`."""

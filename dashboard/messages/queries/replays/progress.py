@@ -105,19 +105,19 @@ class ReplayProgress:
     def describe_progress(self) -> str:
         """Describe how many messages are done and the estimated time remaining."""
         if self.expected is None:
-            sentence = (
+            detail = (
                 f"{format_quantity(self.processed_count, 'message')} so far"
                 if self.state in LIVE
                 else format_quantity(self.processed_count, "message")
             )
         else:
-            sentence = f"{formats.format_count(self.processed_count)} of {format_quantity(self.expected, 'message')}"
+            detail = f"{formats.format_count(self.processed_count)} of {format_quantity(self.expected, 'message')}"
         if self.state != JobState.RUNNING or self.pace <= 0:
-            return sentence
+            return detail
         pace = f"{formats.format_rate(self.pace)}/s"
         if self.remaining_count:
-            return f"{sentence}, {formats.format_duration(self.remaining_count / self.pace + 1)} left at {pace}"
-        return f"{sentence}, {pace}"
+            return f"{detail}, {formats.format_duration(self.remaining_count / self.pace + 1)} left at {pace}"
+        return f"{detail}, {pace}"
 
 
 def estimate_batch_time_spans(batches: Sequence[tuple[int, int, int]], limit: float | None) -> list[SendInterval]:

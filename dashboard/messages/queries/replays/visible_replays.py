@@ -100,15 +100,15 @@ class Replay:
     @property
     def status_message(self) -> str:
         """The job's status message, redacted for this user. Empty while the job is running."""
-        return self._redact_status_message(self.job.sentence)
+        return self._redact_status_message(self.job.detail)
 
-    def _redact_status_message(self, sentence: str) -> str:
-        if self.hides_target and sentence and self.job.state in {JobState.RUNNING, JobState.FAILED}:
+    def _redact_status_message(self, detail: str) -> str:
+        if self.hides_target and detail and self.job.state in {JobState.RUNNING, JobState.FAILED}:
             # A broker's error messages can name its queues and nodes.
             return "Details are shown only to users who can access the target."
         if not self.hides_nodes:
-            return sentence
-        censored = _ADDRESS.sub("the broker", sentence)
+            return detail
+        censored = _ADDRESS.sub("the broker", detail)
         return censored[:1].upper() + censored[1:]
 
     def get_message_count(self, name: str) -> int:

@@ -111,7 +111,7 @@ def fetch_policies(rights: Rights, broker: Broker, facts: VisibleBrokerState, vh
     except DecryptionError as error:
         return Policies(facts, vhost, problem=str(error))
     except BrokerError as error:
-        problem = error.sentence if facts.sees_all_vhosts else f"The request to {broker.name} failed."
+        problem = error.detail if facts.sees_all_vhosts else f"The request to {broker.name} failed."
         return Policies(facts, vhost, problem=problem)
     sees = rights.build_vhost_predicate_for_role(broker.pk)
     regular, operator = (tuple(policy for policy in policies if sees(policy.vhost)) for policies in responses)

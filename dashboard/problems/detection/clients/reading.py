@@ -40,7 +40,7 @@ def report_failed_request(result: CheckResult) -> Iterator[None]:
     try:
         yield
     except BrokerError as error:
-        result.error = result.error or error.sentence
+        result.error = result.error or error.detail
 
 
 def load_release(broker: Broker) -> tuple[int, ...]:

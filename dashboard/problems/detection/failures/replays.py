@@ -57,7 +57,7 @@ def _list_emptied_groups(job: Job, spec: Spec) -> list[FailureGroup]:
         for scan in scans:
             refresh_scan(scan)
     except ScanUnavailableError as error:
-        logger.info("The groups of replay %s can't be resolved yet: %s", job.pk, error.sentence)
+        logger.info("The groups of replay %s can't be resolved yet: %s", job.pk, error.detail)
         return []
     replayed = Q(Exists(GroupEvent.objects.filter(group=OuterRef("pk"), job=job, kind=Kind.REPLAYED)))
     remaining = Q(Exists(ScanGroup.objects.filter(group=OuterRef("pk"), scan__in=scans, count__gt=0)))

@@ -79,7 +79,7 @@ def _build_no_data_notice(facts: VisibleBrokerState, problem: Problem) -> Proble
 
 def _build_unreachable_url_notice(facts: VisibleBrokerState, problem: Problem) -> ProblemNotice:
     away = facts.away
-    detail = away.sentence if away else ""
+    detail = away.detail if away else ""
     if away and away.url:
         detail += f" Warren is using {away.instead} at {format_host_port(away.url)} as a fallback."
     url, since_ms = _get_broker_url(facts), away.since_ms if away else None

@@ -77,7 +77,7 @@ def fetch_exchange_page(broker: Broker, vhost: str, name: str, *, sees_all_vhost
     except DecryptionError as error:
         return ExchangePage(problem=str(error))
     except BrokerError as error:
-        return ExchangePage(problem=error.sentence if sees_all_vhosts else f"The request to {broker.name} failed.")
+        return ExchangePage(problem=error.detail if sees_all_vhosts else f"The request to {broker.name} failed.")
     # Each queue is bound to the default exchange by its name.
     source = [binding for binding in source if binding["source"]]
     return ExchangePage(

@@ -272,18 +272,18 @@ function handleFrame(frame) {
     handleReconnect();
 }
 
-function handleRejection({ sub, sentence: message }) {
+function handleRejection({ sub, sentence: detail }) {
   if (!sub) {
-    console.warn(`Live updates: ${message}`);
+    console.warn(`Live updates: ${detail}`);
     return;
   }
   const subscription = subscriptions.get(sub);
   if (!subscription) return;
   subscriptions.delete(sub);
-  if (subscription.handlers.refused) subscription.handlers.refused(message);
+  if (subscription.handlers.refused) subscription.handlers.refused(detail);
   else {
     setStatus("stopped", "Not live");
-    showBanner("refused", message);
+    showBanner("refused", detail);
   }
   // Disconnect if no subscriptions remain. Otherwise the page would keep reporting on an unused connection.
   if (subscriptions.size) return;
