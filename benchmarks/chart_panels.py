@@ -105,7 +105,7 @@ def time_panels(span: str, now_ms: int, *, with_points: bool) -> tuple[float, fl
     from dashboard.accounts.rights import Rights, Role, Scope
     from dashboard.charts.plots.chart_url import parse_chart_url
     from dashboard.charts.queries.page import build_chart_page, read_live_points
-    from dashboard.web.batch import Batch
+    from dashboard.core.batch import Batch
 
     rights = Rights(scopes=frozenset({Scope(Role.VIEWER)}))
     began, all_began = time.thread_time(), time.process_time()

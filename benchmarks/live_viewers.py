@@ -35,7 +35,7 @@ from benchmarks.baseline import add_against_argument, list_checkouts
 from benchmarks.load import fetch_queue_names
 from benchmarks.side_by_side import run_side_by_side
 from benchmarks.simulated_brokers import get_queue_identity, simulated_brokers, wait_for_brokers
-from dashboard.config.open_files import raise_open_file_limit
+from dashboard.core.config.open_files import raise_open_file_limit
 from tests.support.dashboard_server import DashboardServer, sign_in, start_dashboard
 
 _VIEWERS = {"real": 200, "simulated": 1_000}

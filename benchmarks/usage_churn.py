@@ -29,7 +29,7 @@ from benchmarks.apart import working_folder
 from brokers.rabbitmq.amqp import frames as f
 from brokers.rabbitmq.amqp.fields import Field, encode_table
 from brokers.usage.queue_limits import EXPIRES_MS, MAX_LENGTH
-from dashboard.config.data_folder import DATABASE
+from dashboard.core.config.data_folder import DATABASE
 from tests.support.brokers import TestBroker
 from tests.support.dashboard_server import DashboardServer, start_dashboard
 from tests.support.own_broker import run_own_broker

@@ -10,7 +10,7 @@ from django.apps import AppConfig
 from django.conf import settings
 from django.urls import register_converter
 
-from dashboard.web.ids import IdConverter
+from dashboard.core.ids import IdConverter
 
 if TYPE_CHECKING:
     from brokers.jobs.running_job import RunningJob
@@ -38,7 +38,7 @@ class DashboardConfig(AppConfig):
         package without setting up Django.
         """
         if settings.WARREN_LOG_FORMAT == "json":
-            importlib.import_module("dashboard.config.json_logs").log_warnings_and_uncaught_exceptions()
+            importlib.import_module("dashboard.core.config.json_logs").log_warnings_and_uncaught_exceptions()
         register_converter(IdConverter, "id")
         importlib.import_module("dashboard.celery")
         importlib.import_module("dashboard.problems.notifications.removal")

@@ -20,12 +20,12 @@ os.environ.setdefault("DJANGO_SETTINGS_MODULE", "dashboard.settings")
 django.setup(set_prefix=False)
 
 from brokers.decoders import warm_up_msgspec_decoders  # noqa: E402 # models can be imported only now
-from dashboard.config.base_path import BASE_PATH, add_missing_base_path  # noqa: E402
-from dashboard.config.heap import release_unused_memory  # noqa: E402
-from dashboard.config.keys.processes import KeyReporter  # noqa: E402
-from dashboard.config.open_files import raise_open_file_limit  # noqa: E402
+from dashboard.core.config.base_path import BASE_PATH, add_missing_base_path  # noqa: E402
+from dashboard.core.config.heap import release_unused_memory  # noqa: E402
+from dashboard.core.config.keys.processes import KeyReporter  # noqa: E402
+from dashboard.core.config.open_files import raise_open_file_limit  # noqa: E402
+from dashboard.core.request_handler import RequestHandler  # noqa: E402
 from dashboard.shell.live.socket import serve_websocket  # noqa: E402
-from dashboard.web.request_handler import RequestHandler  # noqa: E402
 
 _pages = RequestHandler()
 # Import all pages and the API now, so that the first request isn't slow.

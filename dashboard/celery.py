@@ -18,8 +18,8 @@ from kombu.transport import TRANSPORT_ALIASES
 
 from brokers.decoders import warm_up_msgspec_decoders
 from brokers.jobs import QUEUE
-from dashboard.config.data_folder import describe_unusable_folder
-from dashboard.config.heap import release_unused_memory
+from dashboard.core.config.data_folder import describe_unusable_folder
+from dashboard.core.config.heap import release_unused_memory
 from dashboard.install.checks.monitor import MonitorStep, start_monitoring
 
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "dashboard.settings")
@@ -27,7 +27,7 @@ os.environ.setdefault("DJANGO_SETTINGS_MODULE", "dashboard.settings")
 # Celery warns about running as root because of pickled messages, which Warren doesn't accept.
 warnings.filterwarnings("ignore", category=SecurityWarning)
 
-TRANSPORT_ALIASES["filesystem"] = "dashboard.config.file_transport:Transport"
+TRANSPORT_ALIASES["filesystem"] = "dashboard.core.config.file_transport:Transport"
 
 app = Celery("warren")
 
@@ -157,7 +157,7 @@ def _prepare_worker(**_: object) -> None:
 
 @worker_ready.connect
 def _report_keys(**_: object) -> None:
-    from dashboard.config.keys.processes import KeyReporter  # noqa: PLC0415 - models can be imported only now
+    from dashboard.core.config.keys.processes import KeyReporter  # noqa: PLC0415 - models can be imported only now
 
     reporter = KeyReporter()
     reporter.start()

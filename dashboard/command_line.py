@@ -11,8 +11,8 @@ from cryptography.fernet import Fernet
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import execute_from_command_line
 
-from dashboard.config import environment as env
-from dashboard.config.data_folder import describe_missing_database, is_offline_check
+from dashboard.core.config import environment as env
+from dashboard.core.config.data_folder import describe_missing_database, is_offline_check
 from dashboard.install.command_help import format_command_overview, get_version_string
 from dashboard.integrations.cli.main import get_error_status, run_command_if_remote
 

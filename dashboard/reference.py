@@ -7,7 +7,7 @@ from tempfile import TemporaryDirectory
 
 import django
 
-from dashboard.config.data_folder import BASE_DIR
+from dashboard.core.config.data_folder import BASE_DIR
 
 with TemporaryDirectory() as data_dir:
     os.environ.update(DJANGO_SETTINGS_MODULE="dashboard.settings", WARREN_DATA_DIR=data_dir)

@@ -14,12 +14,12 @@ from django.core.exceptions import ImproperlyConfigured
 
 from brokers.alerts.address_guard import Network, parse_networks
 from brokers.outbound_proxy.config import OutboundProxy, configure_proxy
-from dashboard.config import environment as env
-from dashboard.config.audit_destination import Destination, parse_destination
-from dashboard.config.data_folder import DATABASE, FILES_DIR, get_data_dir
-from dashboard.config.redis_config import load_redis_config
-from dashboard.config.secret_keys import derive_signing_key, load_keys
-from dashboard.config.sso import load_sso_settings
+from dashboard.core.config import environment as env
+from dashboard.core.config.audit_destination import Destination, parse_destination
+from dashboard.core.config.data_folder import DATABASE, FILES_DIR, get_data_dir
+from dashboard.core.config.redis_config import load_redis_config
+from dashboard.core.config.secret_keys import derive_signing_key, load_keys
+from dashboard.core.config.sso import load_sso_settings
 
 
 def _read_base_path() -> str:
@@ -152,7 +152,7 @@ INSTALLED_APPS = [
     "dashboard.install.backup",
     "dashboard.common.confirmations",
     "dashboard.charts.dashboards",
-    "dashboard.config.keys",
+    "dashboard.core.config.keys",
     "dashboard.accounts.second_factor",
     "dashboard.timeline",
     "dashboard.accounts.sso",
@@ -160,13 +160,13 @@ INSTALLED_APPS = [
 
 MIDDLEWARE = [
     "django.middleware.security.SecurityMiddleware",
-    "dashboard.web.security.ContentSecurityPolicyMiddleware",
-    "dashboard.web.security.NeverCacheMiddleware",
-    "dashboard.web.api.middleware.ApiMiddleware",
-    "dashboard.web.static_files.StaticFilesMiddleware",
-    "dashboard.web.in_place.DialogRedirectMiddleware",
+    "dashboard.core.security.ContentSecurityPolicyMiddleware",
+    "dashboard.core.security.NeverCacheMiddleware",
+    "dashboard.core.api.middleware.ApiMiddleware",
+    "dashboard.core.static_files.StaticFilesMiddleware",
+    "dashboard.core.in_place.DialogRedirectMiddleware",
     "django.contrib.sessions.middleware.SessionMiddleware",
-    "dashboard.web.probe_hosts.ProbeHostMiddleware",
+    "dashboard.core.probe_hosts.ProbeHostMiddleware",
     "django.middleware.csrf.CsrfViewMiddleware",
     "dashboard.accounts.middleware.SessionPolicyMiddleware",
     "allauth.account.middleware.AccountMiddleware",
@@ -175,8 +175,8 @@ MIDDLEWARE = [
     "django.contrib.messages.middleware.MessageMiddleware",
     "django.middleware.clickjacking.XFrameOptionsMiddleware",
     "django_htmx.middleware.HtmxMiddleware",
-    "dashboard.web.time_zone.TimeZoneMiddleware",
-    "dashboard.web.time_range.carried.CarriedRangeMiddleware",
+    "dashboard.core.time_zone.TimeZoneMiddleware",
+    "dashboard.core.time_range.carried.CarriedRangeMiddleware",
     "axes.middleware.AxesMiddleware",
 ]
 
@@ -192,13 +192,13 @@ TEMPLATES = [
             "context_processors": [
                 "django.template.context_processors.request",
                 "django.contrib.auth.context_processors.auth",
-                "dashboard.web.in_place.messages",
+                "dashboard.core.in_place.messages",
                 "dashboard.demo.label.get_demo_template_context",
                 "dashboard.shell.navigation.navigation_context",
             ],
             "builtins": [
-                "dashboard.web.tags.urls",
-                "dashboard.web.tags.components",
+                "dashboard.core.tags.urls",
+                "dashboard.core.tags.components",
                 "dashboard.shell.tags",
                 "dashboard.charts.tags.time_picker",
             ],
@@ -206,22 +206,22 @@ TEMPLATES = [
                 "auto_scans": "dashboard.messages.tags.auto_scans",
                 "charts": "dashboard.charts.tags.charts",
                 "dashboards": "dashboard.charts.dashboards.tags",
-                "figures": "dashboard.web.tags.numbers",
+                "figures": "dashboard.core.tags.numbers",
                 "live": "dashboard.common.metrics.tags",
                 "message_pane": "dashboard.messages.tags.message_pane",
-                "names": "dashboard.web.tags.names",
+                "names": "dashboard.core.tags.names",
                 "notifications": "dashboard.alerts.tags",
                 "permission_levels": "dashboard.cluster.tags",
                 "problems": "dashboard.problems.tags",
                 "rows": "dashboard.common.lists.tags",
                 "sso": "dashboard.accounts.sso.tags",
-                "times": "dashboard.web.tags.times",
+                "times": "dashboard.core.tags.times",
             },
             "loaders": _loaders if DEBUG else [("django.template.loaders.cached.Loader", _loaders)],
         },
     }
 ]
-FORM_RENDERER = "dashboard.web.forms.rendering.Renderer"
+FORM_RENDERER = "dashboard.core.forms.rendering.Renderer"
 
 # The database. SQLite takes its write lock at BEGIN, so that two writers queue instead of failing half-way.
 _database_url = env.get_text("WARREN_DATABASE_URL")
@@ -242,7 +242,7 @@ else:
         }
     }
 if DATABASES["default"]["ENGINE"].endswith("sqlite3"):
-    DATABASES["default"]["ENGINE"] = "dashboard.config.sqlite3"
+    DATABASES["default"]["ENGINE"] = "dashboard.core.config.sqlite3"
     DATABASES["default"]["OPTIONS"] = {
         "timeout": 20,
         "transaction_mode": "IMMEDIATE",
@@ -252,7 +252,7 @@ if DATABASES["default"]["ENGINE"].endswith("sqlite3"):
     }
 else:
     if DATABASES["default"]["ENGINE"] == "django.db.backends.postgresql":
-        DATABASES["default"]["ENGINE"] = "dashboard.config.postgresql"
+        DATABASES["default"]["ENGINE"] = "dashboard.core.config.postgresql"
     # Detect within seconds that a server has disappeared without closing the connection.
     DATABASES["default"]["OPTIONS"] = {
         "connect_timeout": 5,
@@ -346,12 +346,12 @@ STATICFILES_DIRS = [
     ("plotly", Path(plotly.__file__).parent / "package_data"),
 ]
 STATICFILES_FINDERS = [
-    "dashboard.web.static_files.NarrowFileSystemFinder",
-    "dashboard.web.static_files.NarrowAppDirectoriesFinder",
+    "dashboard.core.static_files.NarrowFileSystemFinder",
+    "dashboard.core.static_files.NarrowAppDirectoriesFinder",
 ]
 STORAGES = {
     "default": {"BACKEND": "django.core.files.storage.FileSystemStorage"},
-    "staticfiles": {"BACKEND": "dashboard.web.static_files.HashedStorage"},
+    "staticfiles": {"BACKEND": "dashboard.core.static_files.HashedStorage"},
 }
 if DEBUG:
     STORAGES["staticfiles"]["BACKEND"] = "django.contrib.staticfiles.storage.StaticFilesStorage"
@@ -379,15 +379,15 @@ if WARREN_LOG_FORMAT not in {"text", "json"}:
     raise ImproperlyConfigured(f"WARREN_LOG_FORMAT is {WARREN_LOG_FORMAT!r}; it must be text or json.")
 _formatters = {
     "text": {"format": "%(levelname)s %(name)s: %(message)s"},
-    "json": {"()": "dashboard.config.json_logs.Formatter"},
+    "json": {"()": "dashboard.core.config.json_logs.Formatter"},
 }
 LOGGING = {
     "version": 1,
     "disable_existing_loggers": False,
     "formatters": {"line": _formatters[WARREN_LOG_FORMAT]},
     "filters": {
-        "once_a_minute": {"()": "dashboard.config.log_filter.RepeatedErrorFilter"},
-        "invitations": {"()": "dashboard.config.log_filter.InvitationSecretFilter"},
+        "once_a_minute": {"()": "dashboard.core.config.log_filter.RepeatedErrorFilter"},
+        "invitations": {"()": "dashboard.core.config.log_filter.InvitationSecretFilter"},
     },
     "handlers": {
         "console": {"class": "logging.StreamHandler", "formatter": "line", "filters": ["once_a_minute", "invitations"]}

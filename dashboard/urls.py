@@ -10,8 +10,9 @@ from dashboard.accounts.views.own_account import sign_in
 from dashboard.alerts import urls as alerts
 from dashboard.charts import urls as charts
 from dashboard.cluster import urls as cluster
-from dashboard.config.base_path import BASE_PATH
 from dashboard.connections import urls as connections
+from dashboard.core import urls as core
+from dashboard.core.config.base_path import BASE_PATH
 from dashboard.install import urls as install
 from dashboard.messages import urls as messages
 from dashboard.operations import urls as operations
@@ -22,7 +23,6 @@ from dashboard.shell import urls as shell
 from dashboard.teams import urls as teams
 from dashboard.timeline import urls as timeline
 from dashboard.topology import urls as topology
-from dashboard.web import urls as web
 
 # All features share the URL namespace `pages`.
 _pages = [
@@ -32,6 +32,7 @@ _pages = [
     *charts.urlpatterns,
     *cluster.urlpatterns,
     *connections.urlpatterns,
+    *core.urlpatterns,
     *install.urlpatterns,
     *messages.urlpatterns,
     *operations.urlpatterns,
@@ -42,7 +43,6 @@ _pages = [
     *teams.urlpatterns,
     *timeline.urlpatterns,
     *topology.urlpatterns,
-    *web.urlpatterns,
 ]
 _routes: list[URLPattern | URLResolver] = [
     path("", include((_pages, "pages"))),
@@ -58,4 +58,4 @@ urlpatterns = [path(f"{BASE_PATH[1:]}/", include(_routes))] if BASE_PATH else _r
 
 handler403 = "dashboard.shell.views.errors.permission_denied"
 handler404 = "dashboard.shell.views.errors.not_found"
-handler500 = "dashboard.web.server_errors.respond_to_server_error"
+handler500 = "dashboard.core.server_errors.respond_to_server_error"

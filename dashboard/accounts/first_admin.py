@@ -11,7 +11,7 @@ from django.db import IntegrityError, transaction
 from dashboard.accounts.audit import ActionRefusedError, act, get_startup_actor
 from dashboard.accounts.models import Grant, Role, User
 from dashboard.accounts.passwords import generate_password
-from dashboard.config import environment as env
+from dashboard.core.config import environment as env
 
 USERNAME = "admin"
 

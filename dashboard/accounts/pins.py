@@ -11,7 +11,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.models import Pin, User
 from dashboard.accounts.rights import Rights, get_request_rights
-from dashboard.config.base_path import BASE_PATH
+from dashboard.core.config.base_path import BASE_PATH
 
 # The limit applies separately to favorites and to saved views.
 MAX_PINS = 50

@@ -19,7 +19,7 @@ from brokers.series.metrics import Kind
 from brokers.teams.models import Team
 from brokers.units.patterns import escape_glob, unescape_glob
 from dashboard.accounts.rights import Rights, Role
-from dashboard.web.formats import format_display_name
+from dashboard.core.formats import format_display_name
 
 IN_VHOSTS = (Kind.QUEUE, Kind.EXCHANGE, Kind.VHOST)
 

@@ -26,8 +26,8 @@ from dashboard.charts.plots.chart_url import (
 )
 from dashboard.charts.queries.series_list import describe_list_scope
 from dashboard.common.metrics.facts import VisibleBrokerState
-from dashboard.web.forms import fields
-from dashboard.web.forms.base import Form
+from dashboard.core.forms import fields
+from dashboard.core.forms.base import Form
 
 # Per broker.
 _MOST_VHOSTS = 200

@@ -35,11 +35,11 @@ from dashboard.charts.queries.page import (
 from dashboard.charts.queries.scope import parse_page_scope
 from dashboard.charts.queries.series_list import build_default_list, build_editor_rows, list_suggested_charts
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
+from dashboard.core.in_place import REFRESH_HEADER
+from dashboard.core.responses import CSV, build_download_response
 from dashboard.teams.queries.directory import VisibleTeams
 from dashboard.timeline.forms.note import NoteForm
 from dashboard.timeline.views import notes as chart_notes
-from dashboard.web.in_place import REFRESH_HEADER
-from dashboard.web.responses import CSV, build_download_response
 
 
 @require_http_methods(["GET", "HEAD", "POST"])

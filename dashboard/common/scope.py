@@ -15,7 +15,7 @@ from django.http import HttpRequest
 from brokers.registry.models import BrokerObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
-from dashboard.web.ids import parse_id
+from dashboard.core.ids import parse_id
 
 COOKIE = "warren_scope"
 LISTED_VHOSTS = 30

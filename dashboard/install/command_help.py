@@ -10,7 +10,7 @@ import tomllib
 from importlib.metadata import PackageNotFoundError, version
 from typing import Final
 
-from dashboard.config.data_folder import BASE_DIR, COMMAND
+from dashboard.core.config.data_folder import BASE_DIR, COMMAND
 from dashboard.integrations.cli.arguments import CONNECTION_HELP, PARSERS
 
 # All of Warren's commands, grouped by purpose.

@@ -8,10 +8,10 @@ from django.db import transaction
 
 from brokers.registry.credentials import get_fernet
 from dashboard.accounts.audit import act, get_command_line_actor
-from dashboard.config.keys.fingerprints import describe_keys, identify_key, list_own_fingerprints
-from dashboard.config.keys.processes import find_running_process
-from dashboard.config.keys.registry import BROKER_CREDENTIALS, ENCRYPTED_FIELDS, EncryptedField
-from dashboard.config.keys.required import (
+from dashboard.core.config.keys.fingerprints import describe_keys, identify_key, list_own_fingerprints
+from dashboard.core.config.keys.processes import find_running_process
+from dashboard.core.config.keys.registry import BROKER_CREDENTIALS, ENCRYPTED_FIELDS, EncryptedField
+from dashboard.core.config.keys.required import (
     WrongKeysError,
     load_required_keys,
     record_required_keys,

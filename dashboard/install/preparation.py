@@ -27,8 +27,8 @@ from brokers.registry.services import (
 from dashboard.accounts import first_admin
 from dashboard.accounts.audit import act, get_startup_actor
 from dashboard.accounts.rights import Role
-from dashboard.config.data_folder import FILES_DIR
-from dashboard.config.keys.required import WrongKeysError, verify_keys_for_upgrade
+from dashboard.core.config.data_folder import FILES_DIR
+from dashboard.core.config.keys.required import WrongKeysError, verify_keys_for_upgrade
 from dashboard.install.checks.registry import Stage
 from dashboard.install.checks.startup import AFTER_MIGRATING, enforce_checks
 from dashboard.install.install_lock import hold_installation_lock

@@ -10,7 +10,7 @@ import argparse
 import sys
 
 from dashboard.common.process_checks.probe_results import MAX_AGE_S, read_problem
-from dashboard.config.data_folder import get_data_dir
+from dashboard.core.config.data_folder import get_data_dir
 
 
 def main() -> None:

@@ -17,10 +17,10 @@ from brokers import clock
 from dashboard.accounts.api.auth import Person
 from dashboard.accounts.guards import RefusedError, require_role
 from dashboard.accounts.rights import Role, get_request_rights
+from dashboard.core.api.errors import ProblemError, build_error_response
 from dashboard.install.checks.registry import Stage, run_checks
 from dashboard.integrations.prometheus.queue_selection import QueueSelection
 from dashboard.integrations.prometheus.warren_metrics import build_prometheus_registry
-from dashboard.web.api.errors import ProblemError, build_error_response
 
 logger = logging.getLogger(__name__)
 

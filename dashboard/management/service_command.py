@@ -9,7 +9,7 @@ from typing import Any, TextIO
 
 from django.conf import settings
 
-from dashboard.config.json_logs import format_json_log_line
+from dashboard.core.config.json_logs import format_json_log_line
 from dashboard.management.base import WarrenCommand
 
 

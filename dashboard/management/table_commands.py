@@ -16,8 +16,8 @@ from django.db.migrations.executor import MigrationExecutor
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.models import User
-from dashboard.config.data_folder import COMMAND
-from dashboard.config.keys.required import WrongKeysError, verify_and_record_keys
+from dashboard.core.config.data_folder import COMMAND
+from dashboard.core.config.keys.required import WrongKeysError, verify_and_record_keys
 from dashboard.install.supervisor.start_checks import describe_database_settings, get_url_of_running_instance
 from dashboard.integrations.cli.main import get_error_status
 from dashboard.integrations.cli.output import CliError, discard_stdout

@@ -21,12 +21,12 @@ from dashboard.charts.queries.deferred_markers import serialize_markers
 from dashboard.common.links.connections import build_publishers_url
 from dashboard.common.links.menu_pages import TIMELINE
 from dashboard.common.scope import Scope
+from dashboard.core.batch import share_results_within_request
 from dashboard.overview.queries.charts import build_overview_charts, read_overview_points
 from dashboard.overview.queries.page import build_overview, list_brokers_for_totals
 from dashboard.overview.queries.top_queues import rank_top_queues
 from dashboard.problems.queries.open_problems import list_open_problems
 from dashboard.timeline.queries import TimelineTarget, list_chart_markers
-from dashboard.web.batch import share_results_within_request
 
 
 @require_safe

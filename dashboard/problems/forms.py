@@ -9,10 +9,10 @@ from brokers import clock
 from brokers.alerts.silences import SilenceError
 from brokers.health.problem import Severity
 from dashboard.accounts.audit import Actor
+from dashboard.core.forms import fields
+from dashboard.core.forms.base import Form
 from dashboard.problems.actions import problems as acting
 from dashboard.problems.queries.problem import Problem
-from dashboard.web.forms import fields
-from dashboard.web.forms.base import Form
 
 CUSTOM = "custom"
 # Durations in minutes. Advice and permission findings last longer than incidents.

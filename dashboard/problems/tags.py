@@ -10,9 +10,9 @@ from django.utils import timezone
 
 from brokers import clock
 from dashboard.accounts.rights import get_request_rights
+from dashboard.core import formats
 from dashboard.problems.queries.open_problems import list_problems_for_object
 from dashboard.problems.queries.rows import build_problem_rows
-from dashboard.web import formats
 
 register = template.Library()
 

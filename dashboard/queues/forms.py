@@ -9,8 +9,8 @@ from typing import Any
 from django import forms
 
 from brokers.rabbitmq.operations.arguments import QUORUM, TYPES, Argument, list_arguments_for_version
-from dashboard.web.forms.base import Form
-from dashboard.web.forms.fields import Choice, Name, OpenChoice, Text, WholeNumber
+from dashboard.core.forms.base import Form
+from dashboard.core.forms.fields import Choice, Name, OpenChoice, Text, WholeNumber
 
 
 class NewQueueForm(Form):

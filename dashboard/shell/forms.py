@@ -6,8 +6,8 @@ from django import forms
 from django.utils.http import url_has_allowed_host_and_scheme
 
 from dashboard.accounts.models import Pin
-from dashboard.web.forms.base import Form
-from dashboard.web.forms.fields import Checkbox, Choice, Name, Text
+from dashboard.core.forms.base import Form
+from dashboard.core.forms.fields import Checkbox, Choice, Name, Text
 
 
 class FavoriteForm(Form):

@@ -35,12 +35,12 @@ from dashboard.common.scope import (
     restrict_scope_to_user_access,
     search_visible_vhosts,
 )
+from dashboard.core import formats
 from dashboard.messages.lists.message_count import get_cached_dead_letter_count
 from dashboard.messages.queries.replays.visible_replays import describe_active_replays
 from dashboard.problems.queries.open_problems import ProblemCount, get_problem_count
 from dashboard.shell import menu
 from dashboard.shell.menu import Section
-from dashboard.web import formats
 
 _SEPARATORS = str.maketrans("@.-_+", "     ")
 # These forms show no polled data, so they get no warning about stale data.

@@ -14,7 +14,7 @@ from dashboard.shell.queries.pins import get_pin_label, get_pin_url
 register = template.Library()
 
 
-@register.inclusion_tag("web/components/favorite_button.html", takes_context=True)
+@register.inclusion_tag("core/components/favorite_button.html", takes_context=True)
 def favorite_button(context: template.Context, kind: str, broker_id: int, vhost: str, name: str) -> dict[str, Any]:
     """Render the star button that marks a queue or exchange as a favorite. `kind` is "queue" or "exchange"."""
     target = (kind, broker_id, vhost, name)
@@ -26,7 +26,7 @@ def favorite_button(context: template.Context, kind: str, broker_id: int, vhost:
     return {"kind": kind, "broker_id": broker_id, "vhost": vhost, "name": name, "url": url, "pressed": pressed}
 
 
-@register.inclusion_tag("web/components/copy_button.html")
+@register.inclusion_tag("core/components/copy_button.html")
 def copy_button(text: str, what: str = "") -> dict[str, str]:
     """Render a button that copies `text`. `what` tells screen readers what is copied, such as "token"."""
     return {"text": text, "what": what}

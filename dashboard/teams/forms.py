@@ -21,8 +21,8 @@ from brokers.teams.document import (
 from brokers.teams.models import URL_LENGTH, QueueProfile, Team
 from dashboard.accounts.models import User
 from dashboard.common.queues.work import WORK_LABELS
-from dashboard.web.forms import fields
-from dashboard.web.forms.base import Form
+from dashboard.core.forms import fields
+from dashboard.core.forms.base import Form
 
 _URL: dict[str, Any] = {"example": "https://wiki.example.org/runbook", "attrs": {"inputmode": "url"}}
 

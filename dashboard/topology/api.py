@@ -20,9 +20,9 @@ from brokers.topology.reading import Topology, get_recent_topology
 from dashboard.accounts.api.auth import get_api_rights
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.common.failures import explain_broker_error
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.schemas import Moment, Text, build_json_response, format_timestamp
-from dashboard.web.forms.json_check import parse_headers_json
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.schemas import Moment, Text, build_json_response, format_timestamp
+from dashboard.core.forms.json_check import parse_headers_json
 
 router = Router(tags=["topology"])
 # Inline, because the schema name `Kind` belongs to the kinds of objects that have metrics.

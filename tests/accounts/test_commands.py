@@ -20,7 +20,7 @@ from brokers.registry.models import Broker
 from dashboard.accounts import first_admin, tokens
 from dashboard.accounts.models import ApiToken, AuditEntry, Role, User
 from dashboard.accounts.rights import load_rights
-from dashboard.config import data_folder
+from dashboard.core.config import data_folder
 from tests.support.builders import make_broker, make_user
 
 

@@ -22,9 +22,9 @@ from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from brokers.units.patterns import escape_glob
 from dashboard.common.links.problems import get_alerts_url
+from dashboard.core import formats
 from dashboard.problems.notifications.compose import create_due_notifications
 from dashboard.problems.notifications.due_check import has_pending_notifications
-from dashboard.web import formats
 from tests.alerts import histories
 from tests.alerts.rows import NOW, end_alerts, list_notifications, make_alerts, make_rule, make_webhook
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue

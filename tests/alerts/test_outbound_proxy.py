@@ -25,7 +25,7 @@ from brokers.rabbitmq.oauth import OAuthClient, TokenError
 from dashboard.accounts.audit_log.transports import SerializedEntry, send_lines
 from dashboard.accounts.sso.claims import SsoError
 from dashboard.accounts.sso.http import ProviderSession
-from dashboard.config.audit_destination import parse_destination
+from dashboard.core.config.audit_destination import parse_destination
 from dashboard.problems.notifications.heartbeat import beat
 from tests.alerts.receivers import http_receiver, status
 from tests.support.certificates import make_certificate, make_server_context

@@ -234,7 +234,7 @@ def test_charts_survive_a_refresh_that_adds_or_removes_a_notice(page: Page, serv
     page.goto(f"{server.url}/brokers/1")
     page.wait_for_selector("[data-chart=depth] .main-svg")
     refresh = """async (notice) => {
-      const { morph } = await import(new URL('../web/morph.js', document.querySelector('[data-plotly]').src));
+      const { morph } = await import(new URL('../core/morph.js', document.querySelector('[data-plotly]').src));
       const fresh = new DOMParser().parseFromString(await (await fetch(location.href)).text(), 'text/html');
       fresh.querySelector('.overview').insertAdjacentHTML('beforebegin', notice);
       morph(document.getElementById('main'), fresh.getElementById('main'));

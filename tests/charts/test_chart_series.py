@@ -13,7 +13,7 @@ from brokers.series import snapshots as reading
 from brokers.series.metrics import Kind
 from dashboard.charts.queries import series as chart_series
 from dashboard.charts.queries.series import ChartTarget, is_series_cheap_to_read, read_chart_series
-from dashboard.web.time_range.window import build_rolling_window
+from dashboard.core.time_range.window import build_rolling_window
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 
 pytestmark = pytest.mark.django_db

@@ -19,8 +19,8 @@ from dashboard.charts.plots.chart_metrics import get_chartable_metrics
 from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace, get_series_color
 from dashboard.charts.plots.standalone import StandaloneChart
 from dashboard.charts.queries.cards import ChartCard
-from dashboard.web.cells import ChartPoints
-from dashboard.web.time_range.window import Window
+from dashboard.core.cells import ChartPoints
+from dashboard.core.time_range.window import Window
 from tests.shell.live.conftest import bare_page
 
 __all__ = ["bare_page"]
@@ -63,7 +63,7 @@ def show(bare_page: Show) -> Show:
 def refresh(page: Page, *cards: ChartCard) -> None:
     page.locator("main").evaluate(
         """async (main, innerHTML) => {
-          const { morph } = await import('/static/js/web/morph.js');
+          const { morph } = await import('/static/js/core/morph.js');
           morph(main, Object.assign(document.createElement('main'), { innerHTML }));
           main.dispatchEvent(new CustomEvent('htmx:load', { bubbles: true }));
         }""",

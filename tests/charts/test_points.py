@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from brokers.series.read import Series
 from dashboard.charts.plots.figures import WAITING
 from dashboard.charts.plots.points import build_chart_points
-from dashboard.web.cells import to_json_values
+from dashboard.core.cells import to_json_values
 
 floats = st.floats(allow_nan=True, allow_infinity=True)
 

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dashboard.charts.plots.series_csv import generate_series_csv
-from dashboard.web.csv_format import escape_spreadsheet_formula, format_csv_number
+from dashboard.core.csv_format import escape_spreadsheet_formula, format_csv_number
 from tests.support.cases import all_cases
 
 

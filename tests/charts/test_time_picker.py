@@ -11,9 +11,9 @@ from django.test import RequestFactory
 from django.urls import get_resolver
 from django.utils import timezone
 
-from dashboard.web.time_range.carried import COOKIE, RANGE_PAGES, CarriedRangeMiddleware
-from dashboard.web.time_range.forms import TimeRangeForm
-from dashboard.web.time_range.period import Period, parse_period
+from dashboard.core.time_range.carried import COOKIE, RANGE_PAGES, CarriedRangeMiddleware
+from dashboard.core.time_range.forms import TimeRangeForm
+from dashboard.core.time_range.period import Period, parse_period
 
 
 def to_ms(utc: str) -> int:

@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(400)]
 SLOW_MS = 150_000
 # Like a live update after a notice above the page header has disappeared.
 REFRESH = """async () => {
-  const { morph } = await import(new URL('../web/morph.js', document.querySelector('script[src*="/shell/main"]').src));
+  const { morph } = await import(new URL('../core/morph.js', document.querySelector('script[src*="/shell/main"]').src));
   const fresh = new DOMParser().parseFromString(await (await fetch(location.href)).text(), 'text/html');
   document.querySelector('main').prepend(document.createElement('p'));
   morph(document.querySelector('main'), fresh.querySelector('main'));

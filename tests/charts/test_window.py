@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dashboard.web.time_range.window import (
+from dashboard.core.time_range.window import (
     MAX_POINTS,
     RANGES,
     Window,

@@ -15,7 +15,7 @@ import pytest
 import requests
 
 from brokers.collect.state import Condition
-from dashboard.config.data_folder import BASE_DIR
+from dashboard.core.config.data_folder import BASE_DIR
 from dashboard.demo.local_rabbitmq import find_rabbitmq_server_executable
 from tests.support.collected import wait_for_condition
 from tests.support.dashboard_server import DashboardServer, sign_in

@@ -13,7 +13,7 @@ from brokers.series.metrics import Kind
 from brokers.series.read import read_series
 from brokers.series.upkeep import iter_maintenance_steps
 from brokers.teams.models import Team
-from dashboard.config.data_folder import BASE_DIR
+from dashboard.core.config.data_folder import BASE_DIR
 from dashboard.demo import captures, docker_rabbitmq, history
 from dashboard.demo.local_rabbitmq import DEMO_CONFIG_DIR
 from dashboard.management.commands.demo import Command

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from dashboard.config.data_folder import DATABASE
+from dashboard.core.config.data_folder import DATABASE
 from dashboard.management.commands import demo
 
 

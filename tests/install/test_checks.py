@@ -13,8 +13,8 @@ from django.db import OperationalError
 
 from dashboard.common.process_checks import probe_results, redis_status
 from dashboard.common.process_checks.finding import Finding
-from dashboard.config import environment as env
-from dashboard.config.redis_config import load_redis_config
+from dashboard.core.config import environment as env
+from dashboard.core.config.redis_config import load_redis_config
 from dashboard.install.checks import key_check, monitor, service_checks
 from dashboard.install.checks.local_checks import check_settings
 from dashboard.install.checks.registry import CHECKS, Stage, run_checks

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from dashboard.config.data_folder import BASE_DIR
+from dashboard.core.config.data_folder import BASE_DIR
 from dashboard.install.command_help import COMMANDS
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import yaml
 
-from dashboard.config.settings_catalog import DOCUMENTED_VARIABLES
+from dashboard.core.config.settings_catalog import DOCUMENTED_VARIABLES
 
 ROOT = Path(__file__).resolve().parents[2]
 # The port in a container is fixed, and the other two configure a client.

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from brokers.registry.models import Broker
-from dashboard.config.settings_catalog import VARIABLES
+from dashboard.core.config.settings_catalog import VARIABLES
 from dashboard.install.checks import key_check, local_checks, process_health
 from tests.support.dashboard_server import DashboardServer
 from tests.support.waiting import wait_until
@@ -80,7 +80,7 @@ def test_settings_catalog_matches_the_variables_in_code() -> None:
     read = re.compile(r"""(?:environ\[|environ(?:ment)?\.get\(|env\.get_(?:text|bool|int)\()["'](WARREN_[A-Z_]+)""")
     sources = [path for folder in ("dashboard", "brokers") for path in (ROOT / folder).rglob("*.py")]
     found = {name for path in sources for name in read.findall(path.read_text())}
-    found |= set(re.findall(r'"(WARREN_\w+[A-Z])"', (ROOT / "dashboard/config/sso.py").read_text()))
+    found |= set(re.findall(r'"(WARREN_\w+[A-Z])"', (ROOT / "dashboard/core/config/sso.py").read_text()))
     assert {local_checks._get_setting_name(name) for name in found} == VARIABLES
 
 

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 from cryptography.fernet import Fernet
 
-from dashboard.config.data_folder import BASE_DIR
-from dashboard.config.settings_catalog import DOCUMENTED_VARIABLES
+from dashboard.core.config.data_folder import BASE_DIR
+from dashboard.core.config.settings_catalog import DOCUMENTED_VARIABLES
 from dashboard.install.checks.local_checks import check_settings
 from tests.install.separate_processes import run_python
 from tests.support import conda

@@ -13,8 +13,8 @@ from pytest_django import DjangoDbBlocker
 
 from dashboard.common.process_checks.finding import Finding
 from dashboard.common.process_checks.redis_check import check_certificate_verification, check_redis
-from dashboard.config.postgresql import is_behind_connection_pooler
-from dashboard.config.redis_config import load_redis_config
+from dashboard.core.config.postgresql import is_behind_connection_pooler
+from dashboard.core.config.redis_config import load_redis_config
 from dashboard.install import install_lock
 from dashboard.install.backup.databases import open_temporary_connection
 from dashboard.install.checks import shared_settings, web_checks
@@ -60,7 +60,7 @@ def test_database_access_works_through_pgbouncer(
         urls = {"direct": postgres.create_database(), "pooled": stack.enter_context(services.pgbouncer(postgres))}
         for alias, url in {**urls, "other": urls["pooled"]}.items():
             stack.enter_context(
-                open_temporary_connection(alias, dj_database_url.parse(url, engine="dashboard.config.postgresql"))
+                open_temporary_connection(alias, dj_database_url.parse(url, engine="dashboard.core.config.postgresql"))
             )
 
         def streams(alias: str) -> bool:

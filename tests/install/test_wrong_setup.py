@@ -18,7 +18,7 @@ from django.urls import reverse
 from brokers.collect.models import PollState
 from dashboard.accounts.rights import Role
 from dashboard.common.process_checks import probe_results, redis_status
-from dashboard.config.redis_config import load_redis_config
+from dashboard.core.config.redis_config import load_redis_config
 from tests.install.separate_processes import manage, run_python, start
 from tests.support.builders import make_broker, make_user
 from tests.support.dashboard_server import free_port

@@ -17,8 +17,8 @@ from dashboard.accounts.models import Role, User
 from dashboard.accounts.rights import load_rights
 from dashboard.charts.plots.chart_url import parse_chart_url
 from dashboard.charts.queries.page import build_chart_page
+from dashboard.core.cells import View
 from dashboard.shell.live.topics import TOPICS
-from dashboard.web.cells import View
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.pages import signed_in
 

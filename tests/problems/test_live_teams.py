@@ -13,9 +13,9 @@ from brokers.clock import now_ms
 from brokers.teams.models import Membership, Team
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import Rights, load_rights
+from dashboard.core.cells import View
 from dashboard.shell.live.topics import TOPICS
 from dashboard.shell.live.views import get_view_cache
-from dashboard.web.cells import View
 from tests.problems.support import queue_without_consumers, store_poll
 from tests.shell.live.conftest import live_db  # noqa: F401 - a fixture
 from tests.support.builders import make_user

@@ -17,7 +17,8 @@ from brokers.alerts.message import AlertedObject, Message
 from brokers.series.metrics import Kind
 from brokers.teams.document import TeamDocument
 from dashboard.accounts.audit_log.records import CSV_COLUMNS, AuditRecord
-from dashboard.config.settings_catalog import VARIABLES
+from dashboard.core.cells import Cell, ChartPoints, View
+from dashboard.core.config.settings_catalog import VARIABLES
 from dashboard.integrations.cli.arguments import PARSERS
 from dashboard.integrations.gateway import routes
 from dashboard.integrations.mcp.server import get_mcp_server
@@ -29,7 +30,6 @@ from dashboard.shell.api.urls import api
 from dashboard.shell.list_registry import LISTS
 from dashboard.shell.live import frames, messages
 from dashboard.shell.live.topics import TOPICS
-from dashboard.web.cells import Cell, ChartPoints, View
 from tests.brokers.series.histories import BEGIN
 from tests.releases.catalog import ROOT
 from tests.releases.schemas import flatten_input, flatten_openapi, flatten_output

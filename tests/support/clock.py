@@ -13,7 +13,7 @@ import brokers.clock
 # Module-level times on the monotonic clock. They are restored with the clock, or they would stay in the future.
 _TIMERS = (
     "brokers.collect.disk._seen",
-    "dashboard.config.heap._next_trim",
+    "dashboard.core.config.heap._next_trim",
     "dashboard.problems.notifications.tasks._rests_until",
     "dashboard.problems.detection.tasks._rests_until",
 )

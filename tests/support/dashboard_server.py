@@ -24,7 +24,7 @@ import psutil
 import pytest
 import requests
 
-from dashboard.config.data_folder import DATABASE
+from dashboard.core.config.data_folder import DATABASE
 from tests.support.brokers import RUN_DIR, TestBroker
 from tests.support.downloads import file_lock
 

@@ -24,7 +24,7 @@ _QUOTED = re.compile(r""""[^"]*"|'[^']*'""")
 _COMMENT = re.compile(r"/\*.*?\*/", re.DOTALL)
 # Matches more code after a declaration or a rule.
 _MORE = re.compile(r"[;}]\s*[^\s;}]")
-# The markup of each component of dashboard/web/tags/components.py: element, and class or `rel`.
+# The markup of each component of dashboard/core/tags/components.py: element, and class or `rel`.
 _COMPONENTS = {
     "card": r"(section|article) class=card|(?!summary)\w+ class=card__h",
     "table": r"\w+ class=(tw|tbl)",

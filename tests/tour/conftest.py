@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from dashboard.config.data_folder import BASE_DIR
+from dashboard.core.config.data_folder import BASE_DIR
 from tests.support.dashboard_server import free_port
 from tests.support.downloads import UNAVAILABLE
 

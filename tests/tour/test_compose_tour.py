@@ -8,7 +8,7 @@ import shlex
 import pytest
 from playwright.sync_api import Expect
 
-from dashboard.config.data_folder import BASE_DIR
+from dashboard.core.config.data_folder import BASE_DIR
 
 pytestmark = [pytest.mark.slow, pytest.mark.browser, pytest.mark.timeout(1200)]
 PATIENCE_MS = 120_000

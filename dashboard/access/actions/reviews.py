@@ -31,7 +31,7 @@ from dashboard.access.queries.visible_permissions import list_external_auth_back
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Rights, Role
-from dashboard.web.wording import format_quantity
+from dashboard.core.wording import format_quantity
 
 
 class ReviewRefusedError(ActionRefusedError):

@@ -23,8 +23,8 @@ from dashboard.access.queries.visible_permissions import (
 )
 from dashboard.accounts.api.auth import get_api_rights
 from dashboard.accounts.guards import get_broker_or_404
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.schemas import Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.schemas import Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
 
 router = Router(tags=["access"])
 MOST_QUESTIONS = 1_000

@@ -14,8 +14,8 @@ from brokers.access.plans.plan_storage import MOST_EFFECTS, load_plan_preview
 from dashboard.access.actions.confirmation import get_name_required_to_confirm
 from dashboard.access.queries.edits.refusal_watch import check_refusal_watch
 from dashboard.common.confirmations.api import Confirmable
-from dashboard.web.api.quantities import Count
-from dashboard.web.api.schemas import Moment, StrictSchema, Text, format_timestamp
+from dashboard.core.api.quantities import Count
+from dashboard.core.api.schemas import Moment, StrictSchema, Text, format_timestamp
 
 RecordKind = Literal["vhost", "user", "vhost_limits", "user_limits", "permissions", "topic_permissions"]
 StepOutcome = Literal["done", "failed"] | None

@@ -16,10 +16,10 @@ from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_and_require_role, get_plan_or_404
 from dashboard.accounts.rights import Role
 from dashboard.common.confirmations.api import PreviewOut
-from dashboard.config.base_path import API_ROOT
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.schemas import build_json_response
+from dashboard.core.config.base_path import API_ROOT
 from dashboard.messages.api.message_schemas import Previewed
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.schemas import build_json_response
 
 router = Router(tags=["access"])
 

@@ -14,8 +14,8 @@ from brokers.reviews.snapshot import AccessSnapshot
 from brokers.suggestions.limits import LIMITS
 from brokers.suggestions.reasons import Basis
 from dashboard.access.queries.reviews.visible import ReviewProgress
-from dashboard.web.api.quantities import Days
-from dashboard.web.api.schemas import Moment, PageQuery, StrictSchema, Text, format_timestamp
+from dashboard.core.api.quantities import Days
+from dashboard.core.api.schemas import Moment, PageQuery, StrictSchema, Text, format_timestamp
 
 DecisionName = Literal["keep", "narrow", "remove"]
 PermissionName = Literal["configure", "write", "read"]

@@ -39,9 +39,9 @@ from dashboard.access.queries.reviews.visible import (
 )
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_or_404
-from dashboard.config.base_path import API_ROOT
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.schemas import Page, PageQuery, build_page
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.schemas import Page, PageQuery, build_page
+from dashboard.core.config.base_path import API_ROOT
 
 router = Router(tags=["access"])
 _REVIEWS = "/brokers/{id:broker_id}/access/reviews"

@@ -7,7 +7,7 @@ from pydantic import Field
 
 from brokers.access.models import Trial
 from dashboard.access.queries.edits.trial import MOST_REFUSALS, TrialOutcome, summarize_trial
-from dashboard.web.api.schemas import Moment, StrictSchema, Text, format_timestamp
+from dashboard.core.api.schemas import Moment, StrictSchema, Text, format_timestamp
 
 
 class AllowedOperation(StrictSchema):

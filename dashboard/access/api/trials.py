@@ -16,8 +16,8 @@ from dashboard.access.queries.edits.trial import get_running_trial_or_404
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_and_require_role, get_plan_or_404
 from dashboard.accounts.rights import Role
-from dashboard.config.base_path import API_ROOT
-from dashboard.web.api.schemas import Page, PageQuery, build_page
+from dashboard.core.api.schemas import Page, PageQuery, build_page
+from dashboard.core.config.base_path import API_ROOT
 
 router = Router(tags=["access"])
 _TRIALS = "/brokers/{id:broker_id}/access/trials"

@@ -18,8 +18,8 @@ from dashboard.access.queries.usage import load_usage_status
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_and_require_role, get_broker_or_404, require_role
 from dashboard.accounts.rights import Role
-from dashboard.web.api.quantities import Days
-from dashboard.web.api.schemas import Moment, StrictSchema, Text, format_timestamp
+from dashboard.core.api.quantities import Days
+from dashboard.core.api.schemas import Moment, StrictSchema, Text, format_timestamp
 
 router = Router(tags=["access"])
 

@@ -12,8 +12,8 @@ from django.urls import reverse
 
 from dashboard.access.queries.all_brokers import OBJECT_OPERATIONS
 from dashboard.access.queries.permission_check import OPERATION_WORDS
-from dashboard.web.forms.base import Form
-from dashboard.web.forms.fields import PROSE, Checkbox, Choice, Name, Secret, Text
+from dashboard.core.forms.base import Form
+from dashboard.core.forms.fields import PROSE, Checkbox, Choice, Name, Secret, Text
 
 _SUGGESTED: Final = ("user", "queue", "destination", "source", "exchange", "dlx", "ae")
 _OPERATIONS: Final = [

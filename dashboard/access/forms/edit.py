@@ -13,8 +13,8 @@ from brokers.access.models import AccessSeen
 from brokers.access.plans.edits import EXPRESSIONS, OPERATIONS, USER_LIMITS, VHOST_LIMITS, Edit, EditError, parse_edits
 from brokers.access.records import Key, RecordKind, Records, Value
 from brokers.registry.models import Broker
-from dashboard.web.forms.base import Form
-from dashboard.web.forms.fields import Choice, Name, WholeNumber
+from dashboard.core.forms.base import Form
+from dashboard.core.forms.fields import Choice, Name, WholeNumber
 
 # The title of each operation, by the tab that offers it.
 _TABS: Final = {

@@ -13,8 +13,8 @@ from brokers.reviews.decisions import MAX_COMMENT, DecisionInput
 from brokers.reviews.lifecycle import NewReview
 from brokers.reviews.models import Decision, Entry
 from dashboard.access.queries.levels import PERMISSIONS
-from dashboard.web.forms.base import Form
-from dashboard.web.forms.fields import PROSE, Choice, Date, Name, OpenChoice, Text, WholeNumber
+from dashboard.core.forms.base import Form
+from dashboard.core.forms.fields import PROSE, Choice, Date, Name, OpenChoice, Text, WholeNumber
 
 DEFAULT_DAYS = 90
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from dashboard.web.forms import fields
-from dashboard.web.forms.base import Form
+from dashboard.core.forms import fields
+from dashboard.core.forms.base import Form
 
 
 class ListenerForm(Form):

@@ -35,7 +35,7 @@ from dashboard.access.queries.visible_permissions import (
 )
 from dashboard.accounts.principals import Principal, load_principals
 from dashboard.accounts.rights import Rights
-from dashboard.web.csv_format import escape_spreadsheet_formula, format_iso_timestamp
+from dashboard.core.csv_format import escape_spreadsheet_formula, format_iso_timestamp
 
 # The maximum number of similar names and of result rows on the page. The CSV export has all rows.
 _SIMILAR: Final = 12

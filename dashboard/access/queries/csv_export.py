@@ -14,7 +14,7 @@ from dashboard.access.queries.queue_or_exchange import WARREN_ACTIONS, ObjectAcc
 from dashboard.access.queries.through_warren import AllowedPrincipal, WarrenAccess
 from dashboard.access.queries.user_in_vhost import PermittedObjects
 from dashboard.access.queries.visible_permissions import VisibleAccess
-from dashboard.web.csv_format import escape_spreadsheet_formula, format_csv_line, format_iso_timestamp
+from dashboard.core.csv_format import escape_spreadsheet_formula, format_csv_line, format_iso_timestamp
 
 Table = tuple[Sequence[str], Iterable[Sequence[str]]]
 

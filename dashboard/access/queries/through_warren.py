@@ -23,7 +23,7 @@ from dashboard.accounts.models import User
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.principals import Principal, load_principals
 from dashboard.accounts.rights import Permission, Rights, Role
-from dashboard.web.wording import join_as_english_list
+from dashboard.core.wording import join_as_english_list
 
 MEMBERS_HIDDEN: Final = (
     "Warren’s members, service accounts and API tokens may also have access, but aren’t listed. "

@@ -18,7 +18,7 @@ from brokers.usage.evidence import PERIOD_MS, Usage, read_activity_per_user_and_
 from brokers.usage.models import Observation, UsageState
 from brokers.usage.operations import FAILURES, UsageOperation, UsageSource
 from dashboard.access.queries.levels import PERMISSIONS
-from dashboard.web import formats
+from dashboard.core import formats
 
 _SOURCES: Final = {
     UsageSource.POLLING: ("Polling", "Long-lived connections and consumers"),

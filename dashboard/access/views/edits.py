@@ -34,7 +34,7 @@ from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import create_confirmation_prompt, parse_posted_confirmation
 from dashboard.common.permission_changes import describe_change
-from dashboard.web.time_range.period import parse_period
+from dashboard.core.time_range.period import parse_period
 
 
 @require_http_methods(["GET", "POST"])

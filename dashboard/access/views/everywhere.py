@@ -19,9 +19,9 @@ from dashboard.access.queries.all_brokers import (
 )
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import get_request_rights
-from dashboard.web.csv_format import format_csv_line
-from dashboard.web.ids import parse_id
-from dashboard.web.responses import CSV, build_download_response, sanitize_local_path
+from dashboard.core.csv_format import format_csv_line
+from dashboard.core.ids import parse_id
+from dashboard.core.responses import CSV, build_download_response, sanitize_local_path
 
 
 @require_safe

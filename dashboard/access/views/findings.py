@@ -31,8 +31,8 @@ from dashboard.access.views.permissions import build_csv_download, build_tab_con
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import get_broker_and_require_role, get_broker_or_404
 from dashboard.accounts.rights import Role, get_request_rights
-from dashboard.web.in_place import get_dialog_parent_url
-from dashboard.web.responses import sanitize_local_path
+from dashboard.core.in_place import get_dialog_parent_url
+from dashboard.core.responses import sanitize_local_path
 
 # How long the page waits. On a larger broker, it loads the findings afterwards.
 _PATIENCE_S = 1.5

@@ -28,7 +28,7 @@ from dashboard.access.queries.visible_permissions import (
 )
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import Role, get_request_rights
-from dashboard.web.responses import CSV, build_download_response
+from dashboard.core.responses import CSV, build_download_response
 
 # On a large broker, findings take longer than this. Pages are then shown without them.
 _PATIENCE_S = 0.1

@@ -21,7 +21,7 @@ from dashboard.access.queries.reviews.rows import (
 )
 from dashboard.access.queries.reviews.visible import get_review_or_404
 from dashboard.accounts.rights import get_request_rights
-from dashboard.web.responses import CSV, build_download_response
+from dashboard.core.responses import CSV, build_download_response
 
 
 @require_safe

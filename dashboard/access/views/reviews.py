@@ -47,10 +47,10 @@ from dashboard.access.queries.visible_permissions import list_external_auth_back
 from dashboard.accounts.audit import Actor, get_request_actor
 from dashboard.accounts.guards import get_broker_and_require_role, require_role
 from dashboard.accounts.rights import Role, get_request_rights
-from dashboard.web import formats
-from dashboard.web.forms.base import Form
-from dashboard.web.in_place import get_dialog_parent_url
-from dashboard.web.wording import format_quantity, format_truncated_list
+from dashboard.core import formats
+from dashboard.core.forms.base import Form
+from dashboard.core.in_place import get_dialog_parent_url
+from dashboard.core.wording import format_quantity, format_truncated_list
 
 _PAGE_SIZE = 50
 _dialog = require_http_methods(["GET", "POST"])

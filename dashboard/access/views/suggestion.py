@@ -20,7 +20,7 @@ from dashboard.access.queries.reviews.rows import (
 )
 from dashboard.access.queries.reviews.visible import get_reviewable_broker
 from dashboard.accounts.rights import Role, get_request_rights
-from dashboard.web import formats
+from dashboard.core import formats
 
 
 @require_safe

@@ -9,7 +9,7 @@ from dashboard.accounts import tokens
 from dashboard.accounts.audit import ActionSource, Actor, get_request_actor
 from dashboard.accounts.models import User
 from dashboard.accounts.rights import Rights, get_request_rights
-from dashboard.web.api.errors import ProblemError
+from dashboard.core.api.errors import ProblemError
 
 _SAFE = frozenset({"GET", "HEAD", "OPTIONS"})
 

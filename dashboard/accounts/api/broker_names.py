@@ -17,9 +17,9 @@ from pydantic import BeforeValidator, ValidationInfo, WithJsonSchema
 
 from brokers.registry.models import Broker
 from dashboard.accounts.api.auth import get_api_rights
-from dashboard.web.api.raw_path import resolve_broker_id
-from dashboard.web.api.schemas import Id, SentId, validate_storable_text
-from dashboard.web.ids import LARGEST_ID
+from dashboard.core.api.raw_path import resolve_broker_id
+from dashboard.core.api.schemas import Id, SentId, validate_storable_text
+from dashboard.core.ids import LARGEST_ID
 
 ID_OR_NAME: Final = {"anyOf": [{"type": "integer", "minimum": 1, "maximum": LARGEST_ID}, {"type": "string"}]}
 _PATH_PARAMETER: Final = re.compile(r"<(?:\w+:)?broker_id>")

@@ -12,9 +12,9 @@ from brokers.registry.models import Broker
 from dashboard.accounts.api.broker_names import SentBrokerId
 from dashboard.accounts.api.tokens import Token
 from dashboard.accounts.models import Grant, Permission, Role, User
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.quantities import Days
-from dashboard.web.api.schemas import Moment, PageQuery, StrictSchema, Text, format_timestamp
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.quantities import Days
+from dashboard.core.api.schemas import Moment, PageQuery, StrictSchema, Text, format_timestamp
 
 
 def _validate_permission_name(name: str) -> str:

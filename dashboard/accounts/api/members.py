@@ -20,9 +20,9 @@ from dashboard.accounts.api.member_schemas import MembersQuery, serialize_grant,
 from dashboard.accounts.api.tokens import Token, serialize_token
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.models import ApiToken, Invitation, Role, User
-from dashboard.config.base_path import API_ROOT
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.schemas import Page, PageQuery, build_page
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.schemas import Page, PageQuery, build_page
+from dashboard.core.config.base_path import API_ROOT
 
 router = Router(tags=["members"])
 _MEMBER = "/members/{id:member_id}"

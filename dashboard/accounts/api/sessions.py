@@ -14,8 +14,8 @@ from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.models import Role
 from dashboard.accounts.sessions import ActiveSession, list_active_sessions
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.schemas import Moment, Page, PageQuery, build_page, format_timestamp
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.schemas import Moment, Page, PageQuery, build_page, format_timestamp
 
 router = Router(tags=["sessions"])
 

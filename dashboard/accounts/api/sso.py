@@ -18,8 +18,8 @@ from dashboard.accounts.models import Role
 from dashboard.accounts.sso import mappings
 from dashboard.accounts.sso.claims import is_storable_claim
 from dashboard.accounts.sso.models import MAX_LENGTH, GroupMapping
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.schemas import Page, PageQuery, SentId, Text, build_page
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.schemas import Page, PageQuery, SentId, Text, build_page
 
 router = Router(tags=["members"])
 

@@ -20,7 +20,7 @@ from brokers import clock
 from dashboard.accounts.api.auth import Person
 from dashboard.accounts.models import User
 from dashboard.accounts.rights import Rights, get_rights_epoch, load_rights
-from dashboard.web.api.errors import ProblemError
+from dashboard.core.api.errors import ProblemError
 
 # Concurrent streams per web process. Each one uses a thread and much of a CPU core.
 MOST_AT_ONCE = 4

@@ -12,7 +12,7 @@ from pydantic import Field
 
 from dashboard.accounts.api.auth import get_api_rights
 from dashboard.accounts.models import ApiToken, User
-from dashboard.web.api.schemas import Moment, Page, PageQuery, build_page, format_timestamp
+from dashboard.core.api.schemas import Moment, Page, PageQuery, build_page, format_timestamp
 
 router = Router(tags=["tokens"])
 

@@ -17,11 +17,11 @@ from dashboard.accounts.audit_log.records import (
     iter_csv_chunks,
     prefetch_entry_details,
 )
-from dashboard.web.api import timestamps
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.openapi import build_openapi_error_response, build_openapi_media_types
-from dashboard.web.api.schemas import Id, Page, PageQuery, Text, build_page
-from dashboard.web.api.timestamps import FORMATS
+from dashboard.core.api import timestamps
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.openapi import build_openapi_error_response, build_openapi_media_types
+from dashboard.core.api.schemas import Id, Page, PageQuery, Text, build_page
+from dashboard.core.api.timestamps import FORMATS
 
 router = Router(tags=["audit"])
 Outcome = Literal["running", "done", "refused", "failed", "cancelled", "unknown", "doubt"]

@@ -29,7 +29,7 @@ from dashboard.accounts.audit_log.models import ForwardingState
 from dashboard.accounts.audit_log.records import build_audit_record, prefetch_entry_details
 from dashboard.accounts.audit_log.transports import SerializedEntry, send_lines
 from dashboard.accounts.models import AuditEntry
-from dashboard.config.audit_destination import Destination
+from dashboard.core.config.audit_destination import Destination
 
 logger = logging.getLogger(__name__)
 

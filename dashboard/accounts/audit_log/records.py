@@ -17,7 +17,7 @@ from dashboard.accounts.audit_log.queries import search as audit_queries
 from dashboard.accounts.audit_log.queries.labels import get_action_label
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights
-from dashboard.web.csv_format import escape_spreadsheet_formula, format_csv_line
+from dashboard.core.csv_format import escape_spreadsheet_formula, format_csv_line
 
 # A bulk action can change thousands of objects. Lists and forwarded lines include this many of them.
 LISTED_CHANGES = 100

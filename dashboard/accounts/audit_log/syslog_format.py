@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import msgspec
 
-from dashboard.config.audit_destination import Destination
+from dashboard.core.config.audit_destination import Destination
 
 # Facility 13 (log audit), severity 6 (informational).
 _PRIORITY = 13 * 8 + 6

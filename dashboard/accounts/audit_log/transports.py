@@ -17,7 +17,7 @@ from brokers.alerts.channels.base import DeliveryError
 from dashboard.accounts.audit_log.syslog import check_connection, send_frames
 from dashboard.accounts.audit_log.syslog_format import build_frames
 from dashboard.accounts.audit_log.tls import CA_FILE, build_forwarding_tls_context
-from dashboard.config.audit_destination import STDOUT, Destination
+from dashboard.core.config.audit_destination import STDOUT, Destination
 
 
 class SerializedEntry(NamedTuple):

@@ -26,8 +26,8 @@ from dashboard.accounts.audit_log.records import (
     prefetch_entry_details,
 )
 from dashboard.accounts.rights import get_request_rights
-from dashboard.web.ids import parse_whole_number
-from dashboard.web.time_range.period import parse_period
+from dashboard.core.ids import parse_whole_number
+from dashboard.core.time_range.period import parse_period
 
 # The icon and tone of each outcome.
 _STATES = {

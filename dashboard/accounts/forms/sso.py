@@ -11,8 +11,8 @@ from dashboard.accounts.forms.members import GrantForm
 from dashboard.accounts.sso import mappings
 from dashboard.accounts.sso.claims import clean_group_names, is_storable_claim
 from dashboard.accounts.sso.models import MAX_LENGTH, GroupMapping, Identity
-from dashboard.web.forms.base import Form
-from dashboard.web.forms.fields import Text
+from dashboard.core.forms.base import Form
+from dashboard.core.forms.fields import Text
 
 
 class _GroupForm(forms.Form):

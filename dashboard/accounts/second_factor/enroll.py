@@ -34,7 +34,7 @@ from dashboard.accounts.second_factor.forms import AddAppForm, AddPasskeyForm, C
 from dashboard.accounts.second_factor.policy import get_factors, is_second_factor_required, must_set_up_second_factor
 from dashboard.accounts.second_factor.summary import describe_factor
 from dashboard.accounts.sessions import end_sessions
-from dashboard.web.responses import sanitize_local_path
+from dashboard.core.responses import sanitize_local_path
 
 # A dialog opens without the password for this long after it was entered. Submitting is allowed for longer.
 OPEN_WITHIN_S = 5 * 60

@@ -9,8 +9,8 @@ from allauth.mfa.models import Authenticator
 
 from dashboard.accounts.models import User
 from dashboard.accounts.second_factor.policy import get_factors, is_second_factor_required
-from dashboard.config.keys.fingerprints import identify_key
-from dashboard.config.keys.registry import SECOND_FACTORS
+from dashboard.core.config.keys.fingerprints import identify_key
+from dashboard.core.config.keys.registry import SECOND_FACTORS
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from dashboard.accounts.sso.models import MAX_LENGTH
-from dashboard.config.sso import OidcConfig
+from dashboard.core.config.sso import OidcConfig
 
 
 class SsoError(Exception):

@@ -26,7 +26,7 @@ from dashboard.accounts.sso.claims import Profile, SsoError
 from dashboard.accounts.sso.http import RejectedError, get_json
 from dashboard.accounts.sso.id_tokens import verify_id_token
 from dashboard.accounts.sso.token_errors import RevokedError, classify_token_error
-from dashboard.config.sso import OidcConfig, is_secure_url
+from dashboard.core.config.sso import OidcConfig, is_secure_url
 
 _PROVIDER_ID = "oidc"
 _EXPIRED = "This sign-in attempt expired or was started in another browser. Try again."

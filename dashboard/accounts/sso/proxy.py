@@ -20,7 +20,7 @@ from dashboard.accounts.sso.backend import audit_refused_sign_in, start_session
 from dashboard.accounts.sso.claims import Profile, SsoError, clean_group_names, is_storable_claim
 from dashboard.accounts.sso.identities import get_or_create_authorized_member
 from dashboard.accounts.sso.models import PROXY_ISSUER, Identity
-from dashboard.config.sso import ProxyConfig
+from dashboard.core.config.sso import ProxyConfig
 
 # How often unchanged headers are written to the database.
 _CONFIRM_INTERVAL = timedelta(minutes=1)

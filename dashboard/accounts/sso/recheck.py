@@ -20,7 +20,7 @@ from dashboard.accounts.sso.models import Identity
 from dashboard.accounts.sso.oidc import OidcClient
 from dashboard.accounts.sso.sync import sync_member_access
 from dashboard.accounts.sso.token_errors import RevokedError, SetupError
-from dashboard.config.sso import OidcConfig
+from dashboard.core.config.sso import OidcConfig
 
 logger = logging.getLogger(__name__)
 

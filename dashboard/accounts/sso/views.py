@@ -27,7 +27,7 @@ from dashboard.accounts.sso.consent import record_failed_consent, should_ask_for
 from dashboard.accounts.sso.oidc import OidcClient, pop_sign_in_state
 from dashboard.accounts.sso.proxy import read_profile_from_headers
 from dashboard.accounts.views.own_account import redirect_to_external_site
-from dashboard.config.sso import OidcConfig
+from dashboard.core.config.sso import OidcConfig
 
 # Anyone can start a sign-in, and each attempt stores a session.
 _ANONYMOUS_SESSION_S = 15 * 60

@@ -14,7 +14,7 @@ from brokers.teams import storage as team_storage
 from brokers.teams.models import Team
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.rights import Role
-from dashboard.web.wording import format_truncated_list
+from dashboard.core.wording import format_truncated_list
 
 _NAMED = 5
 

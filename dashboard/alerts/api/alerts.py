@@ -26,10 +26,10 @@ from dashboard.alerts.api.schemas import (
 from dashboard.alerts.queries.current_values import refresh_alert_values
 from dashboard.alerts.queries.silence_list import can_view_silence
 from dashboard.alerts.queries.visible_alerts import can_view_alert, list_visible_alert_ids
-from dashboard.config.base_path import API_ROOT
-from dashboard.web.api import timestamps
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.schemas import Page, PageQuery, build_page
+from dashboard.core.api import timestamps
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.schemas import Page, PageQuery, build_page
+from dashboard.core.config.base_path import API_ROOT
 
 router = Router(tags=["alerts"])
 

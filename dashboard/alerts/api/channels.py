@@ -21,9 +21,9 @@ from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role
 from dashboard.alerts.actions import channels as acting
 from dashboard.alerts.api.schemas import ChannelChange, ChannelItem, ChannelTest, NewChannel, serialize_channel
-from dashboard.config.base_path import API_ROOT
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.schemas import Page, PageQuery, build_page
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.schemas import Page, PageQuery, build_page
+from dashboard.core.config.base_path import API_ROOT
 
 router = Router(tags=["alerts"])
 

@@ -19,9 +19,9 @@ from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role
 from dashboard.accounts.rule_access import RuleAccess
 from dashboard.alerts.actions import rules as acting
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.openapi import build_openapi_media_types
-from dashboard.web.api.yaml_files import FILE_BODY, parse_file_body
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.openapi import build_openapi_media_types
+from dashboard.core.api.yaml_files import FILE_BODY, parse_file_body
 
 router = Router(tags=["alerts"])
 

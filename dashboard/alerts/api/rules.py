@@ -24,10 +24,10 @@ from dashboard.accounts.rights import Role
 from dashboard.accounts.rule_access import RuleAccess, get_visible_rule_or_404
 from dashboard.alerts.actions import rules as acting
 from dashboard.alerts.api.schemas import Backtest, BacktestQuery, RuleItem, SavedRule, serialize_rule
-from dashboard.config.base_path import API_ROOT
-from dashboard.web.api import timestamps
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.schemas import Page, PageQuery, build_page, format_timestamp, serialize_number_or_infinity
+from dashboard.core.api import timestamps
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.schemas import Page, PageQuery, build_page, format_timestamp, serialize_number_or_infinity
+from dashboard.core.config.base_path import API_ROOT
 
 router = Router(tags=["alerts"])
 _SPAN_MS = 7 * DAY_MS

@@ -14,7 +14,7 @@ from brokers.series.metrics import Kind
 from brokers.units.patterns import unescape_glob
 from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.alerts.queries import words
-from dashboard.web.api.schemas import (
+from dashboard.core.api.schemas import (
     Id,
     Moment,
     Number,
@@ -24,7 +24,7 @@ from dashboard.web.api.schemas import (
     format_timestamp,
     serialize_number_or_infinity,
 )
-from dashboard.web.api.timestamps import FORMATS, SentTime
+from dashboard.core.api.timestamps import FORMATS, SentTime
 
 # Named so that it doesn't clash with the queue State in the OpenAPI document.
 AlertState = Literal["pending", "firing", "recovering", "ended"]

@@ -13,8 +13,8 @@ from brokers.alerts.channels.services import get_redacted_settings, has_problem_
 from brokers.alerts.models import AlertSeverity, Channel
 from dashboard.accounts.audit import Actor
 from dashboard.alerts.actions import channels as acting
-from dashboard.web.forms import fields
-from dashboard.web.forms.base import Form
+from dashboard.core.forms import fields
+from dashboard.core.forms.base import Form
 
 _LEAST = {"notice": "All severities", "warning": "Warning and critical", "critical": "Critical only"}
 

@@ -38,9 +38,9 @@ from dashboard.alerts.queries.thresholds import (
     get_default_metric,
     get_threshold_unit,
 )
-from dashboard.web.formats import format_display_name
-from dashboard.web.forms import fields
-from dashboard.web.forms.base import Form
+from dashboard.core.formats import format_display_name
+from dashboard.core.forms import fields
+from dashboard.core.forms.base import Form
 
 _PREDICT = {"": "Current value", "1h": "Forecast in 1 h", "6h": "Forecast in 6 h", "1d": "Forecast in 1 day"}
 _STATES = {name: words.STATES[name].capitalize() for name in reversed(STATES)}

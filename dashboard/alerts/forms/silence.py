@@ -11,9 +11,9 @@ from dashboard.accounts.audit import Actor
 from dashboard.accounts.rights import Rights, Role
 from dashboard.alerts.actions import alerts as acting
 from dashboard.alerts.queries.visible_alerts import can_view_all_rules
-from dashboard.web.forms import fields
-from dashboard.web.forms.base import Form
-from dashboard.web.ids import parse_id
+from dashboard.core.forms import fields
+from dashboard.core.forms.base import Form
+from dashboard.core.ids import parse_id
 
 
 class SilenceForm(Form):

@@ -23,8 +23,8 @@ from brokers.registry.models import Broker
 from brokers.registry.slots import KnownObject
 from brokers.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 from brokers.series.metrics import Kind
-from dashboard.web.cells import SparklinePaths
-from dashboard.web.sparkline import HOUR_POINTS, render_sparkline, resample_to_minutes
+from dashboard.core.cells import SparklinePaths
+from dashboard.core.sparkline import HOUR_POINTS, render_sparkline, resample_to_minutes
 
 _SPARK_MS = 60_000
 # A value from the last two minutes counts as current.

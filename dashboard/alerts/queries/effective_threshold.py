@@ -13,7 +13,7 @@ from brokers.series.metrics import Kind
 from brokers.usual.method import NOISE_FLOORS
 from brokers.usual.read import get_usual_ranges_for_one_object, has_usual_range
 from dashboard.alerts.queries.words import format_metric_value
-from dashboard.web import formats
+from dashboard.core import formats
 
 
 def describe_noise_floor(rule: Rule) -> str:

@@ -16,8 +16,8 @@ from dashboard.alerts.queries.current_values import (
 )
 from dashboard.alerts.queries.open_alerts import OpenAlert, OpenAlertStatus
 from dashboard.alerts.queries.rule_descriptions import has_boolean_metric
-from dashboard.web import formats
-from dashboard.web.cells import Cell, Cells
+from dashboard.core import formats
+from dashboard.core.cells import Cell, Cells
 
 # The number of objects per group that have a cell, and the number of groups that have a sparkline.
 _LISTED, _DRAWN = 100, 30

@@ -21,9 +21,9 @@ from dashboard.alerts.queries import words
 from dashboard.alerts.queries.rule_descriptions import format_object_count
 from dashboard.alerts.queries.visible_alerts import can_view_alerts_in_vhost
 from dashboard.common.links.queues import build_queue_url
-from dashboard.web import formats
-from dashboard.web.formats import format_display_name
-from dashboard.web.wording import format_day_name
+from dashboard.core import formats
+from dashboard.core.formats import format_display_name
+from dashboard.core.wording import format_day_name
 
 PAGE_SIZE = 60
 # The rows per query and the maximum number of queries. A user who can see few vhosts may get a short page.

@@ -13,7 +13,7 @@ from dashboard.alerts.queries.open_alerts import (
     list_firing_alerts,
 )
 from dashboard.alerts.queries.visible_alerts import can_view_alert, get_visible_brokers
-from dashboard.web.cells import View, hash_static_content
+from dashboard.core.cells import View, hash_static_content
 
 
 def build_live_update_for_alerts(rights: Rights, now_ms: int, *, pending: bool) -> View:

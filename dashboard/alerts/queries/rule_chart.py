@@ -15,8 +15,8 @@ from dashboard.alerts.queries.thresholds import format_axis_label, get_metric_la
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics
 from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace, get_series_color
 from dashboard.charts.plots.standalone import StandaloneChart, Threshold
-from dashboard.web import formats
-from dashboard.web.cells import ChartPoints
+from dashboard.core import formats
+from dashboard.core.cells import ChartPoints
 
 _TICKS = 5
 # Peaks above this multiple of the threshold are clipped, so that the threshold stays visible.

@@ -12,8 +12,8 @@ from brokers.metrics.registry import get_metric_definition
 from brokers.series.metrics import Kind
 from dashboard.alerts.queries import words
 from dashboard.alerts.queries.effective_threshold import describe_noise_floor
-from dashboard.web import formats
-from dashboard.web.formats import format_display_name
+from dashboard.core import formats
+from dashboard.core.formats import format_display_name
 
 PLURALS = {
     Kind.QUEUE: "queues",

@@ -21,8 +21,8 @@ from dashboard.alerts.queries.rule_descriptions import (
     format_object_count,
     format_rule_condition,
 )
-from dashboard.web.formats import format_display_name
-from dashboard.web.wording import format_truncated_list
+from dashboard.core.formats import format_display_name
+from dashboard.core.wording import format_truncated_list
 
 _NAMED = 3
 

@@ -14,8 +14,8 @@ from brokers.registry.models import Broker
 from brokers.units.patterns import unescape_glob
 from dashboard.accounts.rights import Rights, Role
 from dashboard.alerts.queries.visible_alerts import can_view_alerts_in_vhost
-from dashboard.web.formats import format_display_name
-from dashboard.web.wording import format_truncated_list
+from dashboard.core.formats import format_display_name
+from dashboard.core.wording import format_truncated_list
 
 _ENDED_SHOWN, _ENDED_READ = 20, 500
 

@@ -9,7 +9,7 @@ from brokers.lag.state import ConsumerState
 from brokers.metrics.registry import get_metric_definition
 from brokers.series.metrics import Kind
 from brokers.units.numbers import format_number
-from dashboard.web import formats
+from dashboard.core import formats
 
 # Larger values mean "never", because infinity can't be stored in the database.
 _NEVER = 1e299

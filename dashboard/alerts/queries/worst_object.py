@@ -22,7 +22,7 @@ from brokers.series.top import By
 from brokers.usual.read import get_usual_range_for_objects
 from dashboard.alerts.queries.rule_chart import RuleChart, build_rule_chart
 from dashboard.charts.plots.explore_url import build_explore_url
-from dashboard.web.formats import format_display_name
+from dashboard.core.formats import format_display_name
 
 _POINTS = 400
 

@@ -21,7 +21,7 @@ from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.alerts.actions import channels as acting
 from dashboard.alerts.forms.channel import ChannelForm
 from dashboard.alerts.queries.channel_list import list_channel_rows
-from dashboard.web.responses import redirect_with_full_page_load
+from dashboard.core.responses import redirect_with_full_page_load
 
 
 @require_safe

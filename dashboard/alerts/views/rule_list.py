@@ -21,8 +21,8 @@ from dashboard.alerts.actions import rules as acting
 from dashboard.alerts.queries.rule_list import build_rule_rows, get_last_evaluation, list_rules_in_scope
 from dashboard.alerts.queries.rule_preview import suggest_rule_templates
 from dashboard.common.scope import parse_scope_from_url
-from dashboard.web.ids import parse_whole_number
-from dashboard.web.responses import sanitize_local_path
+from dashboard.core.ids import parse_whole_number
+from dashboard.core.responses import sanitize_local_path
 
 
 @require_safe

@@ -14,7 +14,7 @@ from dashboard.accounts.rights import Role
 from dashboard.accounts.rule_access import RuleAccess, is_rule_applicable
 from dashboard.common.links.menu_pages import ALERT_RULES
 from dashboard.common.scope import Scope, get_remembered_scope, restrict_scope_to_user_access
-from dashboard.web.formats import format_display_name
+from dashboard.core.formats import format_display_name
 
 
 @dataclass(frozen=True, slots=True)

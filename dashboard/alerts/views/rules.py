@@ -41,7 +41,7 @@ from dashboard.alerts.queries.rule_descriptions import (
 from dashboard.alerts.queries.rule_preview import preview_rule
 from dashboard.alerts.queries.thresholds import round_up_to_nice_number
 from dashboard.alerts.views.rule_scope import EditorScope
-from dashboard.web.ids import parse_whole_number
+from dashboard.core.ids import parse_whole_number
 
 _SPAN = "7d"
 _SPANS = [(name, word) for name, (word, _, _) in SPANS.items()]

@@ -32,8 +32,8 @@ from dashboard.charts.api.series_request import (
 )
 from dashboard.charts.api.series_rows import SeriesExport, generate_export, get_content_type
 from dashboard.common.api.metric_names import get_metric_unit
-from dashboard.web.api.openapi import build_openapi_error_response, build_openapi_media_types
-from dashboard.web.api.schemas import (
+from dashboard.core.api.openapi import build_openapi_error_response, build_openapi_media_types
+from dashboard.core.api.schemas import (
     Moment,
     Number,
     build_json_response,

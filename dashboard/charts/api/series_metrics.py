@@ -20,8 +20,8 @@ from dashboard.accounts.rights import Rights
 from dashboard.charts.api.series_objects import resolve_series_objects
 from dashboard.charts.api.series_request import describe_invalid_metric_names, parse_time_range
 from dashboard.common.api.metric_names import get_metric_unit
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.schemas import Moment, Number, Text, format_timestamp, serialize_number_or_infinity
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.schemas import Moment, Number, Text, format_timestamp, serialize_number_or_infinity
 
 router = Router(tags=["series"])
 MOST_RANKED = 500

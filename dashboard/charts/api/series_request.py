@@ -16,9 +16,9 @@ from brokers.series.metrics import Kind
 from brokers.series.read import DEFAULT_POINTS
 from brokers.units.times import parse_time_ms
 from dashboard.common.api.metric_names import list_default_metrics
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.quantities import accept_text
-from dashboard.web.api.schemas import Text
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.quantities import accept_text
+from dashboard.core.api.schemas import Text
 
 MOST_POINTS = 3_000
 MOST_VALUES = 20_000_000

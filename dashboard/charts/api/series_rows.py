@@ -24,7 +24,7 @@ from dashboard.accounts.api.streaming import BrokenOffError
 from dashboard.charts.api.series_objects import ObjectName, SeriesObjects
 from dashboard.charts.api.series_request import SeriesFormat, SeriesRequest
 from dashboard.common.api.metric_names import get_metric_unit
-from dashboard.web.api.schemas import format_timestamp, serialize_number, serialize_number_or_infinity
+from dashboard.core.api.schemas import format_timestamp, serialize_number, serialize_number_or_infinity
 
 logger = logging.getLogger(__name__)
 

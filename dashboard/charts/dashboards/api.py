@@ -13,9 +13,9 @@ from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.charts.dashboards.actions import apply_dashboards
 from dashboard.charts.dashboards.files import dump_all_dashboards, read_dashboards
 from dashboard.charts.dashboards.queries import Viewer
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.openapi import build_openapi_media_types
-from dashboard.web.api.yaml_files import FILE_BODY, parse_file_body
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.openapi import build_openapi_media_types
+from dashboard.core.api.yaml_files import FILE_BODY, parse_file_body
 
 router = Router(tags=["dashboards"])
 

@@ -12,8 +12,8 @@ from brokers.alerts.rules_file import LARGEST, RulesFileError, decode_file
 from dashboard.charts.dashboards.files import parse_panel_chart, read_dashboards
 from dashboard.charts.dashboards.models import NAME_LENGTH
 from dashboard.charts.dashboards.queries import Viewer
-from dashboard.web.forms.base import Form
-from dashboard.web.forms.fields import PROSE, Checkbox, Choice, Text
+from dashboard.core.forms.base import Form
+from dashboard.core.forms.fields import PROSE, Checkbox, Choice, Text
 
 
 class _Title(Text):

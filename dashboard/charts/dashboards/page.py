@@ -28,11 +28,11 @@ from dashboard.common.metrics.data_age import (
     load_brokers_with_status_fields,
 )
 from dashboard.common.metrics.facts import list_broker_states
+from dashboard.core.batch import run_query_or_reuse_stale_result
+from dashboard.core.cells import View, hash_static_content
+from dashboard.core.formats import format_display_name
+from dashboard.core.time_range.window import Window, parse_window
 from dashboard.timeline.queries import Event, TimelineTarget, list_chart_markers
-from dashboard.web.batch import run_query_or_reuse_stale_result
-from dashboard.web.cells import View, hash_static_content
-from dashboard.web.formats import format_display_name
-from dashboard.web.time_range.window import Window, parse_window
 
 UNAVAILABLE_SHAPE: Final = "unavailable"
 

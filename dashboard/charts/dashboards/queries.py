@@ -20,9 +20,9 @@ from dashboard.charts.dashboards.built_in import CLUSTER_KEY, TEAM_PREFIX, build
 from dashboard.charts.dashboards.models import Dashboard, Panel
 from dashboard.charts.plots.chart_url import ChartUrl, TopRanking
 from dashboard.charts.queries.visible_url import restrict_chart_url
+from dashboard.core.cells import hash_static_content
+from dashboard.core.ids import parse_id
 from dashboard.teams.queries.directory import VisibleTeams
-from dashboard.web.cells import hash_static_content
-from dashboard.web.ids import parse_id
 
 NOT_FOUND: Final = "This dashboard doesn’t exist, or you don’t have access to it."
 

@@ -25,11 +25,11 @@ from dashboard.charts.dashboards.models import NAME_LENGTH, Dashboard, Panel
 from dashboard.charts.dashboards.page import UNAVAILABLE_SHAPE, build_dashboard_page
 from dashboard.charts.dashboards.preview import describe_changes
 from dashboard.charts.dashboards.queries import NOT_FOUND, Viewer
-from dashboard.web.cells import hash_static_content
-from dashboard.web.forms.base import Form
-from dashboard.web.ids import parse_whole_number
-from dashboard.web.in_place import REFRESH_HEADER
-from dashboard.web.responses import build_download_response
+from dashboard.core.cells import hash_static_content
+from dashboard.core.forms.base import Form
+from dashboard.core.ids import parse_whole_number
+from dashboard.core.in_place import REFRESH_HEADER
+from dashboard.core.responses import build_download_response
 
 _require_get_or_post = require_http_methods(["GET", "HEAD", "POST"])
 

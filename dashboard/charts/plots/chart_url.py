@@ -24,8 +24,8 @@ from brokers.series.metrics import Kind
 from brokers.series.top import By
 from brokers.units.quantities import parse_whole_quantity
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics
-from dashboard.web.ids import parse_id
-from dashboard.web.time_range.window import parse_url_time_ms
+from dashboard.core.ids import parse_id
+from dashboard.core.time_range.window import parse_url_time_ms
 
 Part = TypeVar("Part")
 MOST_SERIES = 10

@@ -6,8 +6,8 @@ import math
 from collections.abc import Callable
 
 from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace
-from dashboard.web import formats
-from dashboard.web.cells import ChartPoints
+from dashboard.core import formats
+from dashboard.core.cells import ChartPoints
 
 _FORMATS: dict[Axis | None, Callable[[float], str]] = {
     Axis.STOCK: formats.format_count,

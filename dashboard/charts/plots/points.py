@@ -10,8 +10,8 @@ from numpy.typing import NDArray
 from brokers.clock import DAY_MS, HOUR_MS
 from brokers.series.read import Series
 from dashboard.charts.plots.figures import ChartDefinition
-from dashboard.web import formats
-from dashboard.web.cells import ChartPoints
+from dashboard.core import formats
+from dashboard.core.cells import ChartPoints
 
 
 def build_chart_points(series: Series, figure: ChartDefinition) -> ChartPoints:

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 import numpy as np
 from numpy.typing import NDArray
 
-from dashboard.web.csv_format import (
+from dashboard.core.csv_format import (
     escape_spreadsheet_formula,
     format_csv_line,
     format_csv_number,

@@ -9,7 +9,7 @@ from django.utils import timezone
 
 from brokers.series.rates import LATE_POLL_MS
 from dashboard.charts.plots.figures import ChartDefinition
-from dashboard.web.cells import ChartPoints
+from dashboard.core.cells import ChartPoints
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,11 +16,11 @@ from dashboard.charts.queries.latest_values import add_latest_values
 from dashboard.charts.queries.series import ChartTarget, is_series_cheap_to_read, read_series_with_rounded_timestamps
 from dashboard.charts.queries.usual import UsualRangeLegend, add_usual_range_bands, build_usual_range_legend
 from dashboard.charts.queries.window_start import get_earliest_chart_time_ms
+from dashboard.core import formats
+from dashboard.core.batch import run_query_once_per_batch
+from dashboard.core.cells import ChartPoints
+from dashboard.core.time_range.window import Window, parse_window
 from dashboard.timeline.queries import Event
-from dashboard.web import formats
-from dashboard.web.batch import run_query_once_per_batch
-from dashboard.web.cells import ChartPoints
-from dashboard.web.time_range.window import Window, parse_window
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,7 +14,7 @@ from dashboard.charts.plots.chart_metrics import get_chartable_metrics
 from dashboard.charts.plots.chart_url import ChartSeries
 from dashboard.charts.queries.series import ChartTarget
 from dashboard.common.metrics.facts import VisibleBrokerState
-from dashboard.web.formats import format_display_name
+from dashboard.core.formats import format_display_name
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,8 +5,8 @@ Live updates carry the markers' version, and static/js/charts/marks.js fetches t
 
 from __future__ import annotations
 
+from dashboard.core.cells import Cell, Cells, hash_static_content
 from dashboard.timeline.queries import Event
-from dashboard.web.cells import Cell, Cells, hash_static_content
 
 
 def build_marker_version_cells(markers: tuple[Event, ...]) -> Cells:

@@ -15,9 +15,9 @@ from brokers.series.gaps import has_gap_since
 from brokers.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 from dashboard.charts.plots.figures import ChartDefinition
 from dashboard.charts.queries.series import ChartTarget
-from dashboard.web.batch import run_query_once_per_batch
-from dashboard.web.cells import ChartPoints
-from dashboard.web.time_range.window import Window
+from dashboard.core.batch import run_query_once_per_batch
+from dashboard.core.cells import ChartPoints
+from dashboard.core.time_range.window import Window
 
 
 def add_latest_values(

@@ -23,7 +23,7 @@ from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.chart_metrics import get_chartable_metrics
 from dashboard.charts.plots.chart_url import ChartSeries, TopRanking
 from dashboard.common.metrics.facts import VisibleBrokerState
-from dashboard.web.batch import run_query_once_per_batch
+from dashboard.core.batch import run_query_once_per_batch
 
 # Reading a stream doesn't remove messages, so these metrics are not a backlog.
 _DEPTH_METRICS = frozenset({"ready", "total"})

@@ -17,8 +17,8 @@ from dashboard.charts.queries.chart_series import get_object_name
 from dashboard.charts.queries.list_candidates import Candidates, build_series, find_candidates, get_vhost
 from dashboard.charts.queries.page import build_chart_page_url
 from dashboard.common.metrics.facts import VisibleBrokerState
-from dashboard.web.formats import format_display_name
-from dashboard.web.name_match import compute_match_quality_with_location, sanitize_search_text
+from dashboard.core.formats import format_display_name
+from dashboard.core.name_match import compute_match_quality_with_location, sanitize_search_text
 
 SHOWN = 10
 USUAL_MEASURE = "ready"

@@ -39,10 +39,10 @@ from dashboard.charts.queries.series import read_many_series
 from dashboard.charts.queries.top_lists import ListMembers, find_list_members
 from dashboard.charts.queries.window_start import get_earliest_chart_time_ms
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
+from dashboard.core import formats
+from dashboard.core.cells import Cell, ChartPoints, View, hash_static_content
+from dashboard.core.time_range.window import MAX_POINTS, Window, parse_window, shift_window
 from dashboard.timeline.queries import Event, TimelineTarget, list_chart_markers
-from dashboard.web import formats
-from dashboard.web.cells import Cell, ChartPoints, View, hash_static_content
-from dashboard.web.time_range.window import MAX_POINTS, Window, parse_window, shift_window
 
 # The poll interval to assume for a chart without a broker.
 _CADENCE_MS = 5_000

@@ -6,7 +6,7 @@ from django.http import HttpRequest
 
 from dashboard.charts.plots.chart_url import parse_chart_url
 from dashboard.common.scope import LONGEST_VHOST, Scope, parse_scope_from_url
-from dashboard.web.ids import parse_id
+from dashboard.core.ids import parse_id
 
 
 def parse_page_scope(request: HttpRequest) -> Scope:

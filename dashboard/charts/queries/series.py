@@ -21,8 +21,8 @@ from brokers import clock
 from brokers.metrics.read import Series, read_metrics, read_metrics_by_object
 from brokers.series.metrics import Kind
 from dashboard.charts.queries.packed_series import PackedSeries, pack_series
-from dashboard.web.batch import get_batch_cache, is_large_batch, run_query_once_per_batch
-from dashboard.web.time_range.window import Window
+from dashboard.core.batch import get_batch_cache, is_large_batch, run_query_once_per_batch
+from dashboard.core.time_range.window import Window
 
 # A series of 720 points and 7 metrics takes 45 to 125 kB. Series in use are cached up to the higher limit.
 _MOST_CACHED, _MOST_IN_USE = 128, 4_096

@@ -14,8 +14,8 @@ from dashboard.charts.queries.cards import append_query_params
 from dashboard.charts.queries.chart_series import get_object_name
 from dashboard.charts.queries.page import ChartPage, build_chart_page_url
 from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.core.formats import format_display_name
 from dashboard.teams.queries.directory import VisibleTeams
-from dashboard.web.formats import format_display_name
 
 # Charts are suggested for at most this many brokers.
 _STARTERS = 6

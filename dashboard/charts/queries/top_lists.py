@@ -17,7 +17,7 @@ from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.chart_url import ChartSeries, TopRanking
 from dashboard.charts.queries.list_candidates import Candidates, build_series, find_candidates
 from dashboard.common.metrics.facts import VisibleBrokerState
-from dashboard.web.time_range.window import Window, get_range
+from dashboard.core.time_range.window import Window, get_range
 
 # With more objects, a page doesn't wait for their history to be ranked.
 _MOST_RANKED_AT_ONCE = 250

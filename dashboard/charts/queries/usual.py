@@ -13,9 +13,9 @@ from brokers.usual.method import UsualRange
 from brokers.usual.read import get_usual_ranges_for_one_object
 from dashboard.charts.plots.figures import ChartDefinition
 from dashboard.charts.queries.series import ChartTarget
-from dashboard.web import formats
-from dashboard.web.cells import ChartPoints
-from dashboard.web.time_range.window import Window
+from dashboard.core import formats
+from dashboard.core.cells import ChartPoints
+from dashboard.core.time_range.window import Window
 
 # A longer chart shows the weekly pattern by itself.
 _MAX_BAND_MS = WEEK_MS + DAY_MS

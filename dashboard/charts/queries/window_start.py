@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from brokers.series.read import find_history_start_ms
-from dashboard.web.batch import run_query_once_per_batch
+from dashboard.core.batch import run_query_once_per_batch
 
 
 def get_earliest_chart_time_ms(broker_id: int) -> int | None:

@@ -12,7 +12,7 @@ from dashboard.charts.plots.legend import build_legend_rows, choose_legend_width
 from dashboard.charts.plots.plotly_styles import get_style_ids
 from dashboard.charts.plots.standalone import StandaloneChart
 from dashboard.charts.queries.cards import ChartCard, Charts
-from dashboard.web.tags.components import register_component
+from dashboard.core.tags.components import register_component
 
 register = template.Library()
 Size = Literal["", "compact", "normal", "tall"]

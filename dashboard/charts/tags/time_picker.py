@@ -11,9 +11,9 @@ from django.utils.encoding import escape_uri_path
 
 from brokers import clock
 from dashboard.charts.queries.cards import Charts
-from dashboard.web.time_range.carried import get_range_pages_pattern
-from dashboard.web.time_range.period import Period, format_range_name
-from dashboard.web.time_range.window import RANGE_PARAMS, RANGES, get_range
+from dashboard.core.time_range.carried import get_range_pages_pattern
+from dashboard.core.time_range.period import Period, format_range_name
+from dashboard.core.time_range.window import RANGE_PARAMS, RANGES, get_range
 
 register = template.Library()
 register.simple_tag(get_range_pages_pattern, name="range_pages_pattern")
@@ -64,7 +64,7 @@ class Picker:
         return not self.period.problem and any(name in self.request.GET for name in RANGE_PARAMS)
 
 
-@register.inclusion_tag("web/time_range/picker.html", takes_context=True)
+@register.inclusion_tag("core/time_range/picker.html", takes_context=True)
 def time_picker(context: template.RequestContext, charts: Charts) -> dict[str, Picker]:
     """Render the time picker for a page's charts."""
     window = charts.window
@@ -72,7 +72,7 @@ def time_picker(context: template.RequestContext, charts: Charts) -> dict[str, P
     return _share_with_base_template(context, Picker(context.request, period, charts))
 
 
-@register.inclusion_tag("web/time_range/picker.html", takes_context=True)
+@register.inclusion_tag("core/time_range/picker.html", takes_context=True)
 def period_picker(context: template.RequestContext, period: Period) -> dict[str, Picker]:
     """Render the time picker for a list of events."""
     return _share_with_base_template(context, Picker(context.request, period))

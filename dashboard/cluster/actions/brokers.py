@@ -25,9 +25,9 @@ from dashboard.cluster.actions import connection_test as connection
 from dashboard.cluster.actions.connection_test import SignInResult, StepReport, run_connection_test_with_deadline
 from dashboard.common.confirmations.contract import ConfirmationRequiredError, Consent, require_confirmation
 from dashboard.common.confirmations.preview import DestructiveAction, Preview, format_message_count
+from dashboard.core import formats
+from dashboard.core.wording import format_quantity
 from dashboard.messages.actions.archive import count_archived_messages_per_queue
-from dashboard.web import formats
-from dashboard.web.wording import format_quantity
 
 
 def load_settings(broker: Broker) -> tuple[BrokerInput, str]:

@@ -8,7 +8,7 @@ from brokers.series.retention import Retention, set_retention
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.rights import Role
 from dashboard.cluster.queries.retention import ResolutionDiskUsage, RetentionPlan
-from dashboard.web import formats
+from dashboard.core import formats
 
 
 class UnconfirmedError(Exception):

@@ -27,9 +27,8 @@ from dashboard.cluster.actions.connection_test import StepReport
 from dashboard.common.api.metric_names import list_default_metrics
 from dashboard.common.metrics.cell_builders import explain_missing_data
 from dashboard.common.metrics.facts import VisibleBrokerState
-from dashboard.overview.queries.totals import compute_backlog_growth
-from dashboard.web.api.quantities import accept_text
-from dashboard.web.api.schemas import (
+from dashboard.core.api.quantities import accept_text
+from dashboard.core.api.schemas import (
     Figures,
     FigureValues,
     Moment,
@@ -40,6 +39,7 @@ from dashboard.web.api.schemas import (
     format_timestamp,
     serialize_metrics,
 )
+from dashboard.overview.queries.totals import compute_backlog_growth
 
 S = TypeVar("S", bound=Schema)
 

@@ -31,10 +31,10 @@ from dashboard.cluster.api.broker_schemas import (
 from dashboard.common.confirmations.api import Confirmable, PreviewOut
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.metrics.facts import list_broker_states
-from dashboard.config.base_path import API_ROOT
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.schemas import Page, PageQuery, build_page
+from dashboard.core.config.base_path import API_ROOT
 from dashboard.messages.api.message_schemas import Previewed
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.schemas import Page, PageQuery, build_page
 
 router = Router(tags=["brokers"])
 

@@ -31,8 +31,8 @@ from dashboard.cluster.api.definitions_schemas import (
     ImportStatus,
 )
 from dashboard.common.confirmations.api import PreviewOut
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.schemas import build_json_response
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.schemas import build_json_response
 
 router = Router(tags=["definitions"])
 _FILE_BODY: Final = {

@@ -12,7 +12,7 @@ from brokers.rabbitmq.definitions.comparison import Comparison, Status
 from dashboard.cluster.actions.definitions_run import ImportResult
 from dashboard.cluster.queries.definitions.report import has_drift, summarize_comparison
 from dashboard.common.confirmations.api import Confirmable, PreviewOut
-from dashboard.web.api.schemas import Text
+from dashboard.core.api.schemas import Text
 
 
 class DefinitionsScope(Schema):

@@ -18,8 +18,8 @@ from dashboard.accounts.rights import Role
 from dashboard.cluster.actions import load_tests as acting
 from dashboard.cluster.queries.probe.load_formatting import list_load_test_warnings
 from dashboard.cluster.queries.probe.load_runs import get_load_test_or_404
-from dashboard.web.api.quantities import Count, accept_text
-from dashboard.web.api.schemas import Id, Moment, Page, PageQuery, Text, build_page, format_timestamp
+from dashboard.core.api.quantities import Count, accept_text
+from dashboard.core.api.schemas import Id, Moment, Page, PageQuery, Text, build_page, format_timestamp
 
 router = Router(tags=["probe"])
 _PATH = "/brokers/{broker_id}/load-tests"

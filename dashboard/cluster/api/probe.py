@@ -14,7 +14,7 @@ from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.cluster.actions import probes as acting
 from dashboard.cluster.queries.probe.page import redact_probe_run
-from dashboard.web.api.schemas import Id, Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
+from dashboard.core.api.schemas import Id, Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
 
 router = Router(tags=["probe"])
 

@@ -24,9 +24,9 @@ from dashboard.cluster.queries.readiness.report import (
     Report,
     check_upgrade_readiness,
 )
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.openapi import build_openapi_media_types
-from dashboard.web.api.schemas import Moment, Text, build_json_response, format_timestamp
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.openapi import build_openapi_media_types
+from dashboard.core.api.schemas import Moment, Text, build_json_response, format_timestamp
 
 router = Router(tags=["brokers"])
 _CSV_HEADER = ("effect", "since", "finding", "title", "kind", "vhost", "name", "detail", "team", "consequence", "fix")

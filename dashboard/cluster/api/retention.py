@@ -19,9 +19,9 @@ from dashboard.cluster.queries.retention import (
     build_retention_plan,
     parse_retention_form,
 )
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.quantities import Days, Hours
-from dashboard.web.api.schemas import Moment, Text, format_timestamp
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.quantities import Days, Hours
+from dashboard.core.api.schemas import Moment, Text, format_timestamp
 
 router = Router(tags=["brokers"])
 

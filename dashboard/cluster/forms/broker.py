@@ -22,8 +22,8 @@ from dashboard.cluster.actions.broker_form import (
     merge_settings,
     validate_settings,
 )
-from dashboard.web.forms.base import Form
-from dashboard.web.forms.fields import KEPT, Checkbox, Name, Number, Secret, Text, WholeNumber
+from dashboard.core.forms.base import Form
+from dashboard.core.forms.fields import KEPT, Checkbox, Name, Number, Secret, Text, WholeNumber
 
 # Sections that are collapsed until one of their fields is set.
 _SECTIONS: Final = {

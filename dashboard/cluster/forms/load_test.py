@@ -6,8 +6,8 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from brokers.probe.load.settings import NUMBERS, QUEUE_TYPES, LoadTestSettings
-from dashboard.web.forms import fields
-from dashboard.web.forms.base import Form
+from dashboard.core.forms import fields
+from dashboard.core.forms.base import Form
 
 
 class LoadTestForm(Form):

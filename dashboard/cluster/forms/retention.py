@@ -8,8 +8,8 @@ from django.http import QueryDict
 
 from brokers.series.retention import Retention
 from dashboard.cluster.queries.retention import FIELDS, parse_retention_form
-from dashboard.web.forms import fields
-from dashboard.web.forms.base import Form
+from dashboard.core.forms import fields
+from dashboard.core.forms.base import Form
 
 
 class RetentionForm(Form):

@@ -33,8 +33,8 @@ from dashboard.common.confirmations.allowance import MoreThanConfirmedError
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
 from dashboard.common.process_checks.redis_status import add_redis_cause
-from dashboard.web.cells import Cell
-from dashboard.web.responses import redirect_with_full_page_load
+from dashboard.core.cells import Cell
+from dashboard.core.responses import redirect_with_full_page_load
 
 _any_method = require_http_methods(["GET", "POST"])
 _secret = sensitive_post_parameters(*SECRETS)

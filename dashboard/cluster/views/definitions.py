@@ -37,8 +37,8 @@ from dashboard.cluster.queries.definitions.report import iter_report_lines
 from dashboard.cluster.queries.definitions.rows import DifferenceRow, get_selected_differences, group_rows_by_status
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
+from dashboard.core.responses import build_download_response
 from dashboard.operations.queries.navigation import list_allowed_vhosts
-from dashboard.web.responses import build_download_response
 
 _FILE, _BACKUP, _BROKER = "file", "copy", "broker"
 _LEFT_OUT_SHOWN: Final = 200

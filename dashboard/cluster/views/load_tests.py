@@ -30,7 +30,7 @@ from dashboard.cluster.queries.probe.load_runs import (
     get_load_test_or_404,
 )
 from dashboard.cluster.queries.probe.page import list_visible_vhosts
-from dashboard.web.ids import parse_id
+from dashboard.core.ids import parse_id
 
 _FIRST_LOAD = LoadTestSettings(rate=1000, window=200, prefetch=200)
 _PAGE_SIZE, _MOST_COMPARED = 50, 6

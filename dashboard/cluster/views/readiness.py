@@ -19,7 +19,7 @@ from dashboard.cluster.queries.readiness.report import (
     ReadinessError,
     check_upgrade_readiness,
 )
-from dashboard.web import formats
+from dashboard.core import formats
 
 
 @require_safe

@@ -20,7 +20,7 @@ from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.cluster.actions import retention as acting
 from dashboard.cluster.forms.retention import RetentionForm
 from dashboard.cluster.queries.retention import ResolutionDiskUsage, build_retention_plan
-from dashboard.web import formats
+from dashboard.core import formats
 
 
 @require_http_methods(["GET", "POST"])

@@ -18,8 +18,8 @@ from dashboard.accounts.guards import build_broker_not_found_error
 from dashboard.common.lists.listing import Listing, RowData
 from dashboard.common.lists.query import get_filters
 from dashboard.common.metrics.facts import list_broker_states
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.schemas import (
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.schemas import (
     Figures,
     Moment,
     Page,

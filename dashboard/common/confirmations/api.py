@@ -10,8 +10,8 @@ from pydantic import Field
 from dashboard.accounts.audit import Actor
 from dashboard.common.confirmations.contract import Consent, issue_confirmation_token
 from dashboard.common.confirmations.preview import Preview
-from dashboard.web.api.quantities import accept_text
-from dashboard.web.api.schemas import StrictSchema
+from dashboard.core.api.quantities import accept_text
+from dashboard.core.api.schemas import StrictSchema
 
 
 class Confirmable(StrictSchema):

@@ -6,7 +6,7 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Generic
 
 from dashboard.common.lists.columns import L
-from dashboard.web.cells import Cell
+from dashboard.core.cells import Cell
 
 # Per column. An entry takes 0.3 to 1 kB.
 MAX_CELLS = 1_024

@@ -11,7 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from dashboard.common.lists.query import ListQuery
-from dashboard.web.cells import Cell
+from dashboard.core.cells import Cell
 
 Floats = NDArray[np.float64]
 Indices = NDArray[np.intp]

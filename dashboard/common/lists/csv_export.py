@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dashboard.accounts.rights import Rights
 from dashboard.common.lists.listing import L, Listing, Q, R
 from dashboard.common.metrics.facts import list_broker_states
-from dashboard.web.csv_format import (
+from dashboard.core.csv_format import (
     escape_spreadsheet_formula,
     format_csv_line,
     format_csv_number,

@@ -16,9 +16,9 @@ from dashboard.common.lists.columns import Column, Floats, Indices, StaticCell, 
 from dashboard.common.lists.query import ListQuery, describe_invalid_params, parse_list_query
 from dashboard.common.lists.selection import Selection
 from dashboard.common.metrics.facts import VisibleBrokerState
-from dashboard.web import formats
-from dashboard.web.cells import Cell, Cells
-from dashboard.web.formats import format_display_name
+from dashboard.core import formats
+from dashboard.core.cells import Cell, Cells
+from dashboard.core.formats import format_display_name
 
 # Longer names are truncated on most screens, so they also get a tooltip.
 LONG_NAME = 36

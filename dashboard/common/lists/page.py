@@ -29,10 +29,10 @@ from dashboard.common.lists.query import get_filters
 from dashboard.common.lists.selection import Selection, compute_page_number_and_count
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
-from dashboard.web import formats
-from dashboard.web.batch import get_batch_cache, run_query_once_per_batch
-from dashboard.web.cells import Cell, Cells, View, hash_static_content
-from dashboard.web.wording import format_truncated_list
+from dashboard.core import formats
+from dashboard.core.batch import get_batch_cache, run_query_once_per_batch
+from dashboard.core.cells import Cell, Cells, View, hash_static_content
+from dashboard.core.wording import format_truncated_list
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,10 +16,10 @@ from django.utils.safestring import SafeString
 
 from dashboard.common.lists.columns import StaticCell
 from dashboard.common.lists.listing import Row
-from dashboard.web.cell_markup import escape, render_cell
-from dashboard.web.cells import Cells
-from dashboard.web.tags.components import broker_label
-from dashboard.web.tags.names import cut
+from dashboard.core.cell_markup import escape, render_cell
+from dashboard.core.cells import Cells
+from dashboard.core.tags.components import broker_label
+from dashboard.core.tags.names import cut
 
 register = template.Library()
 

@@ -12,9 +12,9 @@ from brokers.collect.state import Condition
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.metrics.metric_cells import explain_why_metric_is_unknown
 from dashboard.common.metrics.read_time import add_read_time_to_tooltip, get_metric_last_read_time_ms
-from dashboard.web import formats
-from dashboard.web.cells import Cell
-from dashboard.web.sparkline import render_sparkline, render_sparklines, resample_to_minutes
+from dashboard.core import formats
+from dashboard.core.cells import Cell
+from dashboard.core.sparkline import render_sparkline, render_sparklines, resample_to_minutes
 
 
 def build_count_cell(value: float, why: str) -> Cell:

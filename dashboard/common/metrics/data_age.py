@@ -22,7 +22,7 @@ from dashboard.common.process_checks.redis_status import (
     find_redis_cause,
     get_redis_outage,
 )
-from dashboard.web.cells import Cell, Cells, View, hash_static_content
+from dashboard.core.cells import Cell, Cells, View, hash_static_content
 
 # A page that covers all brokers names at most this many.
 _NAMED = 3

@@ -35,7 +35,7 @@ from brokers.series.metrics import RATES, SELDOM, Kind
 from brokers.series.rates import GAP_CADENCES, compute_rates_with_forward_fill, forward_fill_gauge
 from dashboard.accounts.rights import Rights
 from dashboard.common.process_checks.redis_status import add_redis_cause
-from dashboard.web.batch import run_query_once_per_batch
+from dashboard.core.batch import run_query_once_per_batch
 
 
 @dataclass(frozen=True, slots=True)

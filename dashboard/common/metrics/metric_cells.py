@@ -7,9 +7,9 @@ from collections.abc import Mapping
 
 from brokers.metrics.registry import get_metric_definition
 from brokers.series.metrics import RATES, Kind
-from dashboard.web import formats
-from dashboard.web.cells import Cell
-from dashboard.web.lag_accuracy import ABOUT, AT_LEAST, COUNTERS, OFFSETS, TIMESTAMP, format_lag_with_accuracy
+from dashboard.core import formats
+from dashboard.core.cells import Cell
+from dashboard.core.lag_accuracy import ABOUT, AT_LEAST, COUNTERS, OFFSETS, TIMESTAMP, format_lag_with_accuracy
 
 # Explanations of how consumer lag was calculated, keyed by the value of `lag_source`.
 SOURCES = {

@@ -7,7 +7,7 @@ import msgspec
 from brokers.metrics.registry import get_metric_definition
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
-from dashboard.web.cells import Cell
+from dashboard.core.cells import Cell
 
 
 def get_metric_last_read_time_ms(snapshot: LatestSnapshot | None, kind: Kind, name: str) -> int | None:

@@ -11,8 +11,8 @@ from django.utils.html import format_html
 from django.utils.safestring import SafeString
 
 from brokers import clock
-from dashboard.web.cell_markup import render_cell
-from dashboard.web.cells import Cell
+from dashboard.core.cell_markup import render_cell
+from dashboard.core.cells import Cell
 
 register = template.Library()
 

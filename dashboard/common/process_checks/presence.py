@@ -13,7 +13,7 @@ from django.conf import settings
 from dashboard.common.process_checks import probe_results
 from dashboard.common.process_checks.finding import Finding
 from dashboard.common.process_checks.redis_check import RedisUnavailableError, connect_to_redis
-from dashboard.config.data_folder import COMMAND
+from dashboard.core.config.data_folder import COMMAND
 
 logger = logging.getLogger(__name__)
 

@@ -12,7 +12,7 @@ from django.conf import settings
 
 from dashboard.celery import app
 from dashboard.common.process_checks.finding import Finding
-from dashboard.config.redis_config import RedisConfig
+from dashboard.core.config.redis_config import RedisConfig
 
 # Text in an error message, and the fix. The first match applies.
 _FIXES = {

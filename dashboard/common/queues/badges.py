@@ -28,7 +28,7 @@ from dashboard.common.queues.states import (
     get_state_rank,
     get_state_ranks,
 )
-from dashboard.web.wording import format_quantity
+from dashboard.core.wording import format_quantity
 
 # Consumers that are this far behind are not keeping up, even if the backlog is no longer growing.
 _BEHIND_S = 30

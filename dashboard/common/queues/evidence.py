@@ -7,8 +7,8 @@ import math
 from brokers.lag.consumer_evidence import ConsumerStateMetrics
 from brokers.lag.state import ConsumerState
 from brokers.lag.uncounted import MissedTraffic
-from dashboard.web import formats
-from dashboard.web.wording import format_quantity
+from dashboard.core import formats
+from dashboard.core.wording import format_quantity
 
 _NOT_COUNTED = "Consumer rates are unknown because RabbitMQ doesn’t count AMQP 1.0 and MQTT traffic per queue."
 

@@ -12,8 +12,8 @@ from brokers.lag.exits.failure_state import FailureState
 from brokers.lag.state import ConsumerState
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
-from dashboard.web import formats
-from dashboard.web.wording import format_quantity, format_truncated_list
+from dashboard.core import formats
+from dashboard.core.wording import format_quantity, format_truncated_list
 
 
 def describe_queue_failure(snapshot: LatestSnapshot | None, slot: int) -> str:

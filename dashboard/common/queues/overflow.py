@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from brokers.health.queue_capacity import LengthLimit
 from brokers.units.plurals import pluralize
-from dashboard.web import formats
-from dashboard.web.wording import format_quantity
+from dashboard.core import formats
+from dashboard.core.wording import format_quantity
 
 
 def describe_full_queue(limit: LengthLimit | None, lost: float = 0.0) -> str:

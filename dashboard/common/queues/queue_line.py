@@ -23,7 +23,7 @@ from dashboard.common.queues.arrays import BrokerQueues, QueueRows, decode_queue
 from dashboard.common.queues.badges import list_row_badges
 from dashboard.common.queues.states import Badge, State, get_state_by_rank, get_state_ranks
 from dashboard.common.queues.unknown_metrics import explain_why_queue_metric_is_unknown
-from dashboard.web.cells import Cell
+from dashboard.core.cells import Cell
 
 # For a stale broker, gauges and counters keep their last value, and derived metrics are unknown.
 _STOCKS = frozenset({Form.GAUGE, Form.COUNTER})

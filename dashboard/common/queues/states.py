@@ -21,7 +21,7 @@ from brokers.lag.uncounted import MissedTraffic
 from brokers.registry.details import DOWN, QueueDetail
 from dashboard.common.queues.arrays import Flags, Floats, QueueRows
 from dashboard.common.queues.evidence import describe_consumer_state
-from dashboard.web.cell_markup import TONES
+from dashboard.core.cell_markup import TONES
 
 
 class State(StrEnum):

@@ -24,7 +24,7 @@ from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_state
 from dashboard.common.queues.arrays import decode_queue_detail
 from dashboard.common.queues.fetch_queue import FetchedQueue, fetch_queue, merge_fetched_queue_definition
 from dashboard.common.queues.recent_steps import CATCH_UP_MS, find_recent_actions
-from dashboard.web.batch import can_share_results_with_many_pages, run_query_once_per_batch
+from dashboard.core.batch import can_share_results_with_many_pages, run_query_once_per_batch
 
 # The slot of a queue that has not been polled yet. No snapshot has a row for it.
 _NO_SLOT = 2**31 - 1

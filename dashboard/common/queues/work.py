@@ -9,8 +9,8 @@ from brokers.registry.details import QueueDetail
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
 from brokers.units.plurals import pluralize
-from dashboard.web import formats
-from dashboard.web.wording import format_truncated_list
+from dashboard.core import formats
+from dashboard.core.wording import format_truncated_list
 
 WORK_LABELS = {
     WorkPattern.SUBSCRIBED: "Subscribed",

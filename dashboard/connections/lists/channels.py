@@ -23,7 +23,7 @@ from dashboard.common.on_demand import FIRST_PAINT_S, PATIENCE_S
 from dashboard.connections.lists.columns import COLUMNS as CONNECTION_COLUMNS
 from dashboard.connections.lists.columns import build_text_sort_function
 from dashboard.connections.lists.rows import ConnectionRowData, ConnectionRows, fetch_connections_by_broker
-from dashboard.web.cells import Cell, Cells
+from dashboard.core.cells import Cell, Cells
 
 _NOT_REPORTED = "RabbitMQ has not reported statistics for this channel yet."
 

@@ -13,8 +13,8 @@ from dashboard.common.lists.listing import build_broker_column
 from dashboard.common.lists.selection import compute_ranks
 from dashboard.common.metrics import cell_builders
 from dashboard.connections.lists.rows import ConnectionRowData, ConnectionRows
-from dashboard.web import formats
-from dashboard.web.cells import Cell
+from dashboard.core import formats
+from dashboard.core.cells import Cell
 
 _STATES = {3: ("critical", "blocked"), 2: ("warning", "in flow control"), 1: ("behind", "at prefetch limit")}
 

@@ -29,8 +29,8 @@ from dashboard.common.on_demand import FIRST_PAINT_S
 from dashboard.connections.lists.columns import COLUMNS, build_text_sort_function
 from dashboard.connections.lists.rows import ConnectionRowData, ConnectionRows, fetch_connection_rows, group_by_client
 from dashboard.connections.queries.reading import CONNECTED
-from dashboard.web import formats
-from dashboard.web.cells import Cell, Cells
+from dashboard.core import formats
+from dashboard.core.cells import Cell, Cells
 
 
 class Group(StrEnum):

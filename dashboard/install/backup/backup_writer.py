@@ -15,7 +15,7 @@ from django.conf import settings
 from django.db import DEFAULT_DB_ALIAS, connections, transaction
 from django.db.migrations.recorder import MigrationRecorder
 
-from dashboard.config.keys.registry import KeyUsage, read_key_usage
+from dashboard.core.config.keys.registry import KeyUsage, read_key_usage
 from dashboard.install.backup import contents, rows
 from dashboard.install.backup.contents import BackupError
 from dashboard.install.backup.databases import (

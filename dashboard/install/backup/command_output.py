@@ -11,8 +11,8 @@ from django.core.management.base import CommandError
 from django.db import DatabaseError
 
 from brokers.units.plurals import format_count_with_noun
-from dashboard.config.keys.fingerprints import describe_keys, list_own_fingerprints
-from dashboard.config.keys.required import WrongKeysError
+from dashboard.core.config.keys.fingerprints import describe_keys, list_own_fingerprints
+from dashboard.core.config.keys.required import WrongKeysError
 from dashboard.install.backup.archived_messages import KeptMessages
 from dashboard.install.backup.contents import BackupError
 from dashboard.install.backup.replacement import Replacement

@@ -15,7 +15,7 @@ from django.db.utils import ConnectionHandler
 
 from brokers import clock
 from brokers.units.plurals import pluralize
-from dashboard.config.postgresql import is_behind_connection_pooler
+from dashboard.core.config.postgresql import is_behind_connection_pooler
 from dashboard.install.backup.contents import BackupError, build_read_only_uri
 
 # Their tables describe one database, so they are neither backed up nor replaced.

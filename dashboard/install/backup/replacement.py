@@ -10,8 +10,8 @@ from django.apps import apps
 from django.contrib.sessions.models import Session
 from django.db import DEFAULT_DB_ALIAS, connection, connections
 
-from dashboard.config.keys.registry import read_key_usage
-from dashboard.config.keys.required import ADD_KEY, load_required_keys, record_required_keys
+from dashboard.core.config.keys.registry import read_key_usage
+from dashboard.core.config.keys.required import ADD_KEY, load_required_keys, record_required_keys
 from dashboard.install.backup import rows
 from dashboard.install.backup.access_merge import AccessMerge, AccessReport
 from dashboard.install.backup.archived_messages import ArchiveMerge, KeptMessages

@@ -25,9 +25,9 @@ from brokers.clock import HOUR_MS
 from brokers.jobs.models import Job, JobRequest, JobState
 from dashboard.accounts.audit import ActionOutcome, act, get_command_line_actor, redact_secrets
 from dashboard.accounts.models import AuditEntry
-from dashboard.config.keys.fingerprints import describe_keys
-from dashboard.config.keys.registry import read_key_usage
-from dashboard.config.keys.required import ADD_KEY, verify_data_is_readable
+from dashboard.core.config.keys.fingerprints import describe_keys
+from dashboard.core.config.keys.registry import read_key_usage
+from dashboard.core.config.keys.required import ADD_KEY, verify_data_is_readable
 from dashboard.install.backup import contents, rows
 from dashboard.install.backup.archived_messages import count_archived_messages
 from dashboard.install.backup.backup_writer import create_temp_file_in_data_folder

@@ -11,8 +11,8 @@ from allauth.mfa.models import Authenticator
 from dashboard.accounts.models import User
 from dashboard.accounts.second_factor.models import CodeAttempts
 from dashboard.accounts.sso.models import Identity
-from dashboard.config.keys.fingerprints import identify_key
-from dashboard.config.keys.registry import SECOND_FACTORS
+from dashboard.core.config.keys.fingerprints import identify_key
+from dashboard.core.config.keys.registry import SECOND_FACTORS
 from dashboard.install.backup import rows
 from dashboard.install.backup.history import History
 

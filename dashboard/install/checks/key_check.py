@@ -8,9 +8,9 @@ from pathlib import Path
 from django.conf import settings
 
 from dashboard.common.process_checks.finding import Finding
-from dashboard.config import environment as env
-from dashboard.config.keys.fingerprints import list_own_fingerprints
-from dashboard.config.keys.required import WrongKeysError, verify_and_record_keys, verify_data_is_readable
+from dashboard.core.config import environment as env
+from dashboard.core.config.keys.fingerprints import list_own_fingerprints
+from dashboard.core.config.keys.required import WrongKeysError, verify_and_record_keys, verify_data_is_readable
 
 
 def check_key_matches_database() -> Finding:

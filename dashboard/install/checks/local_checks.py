@@ -9,9 +9,9 @@ from pathlib import Path
 from django.conf import settings
 
 from dashboard.common.process_checks.finding import Finding
-from dashboard.config import environment as env
-from dashboard.config.data_folder import DATABASE
-from dashboard.config.settings_catalog import VARIABLES
+from dashboard.core.config import environment as env
+from dashboard.core.config.data_folder import DATABASE
+from dashboard.core.config.settings_catalog import VARIABLES
 from dashboard.install.checks.setting_names import find_misspelled_settings
 
 

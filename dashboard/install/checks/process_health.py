@@ -11,7 +11,7 @@ from brokers import clock
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.tasks import look
 from dashboard.common.process_checks.finding import Finding
-from dashboard.config.data_folder import COMMAND
+from dashboard.core.config.data_folder import COMMAND
 from dashboard.install.checks.shared_settings import find_differing_settings
 from dashboard.install.checks.tasks import KIND, answer
 

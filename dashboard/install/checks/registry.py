@@ -10,7 +10,7 @@ from django.db import DatabaseError, InterfaceError
 from django.utils.module_loading import import_string
 
 from dashboard.common.process_checks.finding import Finding
-from dashboard.config.data_folder import COMMAND
+from dashboard.core.config.data_folder import COMMAND
 from dashboard.install.checks.service_checks import describe_database_error
 
 

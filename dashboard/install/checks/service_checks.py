@@ -12,10 +12,10 @@ from brokers import clock
 from brokers.collect.models import PollState
 from dashboard.accounts.audit_log.forwarding import get_forwarding_status
 from dashboard.common.process_checks.finding import Finding
-from dashboard.config.data_folder import COMMAND
-from dashboard.config.keys.fingerprints import list_own_fingerprints
-from dashboard.config.keys.required import WrongKeysError, load_required_keys, verify_data_is_readable
-from dashboard.config.postgresql import is_behind_connection_pooler
+from dashboard.core.config.data_folder import COMMAND
+from dashboard.core.config.keys.fingerprints import list_own_fingerprints
+from dashboard.core.config.keys.required import WrongKeysError, load_required_keys, verify_data_is_readable
+from dashboard.core.config.postgresql import is_behind_connection_pooler
 from dashboard.install.supervisor.start_checks import STORAGE_REMEDY, describe_database_settings
 
 # The maximum clock skew. Each machine computes due times and ages with its own clock.

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator
 from difflib import get_close_matches
 
 from dashboard.common.process_checks.finding import Finding
-from dashboard.config.environment import FILE_SUFFIX
-from dashboard.config.settings_catalog import VARIABLES
+from dashboard.core.config.environment import FILE_SUFFIX
+from dashboard.core.config.settings_catalog import VARIABLES
 
 _PREFIX = "WARREN_"
 

@@ -11,7 +11,7 @@ import requests
 from django.conf import settings
 
 from dashboard.common.process_checks.finding import Finding
-from dashboard.config.data_folder import COMMAND
+from dashboard.core.config.data_folder import COMMAND
 from dashboard.install.supervisor.processes import get_local_url
 from dashboard.install.supervisor.start_checks import get_url_of_running_instance
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dashboard.config.settings_catalog import SETTINGS
+from dashboard.core.config.settings_catalog import SETTINGS
 from dashboard.install.reference.markdown import render_page, render_table
 
 _INTRODUCTION = """\

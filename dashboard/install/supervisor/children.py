@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import IO
 
 from brokers import clock
-from dashboard.config.json_logs import PROCESS_VARIABLE
+from dashboard.core.config.json_logs import PROCESS_VARIABLE
 from dashboard.install.supervisor.forking import ForkedProcess
 from dashboard.install.supervisor.plan import Child
 from dashboard.install.supervisor.portability import request_signal_on_parent_exit

@@ -7,7 +7,7 @@ import logging
 import sys
 from contextlib import suppress
 
-from dashboard.config.json_logs import format_json_log_line
+from dashboard.core.config.json_logs import format_json_log_line
 
 _COLOURS = ("36", "33", "35", "32", "34", "31")
 _OWN = "warren"

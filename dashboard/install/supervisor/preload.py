@@ -17,7 +17,12 @@ from dashboard.celery import app
 
 django.setup()
 app.loader.import_default_modules()
-for _module in ("celery.bin.celery", "celery.apps.worker", "celery.worker.consumer", "dashboard.config.file_transport"):
+for _module in (
+    "celery.bin.celery",
+    "celery.apps.worker",
+    "celery.worker.consumer",
+    "dashboard.core.config.file_transport",
+):
     import_module(_module)
 # Problems and notifications link to pages, so each process would otherwise import all pages and the API by itself.
 reverse("pages:fleet")

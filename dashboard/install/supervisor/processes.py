@@ -9,7 +9,7 @@ from dataclasses import replace
 from django.conf import settings
 
 from brokers.jobs import QUEUE
-from dashboard.config.audit_destination import STDOUT, Destination
+from dashboard.core.config.audit_destination import STDOUT, Destination
 from dashboard.install.supervisor.plan import Child
 from dashboard.install.supervisor.portability import can_fork_without_exec
 

@@ -13,8 +13,8 @@ from typing import Final
 
 from django.core.exceptions import ImproperlyConfigured
 
-from dashboard.config import environment as env
-from dashboard.config.data_folder import COMMAND, is_offline_check
+from dashboard.core.config import environment as env
+from dashboard.core.config.data_folder import COMMAND, is_offline_check
 from dashboard.integrations.cli.arguments import PARSERS
 from dashboard.integrations.cli.output import CliError, discard_stdout, print_to_stderr
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from argparse import Namespace
 from typing import Final
 
+from dashboard.core.lag_accuracy import format_lag_with_accuracy
 from dashboard.integrations.cli.client import Client
 from dashboard.integrations.cli.output import Json, print_json, print_table, print_to_stderr
 from dashboard.integrations.cli.values import UNKNOWN, format_metric, warn_if_broker_data_is_stale
-from dashboard.web.lag_accuracy import format_lag_with_accuracy
 
 _HEADERS: Final = ("VHOST", "QUEUE", "TYPE", "STATE", "READY", "UNACKED", "CONSUMERS", "LAG")
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 
+from dashboard.core import formats
 from dashboard.integrations.cli.client import Client
 from dashboard.integrations.cli.output import Json, print_to_stderr
-from dashboard.web import formats
 
 UNKNOWN = formats.UNKNOWN
 

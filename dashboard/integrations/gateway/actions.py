@@ -17,7 +17,7 @@ from brokers.rabbitmq.http import BrokerResponse
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.rights import Permission, Role
-from dashboard.config.base_path import API_ROOT
+from dashboard.core.config.base_path import API_ROOT
 from dashboard.messages.actions import messages
 
 _PERMISSIONS: Final = {"replay": Permission.REPLAY, "purge": Permission.PURGE, "close": Permission.CLOSE}

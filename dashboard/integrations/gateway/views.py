@@ -23,7 +23,8 @@ from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.models import User
 from dashboard.accounts.rights import Permission, get_request_rights
 from dashboard.common.failures import explain_broker_error
-from dashboard.config.base_path import BASE_PATH
+from dashboard.core.api.raw_path import decode_path_segment, get_raw_path
+from dashboard.core.config.base_path import BASE_PATH
 from dashboard.integrations.gateway.broker_reads import BrokerResponseError, ManagementApiReader
 from dashboard.integrations.gateway.concurrent_calls import BusyError, limit_concurrency
 from dashboard.integrations.gateway.direct_connections import replace_alias_with_node_name
@@ -36,7 +37,6 @@ from dashboard.integrations.gateway.responses import (
 from dashboard.integrations.gateway.routes import PUBLISHING_ALIVENESS_TEST, find_route
 from dashboard.integrations.gateway.vhost_filter import BadPageError
 from dashboard.integrations.gateway.writer import WriteHandler
-from dashboard.web.api.raw_path import decode_path_segment, get_raw_path
 
 ROOT = f"{BASE_PATH}/rabbitmq/"
 # Larger than RabbitMQ's default limit (`management.http.max_body_size`).

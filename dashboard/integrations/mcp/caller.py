@@ -21,8 +21,8 @@ from brokers.registry.models import Broker
 from dashboard.accounts import tokens
 from dashboard.accounts.audit import ActionSource, Actor
 from dashboard.accounts.rights import Rights, load_rights
-from dashboard.config.base_path import API_ROOT
-from dashboard.web import formats
+from dashboard.core import formats
+from dashboard.core.config.base_path import API_ROOT
 
 
 class ToolCallError(Exception):

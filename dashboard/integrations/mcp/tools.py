@@ -35,6 +35,7 @@ from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Rights, Role
 from dashboard.common.links.queues import build_queue_url
 from dashboard.common.queues.visible_queue import find_queue
+from dashboard.core.api.quantities import Count, Hours
 from dashboard.integrations.mcp.caller import CALLER, ToolCallError, build_queue_api_path, mark_as_untrusted
 from dashboard.messages.actions import messages
 from dashboard.problems.queries.filters import collapse_incidents, group_similar_problems
@@ -52,7 +53,6 @@ from dashboard.queues.queries import read_consumers_and_bindings as queue_asked
 from dashboard.queues.queries.consumer_rows import list_stuck_consumers
 from dashboard.queues.queries.page import build_queue_page
 from dashboard.shell.queries.objects import search_objects
-from dashboard.web.api.quantities import Count, Hours
 
 _MOST: Final = 30
 _READ_AT_MOST: Final = 2_000

@@ -8,7 +8,7 @@ from typing import Any
 
 from django.core.management.base import CommandError, CommandParser
 
-from dashboard.config.keys.fingerprints import describe_keys
+from dashboard.core.config.keys.fingerprints import describe_keys
 from dashboard.install.backup.backup_writer import write_backup_file, write_backup_stream
 from dashboard.install.backup.command_output import convert_to_command_error, format_row_counts
 from dashboard.management.base import WarrenCommand

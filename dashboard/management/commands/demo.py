@@ -20,8 +20,8 @@ from dashboard.accounts.models import User
 from dashboard.accounts.passwords import generate_password
 from dashboard.cluster.actions import brokers as acting
 from dashboard.cluster.actions.broker_form import merge_settings
-from dashboard.config import environment as env
-from dashboard.config.data_folder import DATABASE, INSTALLED, get_data_dir
+from dashboard.core.config import environment as env
+from dashboard.core.config.data_folder import DATABASE, INSTALLED, get_data_dir
 from dashboard.demo import captures
 from dashboard.demo.broker_setup import prepare_broker
 from dashboard.demo.local_rabbitmq import LocalRabbitMQError

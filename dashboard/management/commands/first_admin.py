@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from dashboard.accounts import first_admin
-from dashboard.config.data_folder import COMMAND
+from dashboard.core.config.data_folder import COMMAND
 from dashboard.management.base import WarrenCommand
 from dashboard.management.table_commands import convert_db_errors_to_command_errors
 

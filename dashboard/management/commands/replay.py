@@ -16,7 +16,7 @@ from brokers.messages.replay.spec import parse_replay_spec
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.common.confirmations.contract import Consent, issue_confirmation_token
-from dashboard.config.data_folder import COMMAND
+from dashboard.core.config.data_folder import COMMAND
 from dashboard.install.supervisor.start_checks import get_url_of_running_instance
 from dashboard.integrations.cli.output import Json, print_to_stderr
 from dashboard.integrations.cli.replay import REPLAY_COUNTS, StartedReplay, run_replay

@@ -6,9 +6,9 @@ from typing import Any
 
 from django.core.management.base import CommandError, CommandParser
 
-from dashboard.config.keys.fingerprints import list_own_fingerprints
-from dashboard.config.keys.registry import read_key_usage
-from dashboard.config.keys.required import WrongKeysError
+from dashboard.core.config.keys.fingerprints import list_own_fingerprints
+from dashboard.core.config.keys.registry import read_key_usage
+from dashboard.core.config.keys.required import WrongKeysError
 from dashboard.install.install_lock import hold_installation_lock
 from dashboard.install.key_rotation import rotate_keys
 from dashboard.install.preparation import apply_migrations

@@ -19,13 +19,13 @@ from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.alerts.actions import rules as acting
+from dashboard.core.api.schemas import format_timestamp, serialize_number_or_infinity
 from dashboard.integrations.cli.conversion_report import NOT_SAVED
 from dashboard.integrations.cli.output import Json
 from dashboard.integrations.cli.rules import Backtest, BacktestAlert, run_rules
 from dashboard.integrations.cli.yaml_files import FileChanges
 from dashboard.management.table_commands import LocalFlowCommand
 from dashboard.management.yaml_files import convert_file_errors
-from dashboard.web.api.schemas import format_timestamp, serialize_number_or_infinity
 
 
 class Command(LocalFlowCommand):

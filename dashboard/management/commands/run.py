@@ -13,9 +13,9 @@ from django.conf import settings
 from django.db import connections
 
 from dashboard.common.process_checks import probe_results
-from dashboard.config import environment as env
-from dashboard.config.data_folder import BASE_DIR
-from dashboard.config.json_logs import PROCESS_VARIABLE
+from dashboard.core.config import environment as env
+from dashboard.core.config.data_folder import BASE_DIR
+from dashboard.core.config.json_logs import PROCESS_VARIABLE
 from dashboard.install.checks.registry import Stage
 from dashboard.install.checks.startup import enforce_checks
 from dashboard.install.install_lock import hold_installation_lock

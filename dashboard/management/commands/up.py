@@ -9,8 +9,8 @@ from typing import Any
 from django.conf import settings
 from django.db import connections
 
-from dashboard.config import environment as env
-from dashboard.config.data_folder import BASE_DIR
+from dashboard.core.config import environment as env
+from dashboard.core.config.data_folder import BASE_DIR
 from dashboard.install import preparation
 from dashboard.install.checks.registry import Stage
 from dashboard.install.checks.startup import BEFORE_MIGRATING, enforce_checks

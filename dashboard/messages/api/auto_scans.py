@@ -15,9 +15,9 @@ from brokers.auto_scans.safety import DELIVERY_COUNT_RISK
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role
+from dashboard.core.api.schemas import Id, Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
 from dashboard.messages.actions import auto_scans as acting
 from dashboard.messages.queries.auto_scans import list_covered_queues
-from dashboard.web.api.schemas import Id, Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
 
 router = Router(tags=["dead letters"])
 

@@ -18,9 +18,9 @@ from brokers.rabbitmq.amqp.json_fields import InvalidMessageError, text_from_jso
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.schemas import Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
 from dashboard.messages.actions import content as acting
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.schemas import Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
 
 router = Router(tags=["decoding and masking"])
 Format = Literal["protobuf", "avro", "messagepack", "cbor"]

@@ -11,12 +11,12 @@ from brokers.messages.models import MAX_NOTE, GroupState, Scan
 from brokers.messages.scans.selection import Selection
 from brokers.messages.scans.store import MAX_MESSAGES, get_scan_id
 from dashboard.accounts.api.broker_names import BrokerId
+from dashboard.core.api.quantities import Count
+from dashboard.core.api.schemas import Moment, PageQuery, StrictSchema, Text, format_timestamp
 from dashboard.messages.api.message_schemas import ContentDetails, Message
 from dashboard.messages.queries.group_history import HistoryEntry
 from dashboard.messages.queries.group_list import DeadLetterGroupRow, Sort
 from dashboard.messages.queries.selected import MAX_SEARCH
-from dashboard.web.api.quantities import Count
-from dashboard.web.api.schemas import Moment, PageQuery, StrictSchema, Text, format_timestamp
 
 
 class StartScan(StrictSchema):

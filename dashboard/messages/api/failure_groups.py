@@ -33,6 +33,10 @@ from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_or_404, require_permission
 from dashboard.accounts.rights import Permission
 from dashboard.common.queues.visible_queue import find_queue
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.openapi import build_openapi_media_types
+from dashboard.core.api.raw_path import decode_path_segment
+from dashboard.core.api.schemas import Page, build_json_response, build_page, format_timestamp
 from dashboard.messages.actions import scans as acting
 from dashboard.messages.api import failure_group_schemas as shapes
 from dashboard.messages.api.message_export import MEDIA_TYPES, stream_messages
@@ -47,10 +51,6 @@ from dashboard.messages.queries.group_list import (
 from dashboard.messages.queries.group_page import DeadLetterGroupDetails, get_failure_group_or_404
 from dashboard.messages.queries.scan_status import get_scan_status
 from dashboard.messages.queries.visible_scans import ScanScope, load_visible_scans
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.openapi import build_openapi_media_types
-from dashboard.web.api.raw_path import decode_path_segment
-from dashboard.web.api.schemas import Page, build_json_response, build_page, format_timestamp
 
 router = Router(tags=["dead letters"])
 _QUEUE: Final = "/brokers/{id:broker_id}/queues/{vhost}/{name}"

@@ -18,9 +18,9 @@ from brokers.messages.peeking import PeekedMessage
 from brokers.messages.queue_lock import LeftoverGuard
 from brokers.rabbitmq.amqp.raw_message import message_to_json
 from dashboard.common.confirmations.api import Confirmable, PreviewOut
+from dashboard.core.api.quantities import Count
+from dashboard.core.api.schemas import Moment, PageQuery, SentId, StrictSchema, Text, format_timestamp
 from dashboard.messages.actions.reveal import MAX_REASON
-from dashboard.web.api.quantities import Count
-from dashboard.web.api.schemas import Moment, PageQuery, SentId, StrictSchema, Text, format_timestamp
 
 MAX_PEEK_COUNT = 1000
 MAX_ARCHIVE_COUNT = 10_000

@@ -11,12 +11,12 @@ from pydantic import Field
 from brokers.messages.scans.store import get_scan_id, retry_if_rescanned
 from dashboard.accounts.api.auth import get_api_actor
 from dashboard.accounts.api.broker_names import BrokerId
+from dashboard.core.api.schemas import Moment, Page, PageQuery, Text, build_json_response, build_page, format_timestamp
 from dashboard.messages.actions.message_search import search_messages
 from dashboard.messages.lists.unscanned_queues import Gap, QueueCoverage, measure_coverage
 from dashboard.messages.queries.search import SearchResult
 from dashboard.messages.queries.selected import MAX_SEARCH
 from dashboard.messages.queries.visible_scans import ScanScope
-from dashboard.web.api.schemas import Moment, Page, PageQuery, Text, build_json_response, build_page, format_timestamp
 
 router = Router(tags=["dead letters"])
 

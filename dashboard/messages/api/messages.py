@@ -27,14 +27,14 @@ from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
 from dashboard.accounts.rights import Permission
 from dashboard.common.confirmations.api import PreviewOut
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.raw_path import decode_path_segment
+from dashboard.core.api.schemas import Page, build_json_response, build_page
 from dashboard.messages.actions import archive
 from dashboard.messages.actions import messages as acting
 from dashboard.messages.actions.reveal import get_masked_or_unmasked_content_reader
 from dashboard.messages.api import message_schemas as shapes
 from dashboard.operations.actions import operations
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.raw_path import decode_path_segment
-from dashboard.web.api.schemas import Page, build_json_response, build_page
 
 router = Router(tags=["messages"])
 _QUEUE = "/brokers/{id:broker_id}/queues/{vhost}/{name}"

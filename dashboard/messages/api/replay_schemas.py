@@ -12,13 +12,13 @@ from brokers.messages.replay.doubt_log import Cause, TargetSearchResult
 from brokers.messages.replay.spec import FAILURE_PERCENT
 from dashboard.accounts.api.broker_names import BrokerId, SentBrokerId
 from dashboard.common.confirmations.api import Confirmable
+from dashboard.core.api.quantities import Count, accept_text
+from dashboard.core.api.schemas import Moment, Number, PageQuery, SentId, StrictSchema, Text, format_timestamp
+from dashboard.core.api.timestamps import FORMATS, SentTime
 from dashboard.messages.actions.replay_request import LONGEST_TEXT
 from dashboard.messages.queries.replay_outcome import Outcome
 from dashboard.messages.queries.replays.ledger import BY_NAME, NAMES, LedgerMessage
 from dashboard.messages.queries.replays.visible_replays import Replay
-from dashboard.web.api.quantities import Count, accept_text
-from dashboard.web.api.schemas import Moment, Number, PageQuery, SentId, StrictSchema, Text, format_timestamp
-from dashboard.web.api.timestamps import FORMATS, SentTime
 
 Positive = Annotated[int, Field(strict=True, ge=1, le=2**53), accept_text()]
 Digest = Annotated[str, Field(pattern="^[0-9a-f]{32}$")]

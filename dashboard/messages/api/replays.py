@@ -26,7 +26,11 @@ from dashboard.accounts.rights import Permission, Rights
 from dashboard.charts.api.series_rows import encode_csv, escape_spreadsheet_formula
 from dashboard.common.confirmations.api import PreviewOut
 from dashboard.common.confirmations.contract import issue_confirmation_token
-from dashboard.config.base_path import API_ROOT
+from dashboard.core.api import timestamps
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.openapi import build_openapi_error_response, build_openapi_media_types
+from dashboard.core.api.schemas import Page, build_page
+from dashboard.core.config.base_path import API_ROOT
 from dashboard.messages.actions import replays as acting
 from dashboard.messages.actions.replay_confirmation import preview_replay
 from dashboard.messages.actions.replay_request import ReplayRequest, UnavailableSourceOrTargetError
@@ -48,10 +52,6 @@ from dashboard.messages.api.replay_schemas import (
 )
 from dashboard.messages.queries.replays import ledger, visible_replays
 from dashboard.messages.queries.replays.doubts import group_unconfirmed_messages
-from dashboard.web.api import timestamps
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.openapi import build_openapi_error_response, build_openapi_media_types
-from dashboard.web.api.schemas import Page, build_page
 
 router = Router(tags=["replays"])
 _ROWS_A_PIECE = 2000

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from brokers.auto_scans.safety import DELIVERY_COUNT_RISK
 from brokers.registry.models import Broker
-from dashboard.web.forms.base import Form
-from dashboard.web.forms.fields import Checkbox, Choice, Name
+from dashboard.core.forms.base import Form
+from dashboard.core.forms.fields import Checkbox, Choice, Name
 
 
 class AutoScanRuleForm(Form):

@@ -12,9 +12,9 @@ from django.core.files.uploadedfile import UploadedFile
 from brokers.content.masking.detectors import DETECTORS
 from brokers.content.models import BodyFormat, BodySchema, DecodingRule, MaskingRule
 from brokers.content.uploads import MAX_UPLOAD_BYTES
+from dashboard.core.forms.base import Form
+from dashboard.core.forms.fields import PROSE, Choice, Text
 from dashboard.messages.actions.reveal import MAX_REASON
-from dashboard.web.forms.base import Form
-from dashboard.web.forms.fields import PROSE, Choice, Text
 
 _DETECTOR = f"{MaskingRule.Kind.DETECTOR}:"
 

@@ -13,6 +13,7 @@ from brokers.rabbitmq.amqp.fields import CodecError, Field, Table, encode_value
 from brokers.rabbitmq.amqp.properties import decode_properties, edit_properties
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage
 from brokers.rabbitmq.deaths import Origin
+from dashboard.core.forms.fields import Checkbox
 from dashboard.messages.actions.masked_edits import (
     MASKS_CHANGED,
     EditableBody,
@@ -21,7 +22,6 @@ from dashboard.messages.actions.masked_edits import (
 )
 from dashboard.messages.actions.message_edits import normalize_newlines_and_nul_characters
 from dashboard.messages.forms.publish import PublishForm, properties_to_form_values
-from dashboard.web.forms.fields import Checkbox
 
 # Larger bodies would exceed the size limit of a form.
 _LARGEST_BODY: Final = 1 << 20

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from brokers.messages.models import MAX_NOTE
-from dashboard.web.forms.base import Form
-from dashboard.web.forms.fields import PROSE, Text
+from dashboard.core.forms.base import Form
+from dashboard.core.forms.fields import PROSE, Text
 
 
 class GroupNoteForm(Form):

@@ -19,9 +19,9 @@ from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage
 from brokers.text_encoding import FileError, parse_json
 from brokers.units.quantities import parse_whole_quantity
 from brokers.units.times import parse_time_ms
+from dashboard.core.forms.base import Form
+from dashboard.core.forms.fields import Checkbox, Name, Text
 from dashboard.messages.actions.message_edits import normalize_newlines_and_nul_characters
-from dashboard.web.forms.base import Form
-from dashboard.web.forms.fields import Checkbox, Name, Text
 
 # The properties that are shown below the headers.
 _MORE: Final = (

@@ -6,8 +6,8 @@ from typing import Final
 
 from django import forms
 
+from dashboard.core.forms.fields import Name
 from dashboard.messages.forms.publish import PublishTargetForm
-from dashboard.web.forms.fields import Name
 
 MAX_FILE_BYTES: Final = 2 << 30
 

@@ -13,6 +13,8 @@ from brokers.messages.replay.spec import DEFAULT_BACKLOG, FAILURE_PERCENT, Messa
 from brokers.nul_characters import remove_nul_characters
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
+from dashboard.core.forms.base import Form
+from dashboard.core.forms.fields import Checkbox, Name, Number, Text, WholeNumber
 from dashboard.messages.actions.replay_request import (
     INVALID_RATE_DETAIL,
     LONGEST_NAME,
@@ -21,8 +23,6 @@ from dashboard.messages.actions.replay_request import (
     Away,
     ReplayRequest,
 )
-from dashboard.web.forms.base import Form
-from dashboard.web.forms.fields import Checkbox, Name, Number, Text, WholeNumber
 
 _MOST_MESSAGES: Final = 10_000
 _TARGETS: Final = frozenset({"own_queue", "origin", "queue", "exchange", "inbox", "nowhere"})

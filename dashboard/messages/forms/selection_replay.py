@@ -8,10 +8,10 @@ from typing import Final
 from django import forms
 
 from brokers.messages.replay.spec import DEFAULT_BACKLOG
+from dashboard.core.forms.base import Form
+from dashboard.core.forms.fields import Choice
 from dashboard.messages.actions.replay_request import INVALID_RATE_DETAIL, MOST_A_SECOND, ReplayRequest
 from dashboard.messages.forms.replay import PROTECTION, ReplayForm
-from dashboard.web.forms.base import Form
-from dashboard.web.forms.fields import Choice
 
 _TARGETS: Final = (
     ("own_queue", "Source queue"),

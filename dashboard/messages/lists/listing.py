@@ -38,14 +38,14 @@ from dashboard.common.queues.queue_line import (
     render_count_cell,
 )
 from dashboard.common.queues.visible_queues import build_visible_queue_rows
+from dashboard.core import formats
+from dashboard.core.cells import Cell, Cells
+from dashboard.core.lag_accuracy import ABOUT, AT_LEAST
 from dashboard.messages.lists import descriptions, summary
 from dashboard.messages.lists.descriptions import LabelWithTooltip
 from dashboard.messages.lists.last_day import get_queue_depths_for_last_24h
 from dashboard.messages.lists.lost_messages import SHOWN, LossyQueueGroup, find_queues_losing_dead_letters
 from dashboard.messages.lists.peek_safety import render_peek_safety_cell
-from dashboard.web import formats
-from dashboard.web.cells import Cell, Cells
-from dashboard.web.lag_accuracy import ABOUT, AT_LEAST
 
 OLD_S = 7 * 86_400
 

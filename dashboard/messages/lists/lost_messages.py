@@ -13,8 +13,8 @@ from brokers.rabbitmq.dead_letter_problems import Code, DeadLetterProblem
 from brokers.registry.details import QueueDetail
 from dashboard.common.links.queues import build_queue_url
 from dashboard.common.queues.arrays import BrokerQueues, Indices, QueueAttributeColumns, decode_queue_detail
+from dashboard.core import formats
 from dashboard.messages.lists.descriptions import ANY_KEY, describe_routing_problem
-from dashboard.web import formats
 
 # The number of groups shown, largest first.
 SHOWN = 6

@@ -13,8 +13,8 @@ from brokers.messages.peek_planning import (
 )
 from brokers.registry.details import QueueDetail
 from dashboard.common.queues.arrays import BrokerQueues
-from dashboard.web import formats
-from dashboard.web.cells import Cell
+from dashboard.core import formats
+from dashboard.core.cells import Cell
 
 # The number of messages that the peek is assumed to fetch.
 _WANTED = 500

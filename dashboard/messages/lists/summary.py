@@ -8,9 +8,9 @@ import numpy as np
 
 from dashboard.common.links.queues import build_dead_letters_url
 from dashboard.common.queues.arrays import Flags, Floats, QueueRows
-from dashboard.web import formats
-from dashboard.web.cells import Cell, Cells
-from dashboard.web.wording import format_quantity
+from dashboard.core import formats
+from dashboard.core.cells import Cell, Cells
+from dashboard.core.wording import format_quantity
 
 # Messages per minute. Growth that rounds to zero is ignored.
 GROWS = 0.5

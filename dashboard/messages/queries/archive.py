@@ -12,8 +12,8 @@ from django.urls import reverse
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Permission, Rights
+from dashboard.core import formats
 from dashboard.messages.queries.message_view import parse_header_timestamp
-from dashboard.web import formats
 
 
 @dataclass(frozen=True, slots=True)

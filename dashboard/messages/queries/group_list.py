@@ -13,10 +13,10 @@ from brokers.messages.models import GroupEvent, GroupState, Scan, ScanGroup
 from brokers.messages.scans.index import GroupSummary, load_summary
 from brokers.teams.models import Team
 from brokers.teams.ownership import Owners, Ownership, load_owners
+from dashboard.core.cells import SparklinePaths
+from dashboard.core.sparkline import render_sparkline
 from dashboard.messages.queries.scan_status import datetime_from_ms
 from dashboard.messages.queries.selected import get_failure_group_url, get_scan_url
-from dashboard.web.cells import SparklinePaths
-from dashboard.web.sparkline import render_sparkline
 
 Sort = Literal["count", "last_seen", "first_seen"]
 _SORT_KEYS: Final[dict[str, Callable[[ScanGroup], int | None]]] = {

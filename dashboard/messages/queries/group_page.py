@@ -32,12 +32,12 @@ from brokers.registry.models import Broker
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.common.confirmations.preview import format_message_count
+from dashboard.core import formats
 from dashboard.messages.queries.group_history import DEPLOY_WINDOW_MS, HistoryEntry, load_failure_group_events
 from dashboard.messages.queries.histogram import EventMarker, Histogram, build_histogram
 from dashboard.messages.queries.scan_status import datetime_from_ms
 from dashboard.messages.queries.selected import get_scan_messages_url
 from dashboard.timeline.annotations.models import Annotation
-from dashboard.web import formats
 
 SAMPLES: Final = 9
 _MAX_NOTES: Final = 200

@@ -9,8 +9,8 @@ from brokers.jobs.models import ACTIVE, Job, JobState
 from brokers.messages.replay.dead_lettered_again import describe_replay_result
 from brokers.messages.replay.spec import Spec
 from brokers.messages.replay.watch.state import Watch, load_watch
-from dashboard.web import formats
-from dashboard.web.formats import format_count
+from dashboard.core import formats
+from dashboard.core.formats import format_count
 
 
 class Outcome(StrEnum):

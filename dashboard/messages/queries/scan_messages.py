@@ -19,6 +19,7 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.guards import describe_missing_permission
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.common.queues.arrays import decode_queue_detail
+from dashboard.core import formats
 from dashboard.messages.queries.distinguishing_fields import describe_distinguishing_fields, find_distinguishing_fields
 from dashboard.messages.queries.message_view import (
     MessageEvent,
@@ -28,7 +29,6 @@ from dashboard.messages.queries.message_view import (
 )
 from dashboard.messages.queries.scan_status import datetime_from_ms
 from dashboard.messages.queries.selected import build_query_params_for_action
-from dashboard.web import formats
 
 
 class ActionButton(NamedTuple):

@@ -22,9 +22,9 @@ from brokers.registry.models import Broker
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.common.links.queues import build_dead_letters_url
+from dashboard.core import formats
+from dashboard.core.ids import parse_whole_number
 from dashboard.messages.queries.archive import get_archive_url
-from dashboard.web import formats
-from dashboard.web.ids import parse_whole_number
 
 MAX_SEARCH: Final = 1000
 _LISTED: Final = 4

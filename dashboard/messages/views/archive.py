@@ -31,6 +31,8 @@ from dashboard.common.confirmations.preview import format_message_count
 from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
 from dashboard.common.failures import convert_broker_errors
 from dashboard.common.links.queues import build_dead_letters_url
+from dashboard.core.ids import parse_whole_number
+from dashboard.core.responses import build_download_response
 from dashboard.messages.actions import archive
 from dashboard.messages.actions import messages as acting
 from dashboard.messages.actions.replay_request import ReplayRequest, check_source_and_target
@@ -41,8 +43,6 @@ from dashboard.messages.queries.messages_page import convert_archive_row_to_raw_
 from dashboard.messages.queries.selected import ScanSelection, find_selected_messages, read_param
 from dashboard.messages.views.scans import get_queue_or_404, render_archived_groups_page
 from dashboard.messages.views.selection_actions import render_action_error
-from dashboard.web.ids import parse_whole_number
-from dashboard.web.responses import build_download_response
 
 
 @require_safe

@@ -21,6 +21,7 @@ from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.units.plurals import pluralize
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import require_global_admin
+from dashboard.core.forms.base import Form
 from dashboard.messages.actions import content as acting
 from dashboard.messages.forms.content import (
     DecodingRuleForm,
@@ -30,7 +31,6 @@ from dashboard.messages.forms.content import (
     SchemaForm,
 )
 from dashboard.messages.queries.message_view import render_body
-from dashboard.web.forms.base import Form
 
 _get_or_post = require_http_methods(["GET", "POST"])
 

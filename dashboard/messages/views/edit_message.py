@@ -30,6 +30,10 @@ from dashboard.accounts.guards import get_broker_or_404, require_permission
 from dashboard.accounts.rights import Permission, get_request_rights
 from dashboard.common.links.queues import build_dead_letters_url
 from dashboard.common.queues.visible_queue import find_queue
+from dashboard.core import formats
+from dashboard.core.forms.json_check import InvalidJsonForm, find_json_error_caused_by_edit
+from dashboard.core.ids import parse_id
+from dashboard.core.in_place import get_dialog_parent_url
 from dashboard.messages.actions.edited_replays import (
     OriginalMessage,
     publish_edited_copy,
@@ -40,10 +44,6 @@ from dashboard.messages.forms.edit_message import EditMessageForm
 from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.replays.replay_targets import list_target_queue_names
 from dashboard.messages.queries.selected import find_selected_messages, read_param
-from dashboard.web import formats
-from dashboard.web.forms.json_check import InvalidJsonForm, find_json_error_caused_by_edit
-from dashboard.web.ids import parse_id
-from dashboard.web.in_place import get_dialog_parent_url
 
 _TITLE = "Edit and replay"
 _NAMING_PROPERTIES = {"message_id": "Message ID", "correlation_id": "Correlation ID", "type": "Type"}

@@ -17,10 +17,10 @@ from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.accounts.rights import get_request_rights
 from dashboard.common.links.queues import build_dead_letters_url
+from dashboard.core.api.errors import ProblemError
 from dashboard.messages.api.message_export import stream_messages
 from dashboard.messages.queries.selected import find_selected_messages, read_param
 from dashboard.messages.views.selection_actions import render_action_error
-from dashboard.web.api.errors import ProblemError
 
 
 @require_safe

@@ -23,6 +23,8 @@ from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import describe_missing_permission, get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import Permission, get_request_rights
 from dashboard.common.links.queues import build_queue_list_url, build_queue_url
+from dashboard.core.forms.json_check import parse_headers_json
+from dashboard.core.in_place import get_dialog_parent_url
 from dashboard.messages.actions import messages as acting
 from dashboard.messages.forms.publish import PublishForm
 from dashboard.messages.queries.publish.page import (
@@ -32,8 +34,6 @@ from dashboard.messages.queries.publish.page import (
     find_destination_queues,
 )
 from dashboard.messages.queries.replays.replay_targets import list_target_queue_names
-from dashboard.web.forms.json_check import parse_headers_json
-from dashboard.web.in_place import get_dialog_parent_url
 
 
 @csrf_exempt  # `_handle_post` checks the token, because the CSRF middleware would reject a large form with a bare 400

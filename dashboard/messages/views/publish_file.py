@@ -29,12 +29,12 @@ from dashboard.common.confirmations.contract import (
     require_confirmation,
 )
 from dashboard.common.confirmations.preview import DestructiveAction, Preview, format_message_count
+from dashboard.core.in_place import get_dialog_parent_url
 from dashboard.messages.actions.publish_file import FileOutcome, PublishTarget, check_file, publish_file
 from dashboard.messages.forms.publish_file import MAX_FILE_BYTES, PublishFileForm
 from dashboard.messages.queries.publish.file_preview import build_file_preview
 from dashboard.messages.queries.replays.replay_targets import list_target_queue_names
 from dashboard.messages.views.publish import get_back_url, get_broker_and_vhost
-from dashboard.web.in_place import get_dialog_parent_url
 
 _STATUS_LABELS: Final = {
     PublishStatus.ROUTED: "Routed",

@@ -30,6 +30,7 @@ from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import create_confirmation_prompt, parse_posted_confirmation
 from dashboard.common.links.queues import build_queue_url
 from dashboard.common.queues.visible_queue import VisibleQueue, find_queue
+from dashboard.core.ids import parse_id
 from dashboard.messages.actions import replays as acting
 from dashboard.messages.actions.replay_confirmation import preview_replay
 from dashboard.messages.actions.replay_request import ReplayRequest, UnavailableSourceOrTargetError
@@ -40,7 +41,6 @@ from dashboard.messages.queries.replays.params import Show, parse_page_number, p
 from dashboard.messages.queries.replays.replay_list import build_replay_list
 from dashboard.messages.queries.replays.replay_targets import get_replay_target_choices, list_target_queue_names
 from dashboard.messages.queries.replays.visible_replays import get_visible_replay
-from dashboard.web.ids import parse_id
 
 _SALT = "dry run summary"
 _SHOWS = ((Show.ALL, "All"), (Show.LIVE, "In progress"), (Show.FAILED, "Failed"))

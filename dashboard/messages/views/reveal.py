@@ -24,13 +24,13 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
 from dashboard.accounts.rights import Permission, get_request_rights
+from dashboard.core.ids import parse_whole_number
 from dashboard.messages.actions import messages as acting
 from dashboard.messages.actions.reveal import get_masked_or_unmasked_content_reader
 from dashboard.messages.forms.content import RevealForm
 from dashboard.messages.queries.message_view import MessageEvent, build_download_url, build_message_view
 from dashboard.messages.queries.messages_page import convert_archive_row_to_raw_message
 from dashboard.messages.queries.peek_callout import parse_peek_count
-from dashboard.web.ids import parse_whole_number
 
 
 @sensitive_variables()

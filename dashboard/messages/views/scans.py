@@ -34,6 +34,8 @@ from dashboard.accounts.guards import describe_missing_permission, get_broker_or
 from dashboard.accounts.rights import Permission, Rights, get_request_rights
 from dashboard.common.links.queues import build_dead_letters_url, build_queue_url
 from dashboard.common.queues.visible_queue import VisibleQueue, find_queue
+from dashboard.core.in_place import get_dialog_parent_url
+from dashboard.core.responses import sanitize_local_path
 from dashboard.messages.actions import scans as acting
 from dashboard.messages.lists.unscanned_queues import STATISTICS_DELAY_MS, measure_coverage
 from dashboard.messages.queries.archive import get_archive_url
@@ -53,8 +55,6 @@ from dashboard.messages.queries.selected import (
     read_param,
 )
 from dashboard.messages.queries.visible_scans import ScanScope, load_visible_scans
-from dashboard.web.in_place import get_dialog_parent_url
-from dashboard.web.responses import sanitize_local_path
 
 PAGE_SIZE: Final = 50
 

@@ -32,6 +32,7 @@ from dashboard.accounts.rights import Permission, get_request_rights
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import create_confirmation_prompt, parse_posted_confirmation
 from dashboard.common.links.queues import build_dead_letters_url
+from dashboard.core.wording import format_quantity
 from dashboard.messages.actions import replays as acting
 from dashboard.messages.actions.replay_confirmation import preview_replay
 from dashboard.messages.actions.replay_request import Away, ReplayRequest
@@ -48,7 +49,6 @@ from dashboard.messages.queries.replays.dry_run import DryRunSummary, summarize_
 from dashboard.messages.queries.replays.redeliveries import fetch_redelivery_warning
 from dashboard.messages.queries.replays.replay_targets import list_target_queue_names
 from dashboard.messages.queries.selected import ScanSelection, find_selected_messages, read_param
-from dashboard.web.wording import format_quantity
 
 _VERBS: Final = {"": "Replay", "inbox": "Archive", "nowhere": "Delete"}
 _SELECTION_FIELDS: Final = (

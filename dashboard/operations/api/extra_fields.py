@@ -12,7 +12,7 @@ from django.http import HttpRequest
 from pydantic import ConfigDict
 
 from dashboard.common.confirmations.api import Confirmable
-from dashboard.web.api.errors import ProblemError
+from dashboard.core.api.errors import ProblemError
 
 _MAX_FIELDS: Final = 500
 _MAX_NAME_LENGTH: Final = 80

@@ -17,13 +17,13 @@ from dashboard.accounts.audit import Actor
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.common.confirmations.api import CONFIRMATION_FIELDS, PreviewOut
 from dashboard.common.confirmations.preview import Preview
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.openapi import build_openapi_error_response, remove_field_default
+from dashboard.core.api.quantities import accept_text_in_operation
 from dashboard.operations.actions import operations as acting
 from dashboard.operations.actions import undo as undoing
 from dashboard.operations.actions.outcome_checks import OutcomePendingError
 from dashboard.operations.api.extra_fields import OperationBody, check_extra_fields
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.openapi import build_openapi_error_response, remove_field_default
-from dashboard.web.api.quantities import accept_text_in_operation
 
 router = Router()
 _TYPES: dict[FieldKind, Any] = {

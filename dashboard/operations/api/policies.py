@@ -14,8 +14,8 @@ from brokers.registry.connections import get_http_clients_or_raise
 from dashboard.accounts.api.auth import get_api_rights
 from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.common.failures import explain_broker_error
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.schemas import Page, PageQuery, Text, build_page
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.schemas import Page, PageQuery, Text, build_page
 
 router = Router(tags=["policies"])
 

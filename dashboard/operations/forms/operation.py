@@ -10,8 +10,8 @@ from django import forms
 from django.core.validators import ProhibitNullCharactersValidator
 
 from brokers.rabbitmq.operations.operation import Field, FieldKind, InvalidValuesError
-from dashboard.web.forms import fields as shared
-from dashboard.web.forms.base import Form
+from dashboard.core.forms import fields as shared
+from dashboard.core.forms.base import Form
 
 YES = frozenset({"1", "true", "on", "yes"})
 

@@ -17,9 +17,9 @@ from brokers.rabbitmq.operations.setting_units import SETTING_UNITS, parse_setti
 from brokers.rabbitmq.structs import Policy
 from brokers.units.counts import parse_count
 from brokers.units.numbers import format_number
+from dashboard.core.forms.base import Form
+from dashboard.core.forms.fields import Name, OpenChoice, WholeNumber
 from dashboard.operations.queries.policies.rows import APPLIES_TO
-from dashboard.web.forms.base import Form
-from dashboard.web.forms.fields import Name, OpenChoice, WholeNumber
 
 # Suggestions only: any key is accepted, since plugins add their own.
 KEYS = sorted({spec.key for spec in ARGUMENTS} | {"alternate-exchange", "federation-upstream-set", "consumer-timeout"})

@@ -17,8 +17,8 @@ from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.rabbitmq.policy_limits import AT_LEAST_ONCE, RELEVANT_KEYS, PolicyEdit, find_limits_lowered_by_edits
 from brokers.rabbitmq.structs import Policy
 from dashboard.common.confirmations.preview import Loss
+from dashboard.core import formats
 from dashboard.operations.queries.queue_counter import QueueCount, QueueCounter
-from dashboard.web import formats
 
 # Policies are runtime parameters, so `parameter.set` can change them too.
 _COMPONENTS: Final = frozenset({"policy", "operator_policy"})

@@ -16,8 +16,8 @@ from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import get_request_rights
 from dashboard.accounts.undo_log import has_undo
+from dashboard.core.responses import sanitize_local_path
 from dashboard.operations.actions import batch_operations, undo
-from dashboard.web.responses import sanitize_local_path
 
 
 @require_http_methods(["GET", "POST"])

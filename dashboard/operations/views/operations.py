@@ -31,6 +31,8 @@ from dashboard.common.confirmations.views import (
     render_confirmation_page,
 )
 from dashboard.common.metrics.facts import list_broker_states
+from dashboard.core.in_place import get_dialog_parent_url
+from dashboard.core.responses import sanitize_local_path
 from dashboard.operations.actions import operations as acting
 from dashboard.operations.actions import undo as undoing
 from dashboard.operations.actions.outcome_checks import OutcomePendingError
@@ -39,8 +41,6 @@ from dashboard.operations.queries.effects import describe_whether_undo_is_possib
 from dashboard.operations.queries.navigation import get_operation_target_url, get_success_url, list_allowed_vhosts
 from dashboard.operations.queries.suggestions import suggest_form_field_values
 from dashboard.operations.views.form_state import FormState
-from dashboard.web.in_place import get_dialog_parent_url
-from dashboard.web.responses import sanitize_local_path
 
 # These kinds are edited on the Access pages, which show a preview first.
 _UNDER_ACCESS = frozenset({"user", "permission", "topic_permission"})

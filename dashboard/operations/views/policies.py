@@ -24,6 +24,8 @@ from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
 from dashboard.common.lists.page import find_inaccessible_vhosts
 from dashboard.common.metrics.facts import list_broker_states
+from dashboard.core.in_place import get_dialog_parent_url
+from dashboard.core.tags.urls import link
 from dashboard.operations.actions import operations as acting
 from dashboard.operations.forms.policy import KEYS, PolicyForm, compute_policy_digest, policy_to_form_values
 from dashboard.operations.queries.navigation import list_allowed_vhosts
@@ -33,8 +35,6 @@ from dashboard.operations.queries.policies.rows import build_policy_rows
 from dashboard.operations.views.operations import flash_operation_result
 from dashboard.timeline.queries import TimelineTarget
 from dashboard.timeline.views.timeline import build_activity_context
-from dashboard.web.in_place import get_dialog_parent_url
-from dashboard.web.tags.urls import link
 
 _TARGETS_SHOWN = 200
 

@@ -9,12 +9,12 @@ from brokers.collect.state import Condition
 from brokers.health.problem import Severity
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.core import formats
+from dashboard.core.cells import Cell, Cells
 from dashboard.overview.queries.probe_cell import build_probe_cell
 from dashboard.problems.queries.open_problems import OpenProblems
 from dashboard.problems.queries.problem import Problem
 from dashboard.problems.queries.summary import format_silenced_count, summarize_in_few_words
-from dashboard.web import formats
-from dashboard.web.cells import Cell, Cells
 
 
 @dataclass(frozen=True, slots=True)

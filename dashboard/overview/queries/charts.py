@@ -26,6 +26,8 @@ from dashboard.charts.queries.latest_values import add_latest_line_values, sum_o
 from dashboard.charts.queries.series import ChartTarget, read_many_series
 from dashboard.charts.queries.window_start import get_earliest_chart_time_ms
 from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.core.cells import ChartPoints
+from dashboard.core.time_range.window import Window, parse_window
 from dashboard.overview.queries.confirms import (
     build_confirm_chart_url,
     define_confirm_chart,
@@ -34,8 +36,6 @@ from dashboard.overview.queries.confirms import (
 )
 from dashboard.overview.queries.page import Overview
 from dashboard.overview.queries.top_queues import CHARTED, DEPTH, LAG, TopQueues
-from dashboard.web.cells import ChartPoints
-from dashboard.web.time_range.window import Window, parse_window
 
 _RANKED = {
     DEPTH: ChartDefinition("depth", "Queue depth", "ready messages", Axis.STOCK, (), floor=10),

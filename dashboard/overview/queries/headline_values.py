@@ -16,9 +16,9 @@ from dashboard.common.links.queues import build_queue_url
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.metrics.metric_cells import build_lag_cell
+from dashboard.core import formats
+from dashboard.core.cells import Cell, Cells
 from dashboard.overview.queries.top_queues import DEPTH, LAG, RankingCandidates, TopQueue, TopQueues
-from dashboard.web import formats
-from dashboard.web.cells import Cell, Cells
 
 _NOTABLE_SHARE = 0.01
 _FAILURES = {"nack_rate": "{} nacked (est.)", "return_rate": "{} returned", "drop_rate": "{} dropped"}

@@ -12,6 +12,8 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
 from dashboard.charts.queries.deferred_markers import build_marker_version_cells
 from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.core.batch import run_query_or_reuse_stale_result
+from dashboard.core.cells import Cell, Cells, ChartPoints, View, hash_static_content
 from dashboard.overview.queries.broker_rows import BrokerRow, build_broker_row, build_broker_row_cells
 from dashboard.overview.queries.headline_values import build_headline_metric_cells
 from dashboard.overview.queries.top_queues import TopQueues, rank_top_queues
@@ -24,8 +26,6 @@ from dashboard.problems.queries.summary import (
     format_problem_headline,
 )
 from dashboard.timeline.queries import Event, TimelineTarget, list_chart_markers, read_timeline
-from dashboard.web.batch import run_query_or_reuse_stale_result
-from dashboard.web.cells import Cell, Cells, ChartPoints, View, hash_static_content
 
 TOP_PROBLEMS = 5
 RECENT_EVENTS = 5

@@ -8,8 +8,8 @@ from django.urls import reverse
 
 from brokers.probe.last_round import get_latest_probe_results
 from dashboard.common.metrics.facts import VisibleBrokerState
-from dashboard.web.cells import Cell
-from dashboard.web.wording import format_milliseconds
+from dashboard.core.cells import Cell
+from dashboard.core.wording import format_milliseconds
 
 
 def build_probe_cell(facts: VisibleBrokerState) -> Cell:

@@ -17,12 +17,12 @@ from brokers.health.dead_letters import DeadLetters
 from brokers.metrics.current_values import get_metric_column
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.core import formats
+from dashboard.core.cells import Cell, Cells
+from dashboard.core.wording import format_quantity
 from dashboard.overview.queries.broker_rows import count_dead_letters
 from dashboard.overview.queries.headline_values import sum_broker_totals
 from dashboard.overview.queries.page import Overview
-from dashboard.web import formats
-from dashboard.web.cells import Cell, Cells
-from dashboard.web.wording import format_quantity
 
 
 def build_live_overview_values(page: Overview, zone: dt.tzinfo) -> Cells:

@@ -7,10 +7,10 @@ from ninja import Router
 
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import get_broker_or_404
+from dashboard.core.api.raw_path import decode_path_segment
+from dashboard.core.api.schemas import StrictSchema
 from dashboard.messages.queries.group_page import get_failure_group_or_404
 from dashboard.problems.actions.group_resolution import set_group_resolved
-from dashboard.web.api.raw_path import decode_path_segment
-from dashboard.web.api.schemas import StrictSchema
 
 router = Router(tags=["dead letters"])
 

@@ -18,7 +18,11 @@ from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.accounts.guards import get_broker_or_404
 from dashboard.alerts.api.schemas import Acknowledgement, SilenceItem, serialize_silence
-from dashboard.config.base_path import API_ROOT
+from dashboard.core.api import timestamps
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.schemas import Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
+from dashboard.core.api.timestamps import FORMATS, SentTime
+from dashboard.core.config.base_path import API_ROOT
 from dashboard.problems.actions import problems as acting
 from dashboard.problems.queries.details import build_problem_details
 from dashboard.problems.queries.filters import Filters, filter_by_owner
@@ -26,10 +30,6 @@ from dashboard.problems.queries.open_problems import find_problem, list_open_pro
 from dashboard.problems.queries.page import build_problem_page, filter_problems
 from dashboard.problems.queries.problem import Incident, Problem, ProblemStatus
 from dashboard.problems.queries.rows import ProblemRow, build_problem_rows
-from dashboard.web.api import timestamps
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.schemas import Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
-from dashboard.web.api.timestamps import FORMATS, SentTime
 
 router = Router(tags=["problems"])
 _ONE = "/brokers/{id:broker_id}/problems/{key}"

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from brokers.topology.advice import Advice, AdviceItem
+from dashboard.core import formats
+from dashboard.core.wording import format_quantity
 from dashboard.messages.lists.descriptions import describe_routing_problem
 from dashboard.topology.queries.words import join_names
-from dashboard.web import formats
-from dashboard.web.wording import format_quantity
 
 # Severity, title and reason. Advice can be minutes old, so it has no message counts.
 _WORDS = {

@@ -20,9 +20,9 @@ from brokers.problems.models import CheckType, Occurrence, Source
 from brokers.registry.models import Broker
 from brokers.usage.models import Observation
 from brokers.usage.operations import UsageOperation
+from dashboard.core.wording import format_truncated_list
 from dashboard.problems.detection.checks import CheckResult, load_check_state, select_open_problems
 from dashboard.problems.detection.clients.queues import find_queues_of_user, pair_with_vhost
-from dashboard.web.wording import format_truncated_list
 
 # While a change is watched, the check runs at every opportunity.
 _WATCHING_EVERY_MS: Final = 8_000

@@ -16,9 +16,9 @@ from brokers.series.metrics import Kind
 from dashboard.alerts.queries import words
 from dashboard.alerts.queries.current_values import get_current_value, refresh_alert_values
 from dashboard.common.links.problems import get_alerts_url
+from dashboard.core import formats
+from dashboard.core.wording import format_quantity
 from dashboard.problems.notifications.messages import Subjects, describe_alerts, load_alerts
-from dashboard.web import formats
-from dashboard.web.wording import format_quantity
 
 
 def describe_firing_alerts(ids: Sequence[int], now_ms: int) -> Subjects:

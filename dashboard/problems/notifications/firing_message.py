@@ -22,6 +22,8 @@ from brokers.teams.ownership import Ownership
 from dashboard.accounts.rights import Rights, Role, Scope
 from dashboard.common.links.problems import get_problem_url
 from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.core import formats
+from dashboard.core.wording import format_truncated_list
 from dashboard.problems.notifications import messages
 from dashboard.problems.notifications.alert_lines import describe_firing_alerts
 from dashboard.problems.notifications.recipients import Entry
@@ -31,8 +33,6 @@ from dashboard.problems.queries.wording import describe_detection, get_advice, l
 from dashboard.timeline.compare import CONSUMER_EXITED
 from dashboard.timeline.models import AffectedObject
 from dashboard.timeline.queries import Category, Event, TimelineTarget, list_changes_in_preceding_hour
-from dashboard.web import formats
-from dashboard.web.wording import format_truncated_list
 
 _MOST_CHANGES, _MOST_EXPLAINED, _MOST_QUEUES, _LONGEST_LINE = 3, 3, 5, 600
 # Anyone may read a channel, so it gets only the changes that a viewer can see.

@@ -17,7 +17,7 @@ from brokers.problems.models import Occurrence
 from brokers.rabbitmq.errors import truncate_as_single_line
 from brokers.series.metrics import Kind
 from dashboard.alerts.queries import words
-from dashboard.web import formats
+from dashboard.core import formats
 
 MOST_LINES = 10
 _PLURALS = {kind: f"{kind}s" for kind in ("queue", "vhost", "exchange", "node", "client", "group")}

@@ -25,11 +25,11 @@ from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace, get_ser
 from dashboard.charts.plots.standalone import StandaloneChart, Threshold
 from dashboard.charts.queries.latest_values import add_latest_line_values
 from dashboard.charts.queries.series import ChartTarget
+from dashboard.core import formats
+from dashboard.core.cells import ChartPoints
+from dashboard.core.time_range.window import Window
 from dashboard.problems.queries.problem import Problem
 from dashboard.timeline.queries import Event
-from dashboard.web import formats
-from dashboard.web.cells import ChartPoints
-from dashboard.web.time_range.window import Window
 
 _POINTS = 360
 # The metric to plot for each fault code, if the problem has no alert rule with a plottable metric.

@@ -9,8 +9,8 @@ from typing import Any
 
 from brokers.health.problem import Severity
 from brokers.problems.models import Source
+from dashboard.core.cells import hash_static_content
 from dashboard.problems.queries.problem import Problem, ProblemStatus
-from dashboard.web.cells import hash_static_content
 
 MY_TEAMS, NO_OWNER = "mine", "none"
 # Up to this many similar problems get their own rows.

@@ -13,10 +13,10 @@ from django.urls import reverse
 from brokers.health.problem import Severity
 from brokers.teams.models import Team
 from dashboard.accounts.rights import Rights
+from dashboard.core import formats
+from dashboard.core.wording import format_truncated_list
 from dashboard.problems.queries.filters import compute_group_id, is_incident_cause
 from dashboard.problems.queries.problem import RANKS, Problem, ProblemStatus
-from dashboard.web import formats
-from dashboard.web.wording import format_truncated_list
 
 _NAMED_EFFECTS = 3
 

@@ -16,8 +16,8 @@ from brokers.problems.faults import BACKLOG, ProblemIdentity
 from brokers.registry.details import QueueDetail
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
+from dashboard.core import formats
 from dashboard.problems.queries.problem import Incident, Problem, ProblemStatus
-from dashboard.web import formats
 
 _BACKLOG_CODES = frozenset({BACKLOG, Code.LOSING_MESSAGES, Code.EXPIRING})
 

@@ -12,11 +12,11 @@ from brokers.alerts.models import Channel, Hold, Notification, Recipient
 from brokers.health.problem import Code
 from brokers.series.latest_snapshot import get_latest_snapshot
 from brokers.teams.ownership import load_owners
+from dashboard.core import formats
+from dashboard.core.wording import join_as_english_list
 from dashboard.problems.queries.audience import Audience
 from dashboard.problems.queries.evidence import iter_evidence
 from dashboard.problems.queries.problem import Problem, ProblemStatus
-from dashboard.web import formats
-from dashboard.web.wording import join_as_english_list
 
 _REASONS: dict[str, str] = {
     Hold.SILENCED: "the problem was silenced",

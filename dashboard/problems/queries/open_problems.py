@@ -25,6 +25,7 @@ from brokers.teams.ownership import load_owners
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
+from dashboard.core.batch import can_share_results_with_many_pages, run_query_once_per_batch
 from dashboard.problems.queries.filters import collapse_incidents
 from dashboard.problems.queries.health.broker import build_duplicate_broker_notices
 from dashboard.problems.queries.incidents import assign_incidents
@@ -36,7 +37,6 @@ from dashboard.problems.queries.sources import (
     iter_failed_health_checks,
     iter_stored_problems,
 )
-from dashboard.web.batch import can_share_results_with_many_pages, run_query_once_per_batch
 
 MOST_RESOLVED = 1_000
 # The sidebar is on every page, so its counts may be this old. Overview and Problems refresh them.

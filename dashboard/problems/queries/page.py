@@ -11,6 +11,8 @@ from django.core.paginator import Page, Paginator
 from brokers.teams.ownership import get_user_team_ids
 from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.facts import list_broker_states
+from dashboard.core import formats
+from dashboard.core.cells import Cell, Cells, View, hash_static_content
 from dashboard.problems.queries.filters import (
     MY_TEAMS,
     NO_OWNER,
@@ -28,8 +30,6 @@ from dashboard.problems.queries.summary import (
     format_problem_headline,
     format_recommendation_headline,
 )
-from dashboard.web import formats
-from dashboard.web.cells import Cell, Cells, View, hash_static_content
 
 PER_PAGE = 25
 # An expanded group shows this many problems, and links to the rest.

@@ -22,14 +22,14 @@ from dashboard.accounts.rights import Permission, Rights, Role
 from dashboard.alerts.queries.silence_list import can_view_silence
 from dashboard.common.links.problems import get_problem_url
 from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.core import formats
+from dashboard.core.batch import run_query_once_per_batch
+from dashboard.core.cells import Cell, Cells
 from dashboard.problems.queries.filters import is_incident_cause
 from dashboard.problems.queries.groups import ProblemGroup, describe_incident, select_operable_problems, summarize_group
 from dashboard.problems.queries.health.state_start import find_when_queues_entered_states
 from dashboard.problems.queries.problem import Problem, ProblemStatus
 from dashboard.problems.queries.wording import describe_problem, get_problem_object_name, get_problem_object_url
-from dashboard.web import formats
-from dashboard.web.batch import run_query_once_per_batch
-from dashboard.web.cells import Cell, Cells
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,11 +9,11 @@ from brokers.collect.state import Condition
 from brokers.health.problem import Severity
 from brokers.units.plurals import pluralize
 from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.core import formats
+from dashboard.core.wording import format_quantity
 from dashboard.problems.queries.filters import collapse_incidents
 from dashboard.problems.queries.open_problems import OpenProblems
 from dashboard.problems.queries.problem import Problem, ProblemStatus
-from dashboard.web import formats
-from dashboard.web.wording import format_quantity
 
 # Singular and plural, worst first.
 _SEVERITIES = {

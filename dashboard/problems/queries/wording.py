@@ -16,11 +16,11 @@ from dashboard.alerts.queries.firing import format_current_metric_value
 from dashboard.alerts.queries.rule_descriptions import describe_condition_with_duration
 from dashboard.common.links.queues import build_dead_letters_url, build_exchange_url, build_queue_url
 from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.core import formats
+from dashboard.core.wording import format_quantity
 from dashboard.problems.queries.health.advice import ADVICE
 from dashboard.problems.queries.health.queues import describe_queue_problem
 from dashboard.problems.queries.problem import AlertReport, Problem, ProblemStatus
-from dashboard.web import formats
-from dashboard.web.wording import format_quantity
 
 # A health check's text doesn't say which threshold an alert on these metrics has crossed.
 _THRESHOLD_METRICS = frozenset({"ready", "total", "growth", "time_lag", "drain_time", "failure_ratio"})

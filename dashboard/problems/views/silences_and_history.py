@@ -23,10 +23,10 @@ from dashboard.alerts.queries.silence_list import can_view_silence, list_silence
 from dashboard.alerts.queries.visible_alerts import get_visible_brokers
 from dashboard.common.links.menu_pages import OPEN_PROBLEMS
 from dashboard.common.scope import parse_scope_from_url
+from dashboard.core.ids import parse_whole_number
+from dashboard.core.in_place import get_dialog_parent_url
+from dashboard.core.responses import sanitize_local_path
 from dashboard.problems.queries.open_problems import clear_problem_count_cache
-from dashboard.web.ids import parse_whole_number
-from dashboard.web.in_place import get_dialog_parent_url
-from dashboard.web.responses import sanitize_local_path
 
 
 @require_safe

@@ -23,13 +23,13 @@ from dashboard.common.api.lists import (
 )
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.common.queues.visible_queue import find_queue
+from dashboard.core.api.raw_path import decode_path_segment
+from dashboard.core.api.schemas import Moment, StrictSchema, build_json_response, format_timestamp
 from dashboard.messages.actions.dead_letter_override import override_dead_letter_queue_detection
 from dashboard.queues.api.outcomes import MessageOutcomes, serialize_outcomes
 from dashboard.queues.api.work import QueueWorkItem, serialize_queue_work
 from dashboard.queues.lists.listing import QUEUES
 from dashboard.queues.queries.stream_readers import load_stream_readers, redact_client_address
-from dashboard.web.api.raw_path import decode_path_segment
-from dashboard.web.api.schemas import Moment, StrictSchema, build_json_response, format_timestamp
 
 router = Router(tags=["queues"])
 _FIGURES = tuple(

@@ -9,7 +9,7 @@ from brokers.lag.pace_store import WorkSource
 from brokers.libraries.work_patterns import WorkPattern
 from brokers.series.latest_snapshot import LatestSnapshot
 from dashboard.common.queues.work import get_queue_work
-from dashboard.web.api.schemas import Moment, format_timestamp
+from dashboard.core.api.schemas import Moment, format_timestamp
 
 
 class QueueWorkItem(Schema):

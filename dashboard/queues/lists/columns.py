@@ -28,8 +28,8 @@ from dashboard.common.queues.queue_line import (
     render_count_cell,
 )
 from dashboard.common.queues.states import FAILURE_STATES, STATE_BADGES, WITH_EVIDENCE, State, explain_consumer_state
-from dashboard.web.cells import Cell
-from dashboard.web.sparkline import render_sparklines
+from dashboard.core.cells import Cell
+from dashboard.core.sparkline import render_sparklines
 
 _EVIDENCE = tuple(ConsumerStateMetrics.__dataclass_fields__)
 _FEATURES = {

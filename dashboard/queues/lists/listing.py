@@ -22,13 +22,13 @@ from dashboard.common.queues.owners import list_owner_names
 from dashboard.common.queues.queue_line import QueueRowData, add_sparkline_values, build_queue_row_data
 from dashboard.common.queues.states import STATE_BADGES, State
 from dashboard.common.queues.visible_queues import build_visible_queue_rows
+from dashboard.core.batch import run_query_once_per_batch
+from dashboard.core.cells import Cell, Cells
+from dashboard.core.wording import format_truncated_list
 from dashboard.queues.lists import summary
 from dashboard.queues.lists.columns import COLUMNS
 from dashboard.queues.lists.query import QueuesQuery
 from dashboard.queues.lists.select import filter_and_sort_queues
-from dashboard.web.batch import run_query_once_per_batch
-from dashboard.web.cells import Cell, Cells
-from dashboard.web.wording import format_truncated_list
 
 # The maximum number of dead-letter sources named in a tooltip.
 _NAMED = 5

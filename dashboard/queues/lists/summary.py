@@ -6,9 +6,9 @@ import numpy as np
 
 from dashboard.common.lists.selection import Selection
 from dashboard.common.queues.arrays import QueueRows
+from dashboard.core import formats
+from dashboard.core.wording import format_quantity
 from dashboard.queues.lists.query import QueuesQuery
-from dashboard.web import formats
-from dashboard.web.wording import format_quantity
 
 
 def summarize_matching_queues(rows: QueueRows, selection: Selection, query: QueuesQuery, where: str) -> str:

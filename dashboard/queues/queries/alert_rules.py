@@ -12,7 +12,7 @@ from dashboard.accounts.rule_access import RuleAccess
 from dashboard.alerts.queries.effective_threshold import describe_effective_threshold
 from dashboard.alerts.queries.rule_descriptions import ConditionText, format_rule_condition, has_boolean_metric
 from dashboard.common.queues.visible_queue import VisibleQueue
-from dashboard.web.batch import run_query_once_per_batch
+from dashboard.core.batch import run_query_once_per_batch
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,8 +16,8 @@ from dashboard.charts.queries.series import ChartTarget
 from dashboard.charts.queries.usual import build_usual_range_legend
 from dashboard.charts.queries.window_start import get_earliest_chart_time_ms
 from dashboard.common.queues.visible_queue import VisibleQueue
-from dashboard.web.cells import ChartPoints
-from dashboard.web.time_range.window import parse_window
+from dashboard.core.cells import ChartPoints
+from dashboard.core.time_range.window import parse_window
 
 # Maps the values of the `chart` parameter to chart keys.
 CHART_KEYS = {"depth": "waiting", "lag": "lag", "rates": "flow", "failures": "failures"}

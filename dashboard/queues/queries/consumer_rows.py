@@ -10,7 +10,7 @@ from brokers.rabbitmq.channels import ChannelInfo, ConnectionInfo
 from brokers.rabbitmq.structs import Consumer
 from brokers.rabbitmq.stuck_consumers import HeldMessages, is_consumer_stuck
 from dashboard.common.queues.definition import format_arguments
-from dashboard.web import formats
+from dashboard.core import formats
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,8 +13,8 @@ from dashboard.common.metrics.metric_cells import explain_why_metric_is_unknown
 from dashboard.common.metrics.read_time import add_read_time_to_tooltip, get_metric_last_read_time_ms
 from dashboard.common.queues.unknown_metrics import explain_why_queue_metric_is_unknown
 from dashboard.common.queues.visible_queue import VisibleQueue
-from dashboard.web.batch import run_query_once_per_batch
-from dashboard.web.cells import Cell
+from dashboard.core.batch import run_query_once_per_batch
+from dashboard.core.cells import Cell
 
 CLOSED = "The monitoring user has no permissions in this vhost."
 _GONE = "The queue no longer exists."

@@ -12,11 +12,11 @@ from brokers.clock import HOUR_MS
 from brokers.series.read import Series
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.metric_cells import build_drain_time_cell, build_growth_cell, build_lag_cell
+from dashboard.core import formats
+from dashboard.core.cells import Cell, Cells
+from dashboard.core.sparkline import render_sparklines, resample_to_minutes
+from dashboard.core.wording import describe_redelivery_percentage, format_quantity
 from dashboard.queues.queries.current_metrics import CurrentMetrics
-from dashboard.web import formats
-from dashboard.web.cells import Cell, Cells
-from dashboard.web.sparkline import render_sparklines, resample_to_minutes
-from dashboard.web.wording import describe_redelivery_percentage, format_quantity
 
 # The metrics shown in tiles, keyed by the suffix of their cell key.
 STOCKS = {"ready": "ready", "unacked": "unacked", "consumers": "consumers"}

@@ -9,7 +9,7 @@ from brokers.health.models import NewestOnly
 from brokers.health.queue_capacity import get_length_limit
 from brokers.lag.exits.failure_state import FailureState
 from dashboard.common.queues.visible_queue import VisibleQueue
-from dashboard.web import formats
+from dashboard.core import formats
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,6 +24,9 @@ from dashboard.common.queues.failures import describe_queue_failure
 from dashboard.common.queues.overflow import describe_full_queue
 from dashboard.common.queues.states import determine_queue_state
 from dashboard.common.queues.visible_queue import VisibleQueue
+from dashboard.core import formats
+from dashboard.core.cells import Cell, Cells, ChartPoints, View, hash_static_content
+from dashboard.core.time_range.window import Window
 from dashboard.problems.queries.health.state_start import find_when_queues_entered_states
 from dashboard.queues.queries import metric_tiles
 from dashboard.queues.queries import state as queue_state
@@ -34,9 +37,6 @@ from dashboard.queues.queries.outcomes import OUTCOME_LABELS, build_outcome_cell
 from dashboard.queues.queries.state import QueueContext, QueueStateSummary, StateWithMetrics
 from dashboard.queues.queries.status import QueueStatus, build_queue_status
 from dashboard.timeline.queries import Event
-from dashboard.web import formats
-from dashboard.web.cells import Cell, Cells, ChartPoints, View, hash_static_content
-from dashboard.web.time_range.window import Window
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 from brokers.registry.models import Broker
 from dashboard.common.queues.visible_queue import VisibleQueue
+from dashboard.core import formats
 from dashboard.topology.queries.clients import get_vhost_clients
-from dashboard.web import formats
 
 _SHOWN = 50
 _PATIENCE_S = 2.0

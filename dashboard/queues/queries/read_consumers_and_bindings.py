@@ -31,6 +31,7 @@ from dashboard.common.queues.definition import SettingRow, build_setting_rows, f
 from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.common.queues.work import get_queue_work
 from dashboard.connections.queries.handles import hash_connection_name
+from dashboard.core.batch import run_query_once_per_batch
 from dashboard.queues.queries.consumer_rows import (
     ConsumerRow,
     add_channel_stats,
@@ -39,7 +40,6 @@ from dashboard.queues.queries.consumer_rows import (
     clear_stuck_flag,
     redact_hosts,
 )
-from dashboard.web.batch import run_query_once_per_batch
 
 T = TypeVar("T")
 CONSUMERS_SHOWN = 100

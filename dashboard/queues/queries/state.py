@@ -19,8 +19,8 @@ from brokers.rabbitmq.policy import get_effective_value
 from brokers.registry.details import DOWN, QueueDetail
 from brokers.series.read import Series
 from dashboard.common.queues.states import FAILURE_STATES, STATE_BADGES, State, explain_consumer_state
-from dashboard.web import formats
-from dashboard.web.wording import format_quantity
+from dashboard.core import formats
+from dashboard.core.wording import format_quantity
 
 # The period and metrics from which the evidence is drawn.
 EVIDENCE_MS = 300_000

@@ -34,6 +34,7 @@ from dashboard.accounts.guards import describe_missing_permission, require_permi
 from dashboard.accounts.rights import Permission, Rights, get_request_rights
 from dashboard.common.confirmations.preview import format_message_count
 from dashboard.common.queues.visible_queue import VisibleQueue
+from dashboard.core.responses import build_download_response, redirect_with_full_page_load
 from dashboard.messages.actions import messages as acting
 from dashboard.messages.actions.replay_request import ReplayRequest
 from dashboard.messages.actions.replays import start_audited_replay
@@ -51,7 +52,6 @@ from dashboard.messages.queries.peek_callout import (
 )
 from dashboard.messages.views.scans import get_queue_or_404, render_dead_letter_queue_page
 from dashboard.queues.views.header import build_header_context
-from dashboard.web.responses import build_download_response, redirect_with_full_page_load
 
 # The longest that a request spends archiving. Any remaining messages stay in the queue.
 _ARCHIVE_AT_MOST_S = 45.0

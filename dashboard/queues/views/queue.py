@@ -27,6 +27,8 @@ from dashboard.common.queues.definition import build_definition_rows
 from dashboard.common.queues.fetch_queue import merge_fetched_queue_definition
 from dashboard.common.queues.visible_queue import VisibleQueue, find_queue
 from dashboard.connections import actions as clients
+from dashboard.core.batch import share_results_within_request
+from dashboard.core.in_place import get_dialog_parent_url
 from dashboard.queues import actions as newest_only
 from dashboard.queues.queries.charts import (
     CHART_KEYS,
@@ -50,8 +52,6 @@ from dashboard.queues.queries.stream_readers import ReaderTable, build_reader_ta
 from dashboard.queues.views.header import build_header_context, get_allowed_actions
 from dashboard.timeline.queries import TimelineTarget, list_chart_markers
 from dashboard.timeline.views.timeline import build_activity_context
-from dashboard.web.batch import share_results_within_request
-from dashboard.web.in_place import get_dialog_parent_url
 
 
 @require_safe

@@ -12,7 +12,7 @@ from ninja.errors import HttpError, ValidationError
 
 from brokers.registry.services import InvalidBrokerError
 from dashboard.accounts.audit import ActionRefusedError
-from dashboard.web.api.errors import ProblemError, build_error_response
+from dashboard.core.api.errors import ProblemError, build_error_response
 
 
 def install_error_handlers(api: NinjaAPI) -> None:

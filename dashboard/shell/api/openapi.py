@@ -10,9 +10,9 @@ from django.http import HttpRequest, JsonResponse
 from ninja import NinjaAPI, Router
 
 from dashboard.accounts.api.broker_names import ID_OR_NAME
-from dashboard.config.base_path import BASE_PATH
-from dashboard.web.api.errors import Problem
-from dashboard.web.api.openapi import build_openapi_error_response, remove_field_default
+from dashboard.core.api.errors import Problem
+from dashboard.core.api.openapi import build_openapi_error_response, remove_field_default
+from dashboard.core.config.base_path import BASE_PATH
 
 DESCRIPTION = (
     "Monitor and manage RabbitMQ brokers through Warren. Unknown metrics are null, and `unknown` gives the "

@@ -26,7 +26,9 @@ from dashboard.charts.api import series, series_metrics
 from dashboard.charts.dashboards.api import router as dashboards_router
 from dashboard.cluster.api import brokers, definitions, load_tests, probe, readiness, retention
 from dashboard.common.api import lists
-from dashboard.config.base_path import API_ROOT
+from dashboard.core.api.errors import ProblemError, build_error_response
+from dashboard.core.api.unknown_params import reject_unknown_params
+from dashboard.core.config.base_path import API_ROOT
 from dashboard.messages.api import auto_scans, content, failure_groups, message_search, messages, replays
 from dashboard.operations.api import operations, policies
 from dashboard.problems.api import group_resolution
@@ -39,8 +41,6 @@ from dashboard.teams.api import team_files, teams
 from dashboard.timeline.api import timeline
 from dashboard.timeline.api.annotations import router as annotations_router
 from dashboard.topology import api as topology
-from dashboard.web.api.errors import ProblemError, build_error_response
-from dashboard.web.api.unknown_params import reject_unknown_params
 
 app_name = "api"
 

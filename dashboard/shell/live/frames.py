@@ -12,8 +12,8 @@ import numpy as np
 from django.utils import timezone
 from numpy.typing import NDArray
 
-from dashboard.web.cell_markup import render_cell
-from dashboard.web.cells import Cell, ChartPoints, View, to_json_values
+from dashboard.core.cell_markup import render_cell
+from dashboard.core.cells import Cell, ChartPoints, View, to_json_values
 
 Frame = dict[str, Any]
 

@@ -20,6 +20,7 @@ from django.db import Error as DatabaseError
 from brokers import clock
 from dashboard.accounts.rights import NOBODY, Rights, get_rights_epoch, load_rights
 from dashboard.accounts.sessions import get_session_user
+from dashboard.core.time_zone import parse_time_zone
 from dashboard.shell.live import frames
 from dashboard.shell.live.messages import (
     MOST_FAULTS,
@@ -39,7 +40,6 @@ from dashboard.shell.live.subscriptions import Subscription, Subscriptions
 from dashboard.shell.live.threads import run_in_thread
 from dashboard.shell.live.topics import TOPICS
 from dashboard.shell.live.views import get_view_cache
-from dashboard.web.time_zone import parse_time_zone
 
 logger = logging.getLogger(__name__)
 

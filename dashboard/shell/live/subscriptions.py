@@ -10,10 +10,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from dashboard.core.cells import View
 from dashboard.shell.live import frames
 from dashboard.shell.live.frames import Frame
 from dashboard.shell.live.messages import MOST_SUBSCRIPTIONS
-from dashboard.web.cells import View
 
 _Builder = Callable[[str, int, View | None, View, int], Frame | None]
 

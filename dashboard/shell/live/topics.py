@@ -33,6 +33,9 @@ from dashboard.cluster.queries.nodes.page import build_broker_page
 from dashboard.common.lists.page import build_list_page
 from dashboard.common.metrics.data_age import build_stale_data_warning, load_brokers_with_status_fields
 from dashboard.common.queues.visible_queue import find_queue
+from dashboard.core.batch import run_query_or_reuse_stale_result
+from dashboard.core.cells import View
+from dashboard.core.ids import parse_id
 from dashboard.messages.queries.replays.page import build_replay_page
 from dashboard.messages.queries.replays.params import parse_page_number, parse_replay_filter
 from dashboard.messages.queries.replays.replay_list import build_replay_list
@@ -49,9 +52,6 @@ from dashboard.shell.live.refused import SubscriptionRefused, build_broker_not_f
 from dashboard.shell.live.snapshot_watcher import JOBS
 from dashboard.timeline.queries import TimelineTarget, list_chart_markers
 from dashboard.timeline.queries.version import hash_latest_timeline_events
-from dashboard.web.batch import run_query_or_reuse_stale_result
-from dashboard.web.cells import View
-from dashboard.web.ids import parse_id
 
 Params = Mapping[str, Any]
 TopicView = Callable[[Rights, Params, dt.tzinfo, int], View]

@@ -19,12 +19,12 @@ from django.utils import timezone
 
 from brokers import clock
 from dashboard.accounts.rights import Rights
+from dashboard.core.batch import Batch, CachedSlowQuery
+from dashboard.core.cells import View
 from dashboard.shell.live.frames import FrameCache
 from dashboard.shell.live.snapshot_watcher import get_snapshot_watcher
 from dashboard.shell.live.threads import Turns, run_in_thread
 from dashboard.shell.live.topics import TOPICS
-from dashboard.web.batch import Batch, CachedSlowQuery
-from dashboard.web.cells import View
 
 logger = logging.getLogger(__name__)
 

@@ -15,10 +15,10 @@ from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Permission, Rights, Role
 from dashboard.accounts.rule_access import may_create_rules
 from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.core.name_match import MatchQuality
 from dashboard.shell.queries.catalog import EXCHANGES, QUEUES, Category, SearchItem, build_broker_page_url
 from dashboard.shell.queries.entry import PaletteEntry
 from dashboard.shell.queries.objects import SearchHit
-from dashboard.web.name_match import MatchQuality
 
 # "pur" is enough for "purge".
 _SHORTEST_VERB = 3

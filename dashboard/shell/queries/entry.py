@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Protocol
 
-from dashboard.web.name_match import MatchQuality
+from dashboard.core.name_match import MatchQuality
 
 
 class NamedBroker(Protocol):

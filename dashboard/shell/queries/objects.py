@@ -10,9 +10,9 @@ from typing import NamedTuple
 from dashboard.accounts.rights import Rights
 from dashboard.common.links.queues import build_queue_list_url
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
+from dashboard.core.formats import format_display_name
+from dashboard.core.name_match import MatchQuality, compute_match_quality_with_location, sanitize_search_text
 from dashboard.shell.queries.catalog import BROKERS, CATEGORIES, QUEUES, Category, SearchItem
-from dashboard.web.formats import format_display_name
-from dashboard.web.name_match import MatchQuality, compute_match_quality_with_location, sanitize_search_text
 
 SHOWN = 10
 

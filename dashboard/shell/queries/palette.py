@@ -17,6 +17,8 @@ from dashboard.accounts.models import Pin
 from dashboard.accounts.pins import list_favorites_and_saved_views
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.common.metrics.facts import list_broker_states
+from dashboard.core import formats
+from dashboard.core.name_match import MatchQuality, compute_match_quality_with_location, sanitize_search_text
 from dashboard.shell.queries.actions import (
     OBJECT_ACTIONS,
     get_queue_definition,
@@ -27,8 +29,6 @@ from dashboard.shell.queries.catalog import CATEGORIES, EXCHANGES, QUEUES
 from dashboard.shell.queries.entry import PaletteEntry
 from dashboard.shell.queries.objects import SearchHit, find_matching_objects
 from dashboard.shell.queries.pins import get_pin_label, get_pin_url
-from dashboard.web import formats
-from dashboard.web.name_match import MatchQuality, compute_match_quality_with_location, sanitize_search_text
 
 OBJECTS_SHOWN = 7
 OTHERS_SHOWN = 6

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dashboard.accounts.models import Pin
 from dashboard.common.links.queues import build_exchange_url, build_queue_url
-from dashboard.config.base_path import BASE_PATH
-from dashboard.web.formats import format_display_name
+from dashboard.core.config.base_path import BASE_PATH
+from dashboard.core.formats import format_display_name
 
 
 def get_pin_url(pin: Pin) -> str:

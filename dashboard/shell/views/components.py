@@ -11,9 +11,9 @@ from django.urls import path
 from django.views.decorators.http import require_safe
 
 from brokers import clock
-from dashboard.web import formats
-from dashboard.web.cells import Cell, Cells
-from dashboard.web.sparkline import render_sparkline
+from dashboard.core import formats
+from dashboard.core.cells import Cell, Cells
+from dashboard.core.sparkline import render_sparkline
 
 # Each state's icon, label and meaning.
 STATES = (
@@ -59,7 +59,7 @@ WRITTEN = (
     "{% moment now seconds=True %}",
     '{% callout "notice" role="status" %}<p>Saved.</p>{% endcallout %}',
     '{% empty_state "No match" %}<p>No queue has this name.</p>{% endempty_state %}',
-    '{% include "web/components/figure.html" with label="Ready" key="c.ready" %}',
+    '{% include "core/components/figure.html" with label="Ready" key="c.ready" %}',
     '{% copy_button "rabbitmqctl status" "command" %}',
 )
 LINES = ("ready", "publish", "confirm", "deliver", "ack", "redeliver", "dead")

@@ -21,12 +21,12 @@ from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.common.lists.csv_export import export_list_csv
 from dashboard.common.lists.listing import Listing
 from dashboard.common.lists.page import build_list_page
+from dashboard.core.responses import CSV, build_download_response
 from dashboard.messages.lists.listing import DEAD_LETTERS
 from dashboard.messages.views.group_overview import build_group_overview
 from dashboard.operations.views import selected_rows
 from dashboard.queues.lists.columns import serialize_column_selection
 from dashboard.shell.list_registry import LISTS
-from dashboard.web.responses import CSV, build_download_response
 
 
 def build_list_view(listing: Listing[Any, Any, Any]) -> Callable[..., HttpResponse]:

@@ -10,8 +10,8 @@ from django.utils.cache import patch_cache_control
 from django.views import static
 from django.views.decorators.http import require_safe
 
-from dashboard.config.data_folder import FILES_DIR
-from dashboard.web.static_files import make_streaming_response_async
+from dashboard.core.config.data_folder import FILES_DIR
+from dashboard.core.static_files import make_streaming_response_async
 
 SITE_DIR = FILES_DIR / "site"
 

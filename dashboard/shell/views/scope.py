@@ -11,9 +11,9 @@ from django.views.decorators.http import require_safe
 from brokers import clock
 from dashboard.accounts.rights import get_request_rights
 from dashboard.common.scope import Scope, parse_scope_from_url
+from dashboard.core.ids import parse_id
 from dashboard.shell import menu
 from dashboard.shell.navigation import Navigation
-from dashboard.web.ids import parse_id
 
 
 @require_safe

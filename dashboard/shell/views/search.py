@@ -12,11 +12,11 @@ from brokers import clock
 from dashboard.accounts.rights import get_request_rights
 from dashboard.charts.dashboards.queries import Viewer
 from dashboard.common.scope import Scope, parse_scope_from_url
+from dashboard.core.ids import parse_id
 from dashboard.shell.navigation import Navigation
 from dashboard.shell.queries.entry import PaletteEntry
 from dashboard.shell.queries.objects import search_objects
 from dashboard.shell.queries.palette import Palette
-from dashboard.web.ids import parse_id
 
 _PER_CATEGORY = 50
 # Extra search terms for a page, keyed by the last part of its label.

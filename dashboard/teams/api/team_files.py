@@ -13,10 +13,10 @@ from brokers.teams import teams_file
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import require_role
 from dashboard.accounts.rights import Role
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.openapi import build_openapi_media_types
+from dashboard.core.api.yaml_files import FILE_BODY, parse_file_body
 from dashboard.teams.actions import apply_teams
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.openapi import build_openapi_media_types
-from dashboard.web.api.yaml_files import FILE_BODY, parse_file_body
 
 router = Router(tags=["teams"])
 

@@ -30,11 +30,11 @@ from dashboard.common.metrics.facts import list_broker_states
 from dashboard.common.queues.owners import get_owner_column
 from dashboard.common.queues.visible_queue import find_queue
 from dashboard.common.queues.visible_queues import build_visible_queue_rows
-from dashboard.config.base_path import API_ROOT
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.schemas import Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
+from dashboard.core.config.base_path import API_ROOT
 from dashboard.teams import actions as acting
 from dashboard.teams.queries.directory import VisibleTeams
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.schemas import Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
 
 router = Router(tags=["teams"])
 

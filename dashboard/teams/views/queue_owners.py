@@ -23,11 +23,11 @@ from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.common.links.queues import build_queue_url
 from dashboard.common.queues.visible_queue import find_queue
+from dashboard.core.ids import parse_whole_number
 from dashboard.teams import actions as acting
 from dashboard.teams.forms import QueueProfileForm
 from dashboard.teams.queries.directory import VisibleTeams
 from dashboard.teams.queries.unowned import find_indexes_of_unowned_queues, list_unowned_queues
-from dashboard.web.ids import parse_whole_number
 
 _PAGE_SIZE = 50
 

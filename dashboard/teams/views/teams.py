@@ -19,14 +19,14 @@ from brokers.teams.teams_file import dump_teams
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import require_global_admin
 from dashboard.accounts.rights import get_request_rights
+from dashboard.core import formats
+from dashboard.core.forms.base import Form
+from dashboard.core.responses import build_download_response
 from dashboard.teams import actions as acting
 from dashboard.teams.forms import MemberForm, PatternForm, TeamForm
 from dashboard.teams.queries import team_page as queries
 from dashboard.teams.queries.directory import VisibleTeams
 from dashboard.teams.queries.unowned import find_indexes_of_unowned_queues
-from dashboard.web import formats
-from dashboard.web.forms.base import Form
-from dashboard.web.responses import build_download_response
 
 _ASSIGNED_SHOWN = 100
 _dialog = require_http_methods(["GET", "HEAD", "POST"])

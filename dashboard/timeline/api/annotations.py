@@ -13,15 +13,15 @@ from pydantic import Field
 from brokers import clock
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.api.broker_names import BrokerId, SentBrokerId
-from dashboard.config.base_path import API_ROOT
+from dashboard.core.api import timestamps
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.schemas import Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
+from dashboard.core.api.timestamps import FORMATS, SentTime
+from dashboard.core.config.base_path import API_ROOT
 from dashboard.timeline import actions as acting
 from dashboard.timeline.annotations.document import NoteDocument, validate_note
 from dashboard.timeline.annotations.models import LONGEST, Annotation
 from dashboard.timeline.annotations.visible_notes import get_note_or_404, list_visible_note_ids
-from dashboard.web.api import timestamps
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.schemas import Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
-from dashboard.web.api.timestamps import FORMATS, SentTime
 
 router = Router(tags=["annotations"])
 Kind = Literal["deploy", "rollback", "incident", "note"]

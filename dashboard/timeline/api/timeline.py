@@ -11,13 +11,13 @@ from pydantic import Field
 from dashboard.accounts.api.auth import get_api_rights
 from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.accounts.guards import get_broker_or_404
+from dashboard.core.api import timestamps
+from dashboard.core.api.errors import ProblemError
+from dashboard.core.api.schemas import Moment, format_timestamp
+from dashboard.core.api.timestamps import FORMATS
 from dashboard.timeline.queries import Category, Event, TimelineTarget, read_timeline
 from dashboard.timeline.queries.event import Position
 from dashboard.timeline.queries.read import ALL, OF_OBJECTS
-from dashboard.web.api import timestamps
-from dashboard.web.api.errors import ProblemError
-from dashboard.web.api.schemas import Moment, format_timestamp
-from dashboard.web.api.timestamps import FORMATS
 
 router = Router(tags=["timeline"])
 

@@ -7,9 +7,9 @@ from collections.abc import Collection
 from django import forms
 from django.http import QueryDict
 
+from dashboard.core.forms import fields
+from dashboard.core.forms.base import Form
 from dashboard.timeline.queries import Category
-from dashboard.web.forms import fields
-from dashboard.web.forms.base import Form
 
 
 class TimelineFilter(Form):

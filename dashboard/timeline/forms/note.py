@@ -11,14 +11,14 @@ from brokers.nul_characters import replace_nul_characters
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.core.formats import format_display_name
+from dashboard.core.forms import fields
+from dashboard.core.forms.base import Form
+from dashboard.core.ids import parse_id
 from dashboard.timeline import actions as acting
 from dashboard.timeline.annotations.document import INVALID_END, INVALID_START, NoteDocument, validate_note
 from dashboard.timeline.annotations.models import LONGEST, Annotation
 from dashboard.timeline.annotations.visible_notes import can_change_notes
-from dashboard.web.formats import format_display_name
-from dashboard.web.forms import fields
-from dashboard.web.forms.base import Form
-from dashboard.web.ids import parse_id
 
 _MOST_VHOSTS = 200
 

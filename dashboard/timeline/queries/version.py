@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from dashboard.accounts.rights import Rights
+from dashboard.core.cells import hash_static_content
 from dashboard.timeline.queries.read import read_timeline
 from dashboard.timeline.queries.selection import TimelineTarget
-from dashboard.web.cells import hash_static_content
 
 
 def hash_latest_timeline_events(rights: Rights, target: TimelineTarget) -> str:

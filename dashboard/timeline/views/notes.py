@@ -12,9 +12,9 @@ from django.views.decorators.http import require_http_methods
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import get_request_rights
+from dashboard.core.in_place import get_dialog_parent_url
 from dashboard.timeline import actions as acting
 from dashboard.timeline.annotations.visible_notes import can_change_notes, get_note_or_404
-from dashboard.web.in_place import get_dialog_parent_url
 
 
 @require_http_methods(["GET", "POST"])

@@ -22,15 +22,15 @@ from dashboard.accounts.rights import Role, get_request_rights
 from dashboard.common.links.menu_pages import TIMELINE
 from dashboard.common.metrics.facts import list_broker_states
 from dashboard.common.scope import Scope
+from dashboard.core.in_place import get_dialog_parent_url
+from dashboard.core.time_range.period import parse_period
+from dashboard.core.wording import format_day_name
 from dashboard.timeline.forms.filters import TimelineFilter
 from dashboard.timeline.forms.note import NoteForm
 from dashboard.timeline.queries import Category, TimelineTarget, read_timeline
 from dashboard.timeline.queries.event import Position
 from dashboard.timeline.queries.read import ALL, OF_OBJECTS
 from dashboard.timeline.queries.version import hash_latest_timeline_events
-from dashboard.web.in_place import get_dialog_parent_url
-from dashboard.web.time_range.period import parse_period
-from dashboard.web.wording import format_day_name
 
 
 @require_safe

@@ -24,13 +24,13 @@ from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.cell_keys import build_exchange_key
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.metrics.metric_cells import explain_why_metric_is_unknown
+from dashboard.core.cells import Cell
 from dashboard.topology.queries.exchange.delayed import (
     DELAYED_TYPE,
     ONE_NODE_ONLY,
     format_delayed_message_count,
     is_single_node,
 )
-from dashboard.web.cells import Cell
 
 _RATES = ("publish_rate", "confirm_rate", "return_rate", "drop_rate")
 _BUILT_IN = "amq."

@@ -29,7 +29,7 @@ from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.on_demand import FIRST_PAINT_S, PATIENCE_S, FetchResult, OnDemandReader
 from dashboard.connections.queries.handles import hash_connection_name
-from dashboard.web.cells import Cell
+from dashboard.core.cells import Cell
 
 _KINDS = {LinkKind.SHOVEL: "shovel", LinkKind.FEDERATION: "federation link"}
 _STATES = {

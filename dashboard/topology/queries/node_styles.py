@@ -23,9 +23,9 @@ from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.queues.badges import list_row_badges
 from dashboard.common.queues.states import STATE_BADGES, get_state_by_rank, get_state_ranks
 from dashboard.common.queues.visible_queues import build_visible_queue_rows
+from dashboard.core import formats
+from dashboard.core.wording import format_quantity
 from dashboard.topology.queries.diagram import NodeStyle
-from dashboard.web import formats
-from dashboard.web.wording import format_quantity
 
 # A group takes the color of its worst queue state.
 _TONES = {"critical": 2, "warning": 1, "": 0}

@@ -13,9 +13,9 @@ from brokers.topology.inflow import find_inbound_routes
 from brokers.topology.journey import trace_message
 from brokers.topology.reading import Topology
 from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.core.forms.json_check import parse_headers_json
 from dashboard.topology.queries.diagram import PathStep
 from dashboard.topology.queries.route import Route, Source, build_route, list_routes_into_queue
-from dashboard.web.forms.json_check import parse_headers_json
 
 # The maximum number of autocomplete suggestions per field.
 _SUGGESTED = 500

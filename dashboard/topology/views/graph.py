@@ -21,6 +21,7 @@ from dashboard.accounts.guards import get_broker_or_404, require_vhost_access
 from dashboard.accounts.rights import get_request_rights
 from dashboard.common.failures import explain_broker_error
 from dashboard.common.metrics.facts import list_broker_states
+from dashboard.core import formats
 from dashboard.topology.forms import GraphForm, SourcesForm
 from dashboard.topology.lists.shovels import list_shovels_and_federation_links
 from dashboard.topology.queries.clients import get_vhost_clients
@@ -34,7 +35,6 @@ from dashboard.topology.queries.page import (
     parse_route_query,
     run_route_query,
 )
-from dashboard.web import formats
 
 
 @require_safe

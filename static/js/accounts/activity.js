@@ -1,6 +1,6 @@
 // Reports clicks, typing and scrolling, so that a session doesn't time out while its user works on one page.
 
-import { basePath } from "../web/base_path.js";
+import { basePath } from "../core/base_path.js";
 
 const REPORT_INTERVAL_MS = 60_000;
 let reportedAt = Date.now();

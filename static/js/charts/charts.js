@@ -10,7 +10,7 @@ import { watchLegends } from "./legend.js";
 import { loadPlotly } from "./library.js";
 import { drawMarks, watchMarks } from "./marks.js";
 import { assignColors, watchTheme } from "./theme.js";
-import { duration } from "../web/duration.js";
+import { duration } from "../core/duration.js";
 import {
   advanceLiveRange,
   buildRangeUrl,
@@ -18,7 +18,7 @@ import {
   getRangeParams,
   getTimeRange,
   setFixedRange,
-} from "../web/time_range.js";
+} from "../core/time_range.js";
 
 const RETRY_MS = 5_000;
 // If no poll arrives for this long, the clock moves a live range instead, so that an outage shows as a growing gap.

@@ -1,8 +1,8 @@
 // A dashboard's controls: reordering panels, full-screen mode, and following the time range.
 
 import { resubscribe } from "../shell/live/live.js";
-import { getRangeParams } from "../web/time_range.js";
-import { showToast } from "../web/toasts.js";
+import { getRangeParams } from "../core/time_range.js";
+import { showToast } from "../core/toasts.js";
 
 const STEPS = { ArrowLeft: -1, ArrowUp: -1, ArrowRight: 1, ArrowDown: 1 };
 const main = document.getElementById("main");

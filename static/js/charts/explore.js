@@ -2,10 +2,10 @@
 
 import { renderChartImage } from "./image.js";
 import { chartsByKey } from "./charts.js";
-import { copyText } from "../web/copy.js";
+import { copyText } from "../core/copy.js";
 import { resubscribe } from "../shell/live/live.js";
-import { buildRangeUrl, getRangeParams, getTimeRange } from "../web/time_range.js";
-import { showToast } from "../web/toasts.js";
+import { buildRangeUrl, getRangeParams, getTimeRange } from "../core/time_range.js";
+import { showToast } from "../core/toasts.js";
 
 const RESET_LABEL_MS = 2500;
 

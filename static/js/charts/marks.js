@@ -3,7 +3,7 @@
 
 import { formatChartTime } from "./time.js";
 import { findGaps, toPercent } from "./values.js";
-import { duration } from "../web/duration.js";
+import { duration } from "../core/duration.js";
 
 const MARKS_ID = "chart-marks";
 const SVG = "http://www.w3.org/2000/svg";

@@ -1,6 +1,6 @@
-// Formats numbers and durations for charts. The output must match dashboard/web/formats.py.
+// Formats numbers and durations for charts. The output must match dashboard/core/formats.py.
 
-import { duration } from "../web/duration.js";
+import { duration } from "../core/duration.js";
 
 const integer = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 });
 const decimal = new Intl.NumberFormat("en-US", { minimumFractionDigits: 1, maximumFractionDigits: 1 });

@@ -1,7 +1,7 @@
 // Keeps table rows in order without moving them under the pointer. While a row is hovered, focused or selected, the
 // order is frozen and the table shows how many rows would move. If rows are added or removed, the server renders them.
 
-import { morphChildren } from "../web/morph.js";
+import { morphChildren } from "../core/morph.js";
 
 // The minimum time between requests for a table's rows.
 const MIN_INTERVAL_MS = 1000;

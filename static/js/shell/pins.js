@@ -1,6 +1,6 @@
 // Favorites and saved views. Every change returns the sidebar's new list, which is also used to update the stars.
 
-import { showToast } from "../web/toasts.js";
+import { showToast } from "../core/toasts.js";
 
 /** Send a change and show the new pins. Returns an error message, or "" on success. */
 async function send(url, body) {

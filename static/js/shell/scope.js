@@ -1,6 +1,6 @@
 // Remembers the scope for pages whose URL has none, and keeps a list's filters when the scope changes.
 
-import { setCookie } from "../web/cookies.js";
+import { setCookie } from "../core/cookies.js";
 
 const scope = document.querySelector("[data-scope]");
 

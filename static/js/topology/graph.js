@@ -1,6 +1,6 @@
 // The topology graph: zooming, panning, refreshing metrics and arrow key navigation.
 
-import { morph } from "../web/morph.js";
+import { morph } from "../core/morph.js";
 
 const MIN_ZOOM = 0.1;
 const READABLE_ZOOM = 0.7;

@@ -7,7 +7,7 @@ from brokers.reviews.models import Entry
 from brokers.reviews.reading import fetch_permissions_and_usage
 from brokers.usage.models import CoveredPeriod
 from dashboard.accounts.models import Role
-from dashboard.web.tags.names import wrap_pattern
+from dashboard.core.tags.names import wrap_pattern
 from tests.access.reviews.test_workflow import Reviewer
 from tests.support.builders import make_user
 from tests.support.pages import read_html, signed_in

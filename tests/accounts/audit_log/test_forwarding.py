@@ -24,7 +24,7 @@ from dashboard.accounts.audit_log.models import ForwardingState
 from dashboard.accounts.audit_log.syslog_format import build_frames
 from dashboard.accounts.audit_log.tls import CA_FILE, CERT_FILE, KEY_FILE
 from dashboard.accounts.models import AuditEntry, Role
-from dashboard.config.audit_destination import parse_destination
+from dashboard.core.config.audit_destination import parse_destination
 from dashboard.install.checks.service_checks import check_audit_forwarding
 from tests.alerts.receivers import Receiver, http_receiver, status
 from tests.support.builders import make_user

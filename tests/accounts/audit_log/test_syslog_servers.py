@@ -18,7 +18,7 @@ from dashboard.accounts.audit_log.due_check import get_unforwarded_entries
 from dashboard.accounts.audit_log.forwarding import forward_entries
 from dashboard.accounts.audit_log.models import ForwardingState
 from dashboard.accounts.models import AuditEntry, Role
-from dashboard.config.audit_destination import parse_destination
+from dashboard.core.config.audit_destination import parse_destination
 from dashboard.install.checks.service_checks import check_audit_forwarding
 from tests.support.builders import make_user
 from tests.support.network_servers import Server, rsyslog, syslog_ng

@@ -14,7 +14,7 @@ from dashboard.accounts.sso.claims import SsoError, read_groups
 from dashboard.accounts.sso.id_tokens import verify_id_token
 from dashboard.accounts.sso.identities import build_identity_updates
 from dashboard.accounts.sso.models import Identity
-from dashboard.config.sso import load_sso_settings
+from dashboard.core.config.sso import load_sso_settings
 from tests.support.builders import PASSWORD, make_user
 
 ISSUER = "https://id.example.org"

@@ -24,7 +24,7 @@ from dashboard.accounts.sso import mappings, recheck
 from dashboard.accounts.sso.models import Identity
 from dashboard.accounts.sso.oidc import OidcClient
 from dashboard.accounts.sso.tasks import recheck_members
-from dashboard.config.sso import load_sso_settings
+from dashboard.core.config.sso import load_sso_settings
 from tests.accounts.sso.helpers import get_token_status, is_signed_in, list_roles, map_role
 from tests.accounts.sso.provider import Provider
 from tests.support.builders import PASSWORD, make_broker, make_user

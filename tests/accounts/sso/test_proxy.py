@@ -13,7 +13,7 @@ from dashboard.accounts import tokens
 from dashboard.accounts.models import Role, User
 from dashboard.accounts.sso.models import Identity
 from dashboard.asgi import application
-from dashboard.config.sso import load_sso_settings
+from dashboard.core.config.sso import load_sso_settings
 from dashboard.install.supervisor.processes import list_processes
 from tests.accounts.sso.helpers import get_token_status, is_signed_in, list_roles, map_role
 from tests.accounts.test_every_url import ADDRESSES

@@ -10,7 +10,7 @@ from dashboard.accounts.sso import oidc
 from dashboard.accounts.sso.claims import SsoError
 from dashboard.accounts.sso.http import ProviderDownError, RateLimitError
 from dashboard.accounts.sso.token_errors import RevokedError, SetupError
-from dashboard.config.sso import load_sso_settings
+from dashboard.core.config.sso import load_sso_settings
 from tests.alerts.receivers import http_receiver, status
 
 RESPONSES = {

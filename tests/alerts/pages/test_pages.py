@@ -13,8 +13,8 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.alerts.queries.history import PAGE_SIZE
+from dashboard.core.time_zone import parse_time_zone
 from dashboard.shell.live.topics import TOPICS
-from dashboard.web.time_zone import parse_time_zone
 from tests.alerts.rows import make_rule, make_webhook
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.pages import read_html

@@ -19,7 +19,7 @@ from brokers.rabbitmq.management import Management
 from brokers.rabbitmq.oauth import get_token_expiry
 from brokers.registry.services import BrokerInput, add_broker
 from dashboard.accounts.models import Role
-from dashboard.config.data_folder import BASE_DIR
+from dashboard.core.config.data_folder import BASE_DIR
 from tests.brokers.hosted.secured_broker import MONITOR_SCOPE, SecuredBroker, secured_broker
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user

@@ -12,11 +12,11 @@ from brokers import clock
 from brokers.messages.streams import parse_stream_offset
 from brokers.rabbitmq.amqp.properties import decode_properties
 from dashboard.accounts.models import Role
-from dashboard.config import environment
+from dashboard.core.api.schemas import format_timestamp
+from dashboard.core.config import environment
+from dashboard.core.time_range.window import parse_window
 from dashboard.integrations.cli.arguments import PARSERS
 from dashboard.messages.forms.publish import PublishForm
-from dashboard.web.api.schemas import format_timestamp
-from dashboard.web.time_range.window import parse_window
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.pages import read_html

@@ -25,8 +25,8 @@ from brokers.units.quantities import parse_quantity
 from brokers.units.times import parse_date, parse_time_ms
 from dashboard.alerts.queries.thresholds import format_metric_value_compactly, get_threshold_unit
 from dashboard.alerts.queries.words import format_metric_value
-from dashboard.web import formats
-from dashboard.web.wording import format_quantity
+from dashboard.core import formats
+from dashboard.core.wording import format_quantity
 from tests.shell.live.conftest import bare_page
 from tests.support.cases import all_cases
 
@@ -42,11 +42,11 @@ SHARED = {
 }
 SHARED_TIMES = {"time_with_seconds": 1000, "time_of_day": 60_000, "full_time": 1000}
 FRACTIONAL = {
-    **{f"dashboard.web.formats:format_{name}": unit for unit, names in SHARED.items() for name in names.split()},
+    **{f"dashboard.core.formats:format_{name}": unit for unit, names in SHARED.items() for name in names.split()},
     "brokers.units.numbers:format_number": "messages",
-    "dashboard.web.csv_format:format_csv_number": "/s",
+    "dashboard.core.csv_format:format_csv_number": "/s",
     "dashboard.alerts.queries.words:format_ratio_to_baseline": "ratio",
-    "dashboard.web.wording:format_milliseconds": "ms",
+    "dashboard.core.wording:format_milliseconds": "ms",
     "dashboard.common.queues.failures:format_period": "s",
     "dashboard.common.queues.overflow:format_loss_rate": "/s",
 }
@@ -71,8 +71,8 @@ UTC_TIMES = {
     "brokers.alerts.channels.alertmanager.transport:_format_timestamp": 1000,
     "brokers.alerts.channels.webhook.template:_format_timestamp": 1000,
     "brokers.collect.clock_reset:format_utc_datetime": 60_000,
-    "dashboard.web.api.schemas:format_timestamp": 1,
-    "dashboard.web.csv_format:format_iso_timestamp": 1000,
+    "dashboard.core.api.schemas:format_timestamp": 1,
+    "dashboard.core.csv_format:format_iso_timestamp": 1000,
 }
 WORDS = {"", "empty", "no consumers", "less than a minute"}
 
@@ -163,7 +163,7 @@ def test_values_printed_by_javascript(bare_page: Callable[..., Page]) -> None:
         """async ([kinds, values]) => {
             const { formatter } = await import('/static/js/charts/words.js');
             const { axisFor } = await import('/static/js/charts/axis.js');
-            const { duration } = await import('/static/js/web/duration.js');
+            const { duration } = await import('/static/js/core/duration.js');
             return JSON.stringify(values.flatMap((value) => kinds.flatMap((kind) => {
                 const { ticks, texts } = axisFor(kind, value, 1);
                 return [

@@ -9,7 +9,7 @@ from brokers.readiness.checks import find_affected_objects
 from brokers.readiness.inventory import Connection, Inventory
 from brokers.readiness.releases import BY_NAME, SERIES, find_upgrade_path, is_out_of_support, list_newer_release_series
 from brokers.readiness.steps import list_manual_checks, plan_upgrade_steps
-from dashboard.config.data_folder import BASE_DIR
+from dashboard.core.config.data_folder import BASE_DIR
 
 
 def find(version: str, target: str = "4.3", **objects: Any) -> dict[str, list[str]]:

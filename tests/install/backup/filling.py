@@ -8,7 +8,7 @@ from typing import Any
 from django.db import models
 
 from brokers.registry.credentials import get_fernet
-from dashboard.config.keys.registry import ENCRYPTED_FIELDS
+from dashboard.core.config.keys.registry import ENCRYPTED_FIELDS
 from dashboard.install.backup import rows
 from dashboard.install.backup.databases import begin_consistent_read
 

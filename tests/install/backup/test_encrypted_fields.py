@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from django.apps import apps
 
-from dashboard.config.keys.registry import ENCRYPTED_FIELDS
+from dashboard.core.config.keys.registry import ENCRYPTED_FIELDS
 from tests.install.backup.commands import dump_database, store_secrets
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -23,7 +23,7 @@ DESTINATIONS = {
     "dashboard/accounts/undo_log.py": ["accounts.AuditStep.sealed_undo"],
     "dashboard/integrations/gateway/direct_connections.py": [None],
     "dashboard/install/checks/shared_settings.py": [None],
-    "dashboard/config/keys/registry.py": ["mfa.Authenticator.data"],
+    "dashboard/core/config/keys/registry.py": ["mfa.Authenticator.data"],
     "dashboard/messages/views/replays.py": [None],
     "dashboard/connections/queries/handles.py": [None],
     "dashboard/common/metrics/cell_keys.py": [None],

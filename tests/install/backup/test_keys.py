@@ -17,10 +17,10 @@ from django.test import override_settings
 from brokers import clock
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry
-from dashboard.config.keys import processes
-from dashboard.config.keys.fingerprints import compute_fingerprint
-from dashboard.config.keys.models import ProcessKeys, RequiredKey
-from dashboard.config.keys.registry import ENCRYPTED_FIELDS, read_key_usage
+from dashboard.core.config.keys import processes
+from dashboard.core.config.keys.fingerprints import compute_fingerprint
+from dashboard.core.config.keys.models import ProcessKeys, RequiredKey
+from dashboard.core.config.keys.registry import ENCRYPTED_FIELDS, read_key_usage
 from dashboard.install import key_rotation as rotation
 from dashboard.install.checks.key_check import check_encryption_keys, check_key_matches_database
 from dashboard.install.preparation import list_unapplied_migrations

@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from dashboard.config.data_folder import BASE_DIR
+from dashboard.core.config.data_folder import BASE_DIR
 
 
 def run(*command):

@@ -14,7 +14,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 
 from dashboard.asgi import application
-from dashboard.config.sqlite3.base import MAX_IDLE, DatabaseWrapper
+from dashboard.core.config.sqlite3.base import MAX_IDLE, DatabaseWrapper
 from tests.support.builders import make_user
 
 pytestmark = pytest.mark.django_db(transaction=True)

@@ -9,8 +9,8 @@ import subprocess
 
 import pytest
 
-from dashboard.config.data_folder import BASE_DIR
-from dashboard.config.open_files import raise_open_file_limit
+from dashboard.core.config.data_folder import BASE_DIR
+from dashboard.core.config.open_files import raise_open_file_limit
 from dashboard.install.supervisor.portability import does_process_exist
 
 LINUX_ONLY = (

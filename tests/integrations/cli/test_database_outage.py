@@ -10,7 +10,7 @@ from contextlib import ExitStack
 import pytest
 import requests
 
-from dashboard.config.data_folder import BASE_DIR
+from dashboard.core.config.data_folder import BASE_DIR
 from tests.messages.replays.conftest import shop
 from tests.support.dashboard_server import start_dashboard
 from tests.support.postgres import make_cluster

@@ -16,7 +16,7 @@ from brokers.alerts.models import Rule
 from brokers.messages.archiving import archive_messages
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, Role
-from dashboard.config.data_folder import BASE_DIR
+from dashboard.core.config.data_folder import BASE_DIR
 from dashboard.integrations.cli import client
 from dashboard.integrations.cli.main import run_command_if_remote
 from tests.messages.replays.conftest import shop, watched_broker, worker

@@ -22,11 +22,11 @@ from dashboard.accounts.models import Role, User
 from dashboard.accounts.rights import load_rights
 from dashboard.common.lists.page import build_list_page
 from dashboard.common.queues.arrays import BrokerQueues
+from dashboard.core.time_zone import parse_time_zone
 from dashboard.messages.lists import last_day
 from dashboard.messages.lists.listing import DEAD_LETTERS, LettersQuery
 from dashboard.messages.lists.peek_safety import render_peek_safety_cell
 from dashboard.shell.live.topics import TOPICS
-from dashboard.web.time_zone import parse_time_zone
 from tests.messages.dead_letters.conftest import fill
 from tests.support.builders import make_broker, make_user
 from tests.support.pages import read_html

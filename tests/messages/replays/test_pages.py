@@ -11,8 +11,8 @@ from brokers.jobs.models import Job
 from brokers.messages import archiving
 from dashboard.accounts.models import AuditEntry, Grant, Role
 from dashboard.accounts.rights import load_rights
+from dashboard.core.time_zone import parse_time_zone
 from dashboard.shell.live.topics import TOPICS
-from dashboard.web.time_zone import parse_time_zone
 from tests.messages.replays.dialogs import Dialog
 from tests.support.builders import make_user
 from tests.support.messages import enqueue_replay, replay, run_job_inline

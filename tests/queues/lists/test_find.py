@@ -13,8 +13,8 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role, User
 from dashboard.accounts.rights import load_rights
 from dashboard.common.links.queues import build_queue_url
+from dashboard.core.name_match import MatchQuality, compute_name_match_quality
 from dashboard.shell.queries.objects import SHOWN, search_objects
-from dashboard.web.name_match import MatchQuality, compute_name_match_quality
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.cases import all_cases
 

@@ -12,10 +12,10 @@ from brokers.clock import now_ms
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
+from dashboard.core.time_zone import parse_time_zone
 from dashboard.messages.lists.listing import DEAD_LETTERS, LettersQuery, Show
 from dashboard.shell.live.refused import SubscriptionRefused
 from dashboard.shell.live.topics import TOPICS
-from dashboard.web.time_zone import parse_time_zone
 from tests.messages.dead_letters.conftest import fill
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user

@@ -19,10 +19,10 @@ from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role, User
 from dashboard.accounts.rights import load_rights
 from dashboard.common.links.queues import build_queue_list_url
+from dashboard.core import formats
+from dashboard.core.time_zone import parse_time_zone
 from dashboard.shell.live.refused import SubscriptionRefused
 from dashboard.shell.live.topics import TOPICS
-from dashboard.web import formats
-from dashboard.web.time_zone import parse_time_zone
 from tests.problems.support import list_problem_rows
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.pages import read_html

@@ -19,10 +19,10 @@ from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
 from dashboard.common.links.queues import build_queue_list_url, build_queue_url
 from dashboard.common.lists.page import build_list_page
+from dashboard.core.formats import format_display_name
+from dashboard.core.time_zone import parse_time_zone
 from dashboard.queues.lists.listing import QUEUES
 from dashboard.queues.lists.query import QueuesQuery
-from dashboard.web.formats import format_display_name
-from dashboard.web.time_zone import parse_time_zone
 from tests.brokers.collect.conftest import register
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_user

@@ -14,6 +14,7 @@ from brokers.lag.state import ConsumerState
 from brokers.registry.details import QueueDetail
 from brokers.series.read import Series
 from dashboard.common.queues.states import determine_queue_state
+from dashboard.core.cell_markup import TONES
 from dashboard.queues.queries.state import (
     EVIDENCE_METRICS,
     PollCounts,
@@ -22,7 +23,6 @@ from dashboard.queues.queries.state import (
     count_recent_polls,
     summarize_queue_state,
 )
-from dashboard.web.cell_markup import TONES
 
 NAN = math.nan
 CLASSIC = QueueDetail(type="classic", durable=True, state="running")

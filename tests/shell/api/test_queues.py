@@ -17,8 +17,8 @@ from brokers.series.metrics import Kind
 from dashboard.accounts import tokens
 from dashboard.accounts.models import Role
 from dashboard.common.api.lists import get_sort_fields
+from dashboard.core.api.raw_path import get_raw_api_path, restore_percent_encoding
 from dashboard.queues.lists.listing import QUEUES
-from dashboard.web.api.raw_path import get_raw_api_path, restore_percent_encoding
 from tests.shell.api.conftest import Api, check_problem
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 

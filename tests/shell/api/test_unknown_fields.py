@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 from django.test import RequestFactory
 
+from dashboard.core.api.errors import ProblemError
 from dashboard.shell.api.openapi import build_openapi_document
 from dashboard.shell.api.urls import api
-from dashboard.web.api.errors import ProblemError
 
 
 def lenient_objects(schemas: dict[str, Any], schema: Any, place: str) -> Iterator[str]:

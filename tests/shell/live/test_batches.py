@@ -15,11 +15,11 @@ from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights, Role, Scope
 from dashboard.charts.queries import series
+from dashboard.core.batch import LARGE, Batch, run_query_or_reuse_stale_result
+from dashboard.core.cells import Cell, View
 from dashboard.shell.live.frames import FrameCache
 from dashboard.shell.live.refused import SubscriptionRefused
 from dashboard.shell.live.views import build_permission_cache_key, compute_view
-from dashboard.web.batch import LARGE, Batch, run_query_or_reuse_stale_result
-from dashboard.web.cells import Cell, View
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, snapshot_queue
 
 pytestmark = pytest.mark.usefixtures("db")

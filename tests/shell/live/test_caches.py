@@ -20,11 +20,11 @@ from brokers.series.read import Series
 from dashboard.accounts.rights import Rights, Role, Scope
 from dashboard.charts.queries.packed_series import pack_series
 from dashboard.common.lists.cell_cache import MAX_CELLS, CellCache
+from dashboard.core.batch import Batch
+from dashboard.core.cells import Cell, View
 from dashboard.queues.lists.columns import CHOOSABLE
 from dashboard.shell.live.threads import Turns
 from dashboard.shell.live.views import compute_view
-from dashboard.web.batch import Batch
-from dashboard.web.cells import Cell, View
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, snapshot_queue
 
 DETAILS = (

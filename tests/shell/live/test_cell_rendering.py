@@ -16,11 +16,11 @@ from hypothesis import strategies as st
 from playwright.sync_api import Page
 
 from dashboard.common.metrics.tags import live
+from dashboard.core import formats
+from dashboard.core.cell_markup import TONES
+from dashboard.core.cells import Cell, Cells, SparklinePaths
+from dashboard.core.sparkline import render_sparkline
 from dashboard.shell.live import frames
-from dashboard.web import formats
-from dashboard.web.cell_markup import TONES
-from dashboard.web.cells import Cell, Cells, SparklinePaths
-from dashboard.web.sparkline import render_sparkline
 from tests.shell.live.client import ClientView
 from tests.shell.live.test_frames import round_trip_json, views
 from tests.support.cases import all_cases
@@ -111,7 +111,7 @@ def test_javascript_formats_durations_like_the_server(bare_page: Callable[..., P
     page = bare_page("", script="shell/live/cells.js")
     spans = [0, 1, 59, 60, 61, 600, 3599, 3600, 3660, 35_999, 36_000, 172_799, 172_800, 40_000_000, 900_000_000]
     told = page.evaluate(
-        "async (spans) => spans.map((await import('/static/js/web/duration.js')).duration)",
+        "async (spans) => spans.map((await import('/static/js/core/duration.js')).duration)",
         spans,
     )
     assert told == [formats.format_duration(span) for span in spans]

@@ -10,10 +10,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from dashboard.core.cells import Cell, ChartPoints, View
 from dashboard.shell.live import frames
 from dashboard.shell.live.messages import MOST_SUBSCRIPTIONS
 from dashboard.shell.live.subscriptions import Subscriptions
-from dashboard.web.cells import Cell, ChartPoints, View
 from tests.shell.live.client import ClientView
 from tests.support.examples import scale_examples
 

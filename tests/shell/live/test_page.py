@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from playwright.sync_api import Page, expect
 
-from dashboard.web.cells import Cell
+from dashboard.core.cells import Cell
 from tests.shell.live.conftest import HOST, FakeServer
 from tests.support.browser import BrowserErrors
 from tests.support.waiting import wait_until

@@ -16,11 +16,11 @@ from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.asgi import list_allowed_websocket_origins
+from dashboard.core.cells import Cell, View
 from dashboard.shell.live import snapshot_watcher, topics
 from dashboard.shell.live.refused import SubscriptionRefused
 from dashboard.shell.live.socket import TRY_AGAIN_LATER
 from dashboard.shell.live.topics import Topic
-from dashboard.web.cells import Cell, View
 from tests.shell.live.client import ClientView, Socket, make_session_client, open_socket
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 

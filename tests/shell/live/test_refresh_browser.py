@@ -4,7 +4,7 @@ import pytest
 
 pytestmark = pytest.mark.browser
 REFRESH = """async (url) => {
-  const { createPageRefresher } = await import("/static/js/web/refresh.js");
+  const { createPageRefresher } = await import("/static/js/core/refresh.js");
   const refreshed = createPageRefresher({ after() {} }).fetchNow();
   history.replaceState(null, "", url);
   document.getElementById("main").textContent = "Changed in the browser";
@@ -16,6 +16,6 @@ REFRESH = """async (url) => {
     ("url", "text"), [("/", "From the server"), ("/#top", "From the server"), ("/?q=orders", "Changed in the browser")]
 )
 def test_refresh_applies_only_to_the_url_that_it_loaded(bare_page, url, text):
-    page = bare_page('<main id="main">From the server</main>', script="web/refresh.js")
+    page = bare_page('<main id="main">From the server</main>', script="core/refresh.js")
     page.evaluate(REFRESH, url)
     assert page.inner_text("#main") == text

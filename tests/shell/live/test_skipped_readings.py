@@ -14,8 +14,8 @@ from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from dashboard.accounts.rights import load_rights
+from dashboard.core.cells import Cell, View
 from dashboard.shell.live.topics import TOPICS
-from dashboard.web.cells import Cell, View
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user, snapshot_queue
 
 pytestmark = pytest.mark.django_db

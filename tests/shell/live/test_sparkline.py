@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dashboard.web.cells import SparklinePaths
-from dashboard.web.sparkline import (
+from dashboard.core.cells import SparklinePaths
+from dashboard.core.sparkline import (
     HEADROOM,
     HEIGHT,
     HOUR_POINTS,

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from dashboard.config.data_folder import BASE_DIR
+from dashboard.core.config.data_folder import BASE_DIR
 from dashboard.install.reference.pages import PAGES
 
 

@@ -12,7 +12,7 @@ import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
 
-from dashboard.config.data_folder import BASE_DIR
+from dashboard.core.config.data_folder import BASE_DIR
 from dashboard.shell.menu import PAGES
 from dashboard.shell.views import manual
 from tests.support.browser import sign_in_page

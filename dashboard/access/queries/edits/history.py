@@ -15,8 +15,8 @@ from brokers.access.records import Change
 from brokers.nul_characters import remove_nul_characters
 from brokers.registry.models import Broker
 from dashboard.common.permission_changes import ChangeDescription, describe_change
-from dashboard.web import formats
-from dashboard.web.time_range.period import Period
+from dashboard.core import formats
+from dashboard.core.time_range.period import Period
 
 A_PAGE: Final = 100
 MOST_DIFFERENCES: Final = 500

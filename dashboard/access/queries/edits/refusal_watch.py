@@ -15,7 +15,7 @@ from brokers.teams.models import Team
 from brokers.teams.routing import ProblemRouter
 from brokers.usage.coverage import get_data_source_start_ms
 from brokers.usage.operations import UsageSource
-from dashboard.web.wording import join_as_english_list
+from dashboard.core.wording import join_as_english_list
 
 
 class RefusalWatch(NamedTuple):

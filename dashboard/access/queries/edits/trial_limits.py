@@ -16,8 +16,8 @@ from brokers.usage.evidence import read_activity_per_user_and_vhost
 from brokers.usage.models import Observation
 from brokers.usage.names import vary_generated_name
 from brokers.usage.operations import UsageOperation, UsageSource
-from dashboard.web import formats
-from dashboard.web.wording import format_truncated_list
+from dashboard.core import formats
+from dashboard.core.wording import format_truncated_list
 
 
 class TrialLimit(NamedTuple):

@@ -13,7 +13,7 @@ from brokers.reviews.snapshot import Coverage
 from brokers.suggestions.limits import RECOMMENDED_AFTER_DAYS, UNUSED_AFTER_DAYS
 from dashboard.access.queries.reviews.report import Report, ReportFinding
 from dashboard.access.queries.through_warren import WarrenAccess
-from dashboard.web.wording import format_quantity, format_truncated_list, join_as_english_list
+from dashboard.core.wording import format_quantity, format_truncated_list, join_as_english_list
 
 _NAMES: Final = 5
 _DECISIONS: Final = {"narrow": "Narrow", "remove": "Remove", "keep": "Keep", "": "Undecided"}

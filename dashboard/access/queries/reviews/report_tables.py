@@ -9,7 +9,7 @@ from dashboard.access.queries.levels import PERMISSIONS
 from dashboard.access.queries.reviews.report import Report
 from dashboard.access.queries.reviews.rows import build_permission_rows, describe_usage_data_limitations
 from dashboard.access.queries.through_warren import WarrenAccess
-from dashboard.web.csv_format import escape_spreadsheet_formula, format_csv_line, format_iso_timestamp
+from dashboard.core.csv_format import escape_spreadsheet_formula, format_csv_line, format_iso_timestamp
 
 Rows = Iterator[Sequence[str]]
 

@@ -11,8 +11,8 @@ from brokers.rabbitmq.permissions.expression import Engine
 from brokers.reviews.snapshot import AccessSnapshot, Coverage, OperationUsage
 from brokers.suggestions.limits import LIMITS, RECOMMENDED_AFTER_DAYS, RISKS, TENTATIVE
 from dashboard.access.queries.levels import PERMISSIONS, MatchLevel, classify_permission_regex
-from dashboard.web import formats
-from dashboard.web.wording import format_quantity, format_truncated_list
+from dashboard.core import formats
+from dashboard.core.wording import format_quantity, format_truncated_list
 
 _VERBS: Final = {
     "declare": "Declared",

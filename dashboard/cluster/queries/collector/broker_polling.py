@@ -14,8 +14,8 @@ from brokers.collect.state import is_data_late
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import RATES, Kind
 from dashboard.common.metrics.facts import VisibleBrokerState
-from dashboard.web import formats
-from dashboard.web.cells import Cell, Cells
+from dashboard.core import formats
+from dashboard.core.cells import Cell, Cells
 
 # Pages show a warning if polling uses more than this fraction of one of the broker's CPUs.
 CPU_WARNING_SHARE = 0.02

@@ -18,9 +18,9 @@ from dashboard.common.process_checks.redis_status import (
     find_redis_cause,
     get_redis_outage,
 )
-from dashboard.config.data_folder import COMMAND
-from dashboard.web import formats
-from dashboard.web.cells import Cell, Cells, View, hash_static_content
+from dashboard.core import formats
+from dashboard.core.cells import Cell, Cells, View, hash_static_content
+from dashboard.core.config.data_folder import COMMAND
 
 STATES = {
     Condition.NEW: ("Waiting for data", "unknown"),

@@ -21,8 +21,8 @@ from dashboard.charts.queries.cards import (
 )
 from dashboard.charts.queries.series import ChartTarget
 from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.core.cells import ChartPoints
 from dashboard.timeline.queries import Event
-from dashboard.web.cells import ChartPoints
 
 
 def _list_chart_specs(facts: VisibleBrokerState) -> tuple[ChartDefinition, ...]:

@@ -20,7 +20,7 @@ from dashboard.common.metrics.cell_keys import build_exchange_key
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.metrics.metric_cells import explain_why_metric_is_unknown
 from dashboard.common.metrics.read_time import add_read_time_to_tooltip, get_metric_last_read_time_ms
-from dashboard.web.cells import Cell, Cells
+from dashboard.core.cells import Cell, Cells
 
 # The page lists this many exchanges and shows a count of the rest.
 EXCHANGES_SHOWN = 20

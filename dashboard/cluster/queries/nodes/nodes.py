@@ -11,8 +11,8 @@ from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.readiness.releases import is_out_of_support
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.facts import VisibleBrokerState
-from dashboard.web import formats
-from dashboard.web.cells import Cell, Cells
+from dashboard.core import formats
+from dashboard.core.cells import Cell, Cells
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,6 +23,9 @@ from dashboard.common.metrics.cell_keys import build_vhost_key
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.metrics.metric_cells import explain_why_metric_is_unknown
 from dashboard.common.metrics.read_time import add_read_time_to_tooltip, get_metric_last_read_time_ms
+from dashboard.core import formats
+from dashboard.core.cells import Cell, Cells, View, hash_static_content
+from dashboard.core.wording import describe_redelivery_percentage, format_quantity
 from dashboard.overview.queries.broker_rows import build_broker_state_cell
 from dashboard.overview.queries.totals import compute_backlog_growth, describe_connection_churn
 from dashboard.problems.queries.open_problems import OpenProblems, list_open_problems
@@ -31,9 +34,6 @@ from dashboard.problems.queries.problem import Problem
 from dashboard.problems.queries.rows import build_live_problem_values
 from dashboard.problems.queries.summary import format_silenced_count, summarize_in_few_words
 from dashboard.timeline.queries import Category, Event, TimelineTarget, list_chart_markers, read_timeline
-from dashboard.web import formats
-from dashboard.web.cells import Cell, Cells, View, hash_static_content
-from dashboard.web.wording import describe_redelivery_percentage, format_quantity
 
 # Limits on the number of events, problems and vhosts shown.
 _EVENTS = 12

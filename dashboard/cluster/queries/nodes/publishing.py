@@ -21,8 +21,8 @@ from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.metrics.metric_cells import explain_why_metric_is_unknown
 from dashboard.common.metrics.read_time import add_read_time_to_tooltip, get_metric_last_read_time_ms
-from dashboard.web import formats
-from dashboard.web.cells import Cells
+from dashboard.core import formats
+from dashboard.core.cells import Cells
 
 # The page lists this many channels and shows a count of the rest.
 CHANNELS_SHOWN = 8

@@ -10,7 +10,7 @@ from brokers.probe.load.runs import LoadTestRun
 from dashboard.charts.plots.chart_axes import get_axis_floor
 from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace, get_series_color
 from dashboard.charts.plots.standalone import StandaloneChart
-from dashboard.web.cells import ChartPoints
+from dashboard.core.cells import ChartPoints
 
 Points = Sequence[tuple[float, float | None]]
 # Name, color and points.

@@ -19,9 +19,9 @@ from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.explore_url import build_explore_url
 from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace, get_series_color
 from dashboard.charts.plots.standalone import StandaloneChart
-from dashboard.web import formats
-from dashboard.web.cells import ChartPoints
-from dashboard.web.wording import format_milliseconds
+from dashboard.core import formats
+from dashboard.core.cells import ChartPoints
+from dashboard.core.wording import format_milliseconds
 
 # The SVG arrows of each step in the sequence diagram, with their style: `go` for a request or message, `back` for a
 # response.

@@ -20,7 +20,7 @@ from brokers.registry.connections import get_http_clients_or_raise
 from brokers.registry.models import Broker
 from brokers.teams.ownership import Owners, load_owners
 from dashboard.accounts.rights import Rights
-from dashboard.web.wording import join_as_english_list
+from dashboard.core.wording import join_as_english_list
 
 # However often users reload the page, a broker spends at most a tenth of its time on these reads.
 _INVENTORIES: Final = ReadCache[Inventory](

@@ -13,7 +13,7 @@ from brokers.rabbitmq.amqp.properties import decode_properties
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 from brokers.topology.reading import fetch_topology
-from dashboard.web.formats import format_size
+from dashboard.core.formats import format_size
 
 _MAX_LISTED_QUEUES: Final = 10
 

@@ -14,7 +14,7 @@ from brokers.registry.models import Broker
 from brokers.topology.reading import get_recent_topology
 from dashboard.accounts.rights import Rights
 from dashboard.common.queues.visible_queue import find_queue
-from dashboard.web import formats
+from dashboard.core import formats
 
 _TITLES: Final = {
     PublishStatus.ROUTED: ("ok", "Published and routed."),

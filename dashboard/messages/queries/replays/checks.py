@@ -18,8 +18,8 @@ from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
 from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.facts import list_broker_states
-from dashboard.web import formats
-from dashboard.web.wording import format_quantity
+from dashboard.core import formats
+from dashboard.core.wording import format_quantity
 
 # Failures count as stopped if there was none for this long before the scan.
 _QUIET_MS: Final = 120_000

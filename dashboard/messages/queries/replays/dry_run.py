@@ -14,8 +14,8 @@ from brokers.messages.content import MASK, ContentReader
 from brokers.messages.replay.dry_run import DryRun
 from brokers.messages.unacked import describe_unacked_messages
 from brokers.units.plurals import pluralize
-from dashboard.web import formats
-from dashboard.web.wording import format_quantity
+from dashboard.core import formats
+from dashboard.core.wording import format_quantity
 
 # The maximum number of routes, keys and reasons listed. The rest are only counted.
 _NAMED = 6

@@ -20,6 +20,9 @@ from brokers.messages.replay.watch.state import load_watch
 from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.standalone import StandaloneChart
 from dashboard.common.links.queues import build_dead_letters_url, build_queue_url
+from dashboard.core import formats
+from dashboard.core.cells import Cell, Cells, View, hash_static_content
+from dashboard.core.wording import format_quantity
 from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.replay_outcome import Outcome, ReplayResult
 from dashboard.messages.queries.replays.doubts import UnconfirmedMessageGroup, group_unconfirmed_messages
@@ -47,9 +50,6 @@ from dashboard.messages.queries.replays.words import (
     get_state_badge,
 )
 from dashboard.messages.queries.selected import get_failure_group_url
-from dashboard.web import formats
-from dashboard.web.cells import Cell, Cells, View, hash_static_content
-from dashboard.web.wording import format_quantity
 
 PAGE_SIZE = 25
 # Workers poll for jobs twice a second while one is queued.

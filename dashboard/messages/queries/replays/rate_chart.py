@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from dashboard.charts.plots.figures import Axis, ChartDefinition, Trace
 from dashboard.charts.plots.standalone import StandaloneChart, Threshold
-from dashboard.web.cells import ChartPoints
+from dashboard.core.cells import ChartPoints
 
 _FIGURE = ChartDefinition("rate", "Rate", "messages/s", Axis.FLOW, (Trace("sent", "Sent", "--s-publish"),), floor=1)
 

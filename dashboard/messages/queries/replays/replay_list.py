@@ -9,11 +9,11 @@ from django.db.models import Q
 
 from brokers.jobs.models import LIVE, JobState
 from dashboard.accounts.rights import Rights
+from dashboard.core import formats
+from dashboard.core.cells import Cell, Cells, View, hash_static_content
 from dashboard.messages.queries.replays.params import Show
 from dashboard.messages.queries.replays.visible_replays import Replay, list_visible_replay_ids, load_replays
 from dashboard.messages.queries.replays.words import get_state_badge
-from dashboard.web import formats
-from dashboard.web.cells import Cell, Cells, View, hash_static_content
 
 PAGE_SIZE = 50
 

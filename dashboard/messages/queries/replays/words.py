@@ -8,10 +8,10 @@ from brokers.jobs.models import JobState
 from brokers.messages.groups.titles import find_group_title
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.unacked import describe_unacked_messages
+from dashboard.core import formats
+from dashboard.core.wording import format_quantity
 from dashboard.messages.queries.replays.progress import ReplayProgress
 from dashboard.messages.queries.replays.visible_replays import Replay
-from dashboard.web import formats
-from dashboard.web.wording import format_quantity
 
 # The label, icon and color of each job state.
 STATES = {

@@ -8,9 +8,9 @@ from typing import Any
 from brokers.rabbitmq.policy_change import PolicyTransition, preview_policy_change
 from brokers.rabbitmq.structs import Policy
 from dashboard.common.queues.definition import format_setting_value
+from dashboard.core.wording import format_truncated_list
 from dashboard.operations.queries.policies.reading import Policies
 from dashboard.operations.queries.policies.rows import format_target_counts
-from dashboard.web.wording import format_truncated_list
 
 _NAMED = 3
 

@@ -11,9 +11,9 @@ from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Rights
 from dashboard.common.queues.definition import format_arguments
+from dashboard.core import formats
+from dashboard.core.tiles import Tile
 from dashboard.operations.queries.policies.reading import Policies
-from dashboard.web import formats
-from dashboard.web.tiles import Tile
 
 APPLIES_TO = {
     "queues": "Queues",

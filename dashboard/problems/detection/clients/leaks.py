@@ -25,11 +25,11 @@ from brokers.usage.interpreter import INTERNAL_USERS
 from brokers.usage.names import normalize_client_name
 from brokers.usage.operations import AMQP_091
 from brokers.usage.polling import MAX_CONNECTIONS
+from dashboard.core import formats
 from dashboard.problems.detection.checks import EVERY_MINUTE_MS, CheckResult, load_check_state
 from dashboard.problems.detection.clients.growth import Reading, add_reading, find_steady_growth
 from dashboard.problems.detection.clients.queues import find_queues_of_user, pair_with_vhost
 from dashboard.problems.detection.clients.reading import clean_name, get_api, load_definitions, report_failed_request
-from dashboard.web import formats
 
 # Connections are listed after a polled total has risen by this much, about once a minute, or less often if many.
 _RISE, _LIST_EVERY_MS, _MS_PER_CONNECTION = 2, 50_000, 12

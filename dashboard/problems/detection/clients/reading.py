@@ -14,10 +14,10 @@ from brokers.registry.models import Broker
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
 from dashboard.common.metrics.capabilities import load_capabilities
+from dashboard.core.wording import format_truncated_list
 from dashboard.problems.detection.checks import CheckResult
 from dashboard.timeline.models import Baseline
 from dashboard.timeline.state import State, deserialize_state
-from dashboard.web.wording import format_truncated_list
 
 _MANY_QUEUES: Final = 5_000
 _NAMED: Final = 3

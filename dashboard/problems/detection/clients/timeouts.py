@@ -22,6 +22,8 @@ from brokers.series.metrics import Kind
 from brokers.series.read import read_series
 from brokers.usage.models import Observation
 from brokers.usage.operations import UsageOperation
+from dashboard.core import formats
+from dashboard.core.wording import format_quantity
 from dashboard.problems.detection.checks import EVERY_MINUTE_MS, CheckResult, load_check_state
 from dashboard.problems.detection.clients.reading import (
     get_api,
@@ -35,8 +37,6 @@ from dashboard.problems.detection.clients.requeues import METRICS, RETURNED_SHAR
 from dashboard.timeline.compare import CONSUMER_EXITED, CONSUMER_TIMEOUT
 from dashboard.timeline.recorder import record_requeue
 from dashboard.timeline.state import State, Subscriber
-from dashboard.web import formats
-from dashboard.web.wording import format_quantity
 
 _DEFAULT_TIMEOUT_MS: Final = 30 * MINUTE_MS
 # From this release, only quorum queues enforce a timeout. They do so on time, and log nothing.

@@ -23,12 +23,12 @@ from dashboard.connections.queries.publishers.drop_counts import (
     count_drops,
     fetch_channel_counters,
 )
+from dashboard.core import formats
 from dashboard.problems.detection.checks import CheckResult, load_check_state
 from dashboard.problems.detection.clients import drop_causes
 from dashboard.problems.detection.clients.drop_causes import Deletion, Routing
 from dashboard.problems.detection.clients.queues import find_queues_of_user, pair_with_vhost
 from dashboard.problems.detection.clients.reading import clean_name, get_api, quote_names, report_failed_request
-from dashboard.web import formats
 
 # Drops are ongoing after this many intervals and messages, at about one message a minute or more.
 _MIN_INTERVALS, _MIN_MESSAGES = 3, 5

@@ -21,12 +21,12 @@ from brokers.problems.models import Occurrence, Source
 from brokers.registry.models import BrokerObject
 from brokers.registry.slots import BATCH
 from brokers.series.metrics import Kind
+from dashboard.core import formats
+from dashboard.core.wording import format_quantity
 from dashboard.messages.queries.group_history import DEPLOY_WINDOW_MS
 from dashboard.messages.queries.selected import get_failure_group_url
 from dashboard.problems.detection.tracking import update_problem_records
 from dashboard.timeline.annotations.models import Annotation
-from dashboard.web import formats
-from dashboard.web.wording import format_quantity
 
 NEW_DAYS = 7
 _TITLES = {GroupState.NEW: "New kind of failure", GroupState.REOPENED: "Failure reopened"}

@@ -12,10 +12,10 @@ from brokers.health.problem import Code, Problem, Severity
 from brokers.rabbitmq.endpoint import format_host_port
 from brokers.rabbitmq.errors import build_grant_command
 from dashboard.common.metrics.facts import VisibleBrokerState
+from dashboard.core import formats
+from dashboard.core.wording import format_truncated_list, join_as_english_list
 from dashboard.problems.queries.health.nodes import build_node_notice
 from dashboard.problems.queries.health.problem_notice import ProblemNotice, build_problem_notice
-from dashboard.web import formats
-from dashboard.web.wording import format_truncated_list, join_as_english_list
 
 
 def build_broker_notices(facts: VisibleBrokerState, problems: Iterable[Problem]) -> list[ProblemNotice]:

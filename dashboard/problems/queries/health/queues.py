@@ -13,8 +13,8 @@ from dashboard.common.queues.evidence import describe_consumer_state
 from dashboard.common.queues.failures import describe_queue_failure, format_names
 from dashboard.common.queues.overflow import describe_full_queue, format_loss_rate
 from dashboard.common.queues.work import describe_missed_pace
-from dashboard.web import formats
-from dashboard.web.wording import format_quantity, format_truncated_list
+from dashboard.core import formats
+from dashboard.core.wording import format_quantity, format_truncated_list
 
 # Titles without numbers, which also fit a group of queues.
 TITLES = {

@@ -19,14 +19,14 @@ from brokers.registry.models import Broker
 from brokers.series.latest_snapshot import get_latest_snapshot
 from dashboard.common.links.queues import build_exchange_url, build_queue_url
 from dashboard.common.queues.definition import format_arguments
+from dashboard.core import formats
+from dashboard.core.tiles import Tile
 from dashboard.topology.queries.exchange.delayed import (
     DELAYED_TYPE,
     ONE_NODE_ONLY,
     format_delayed_message_count,
     is_single_node,
 )
-from dashboard.web import formats
-from dashboard.web.tiles import Tile
 
 _SHOWN = 300
 

@@ -1,8 +1,8 @@
-// Inserts the server-rendered cells of live frames (dashboard/web/cell_markup.py) into the page, and updates the
+// Inserts the server-rendered cells of live frames (dashboard/core/cell_markup.py) into the page, and updates the
 // displayed ages every second.
 
-import { duration } from "../../web/duration.js";
-import { morph } from "../../web/morph.js";
+import { duration } from "../../core/duration.js";
+import { morph } from "../../core/morph.js";
 
 export { duration };
 

@@ -13,11 +13,11 @@
 //   whole { times, values }    all points after this frame, for listeners that redraw from scratch
 //   atMs                       the time of the latest poll (a point's timestamp is the start of its step)
 
-import { basePath } from "../../web/base_path.js";
+import { basePath } from "../../core/base_path.js";
 import { setClock, show } from "./cells.js";
 import { applied, emptyView } from "./frames.js";
 import { removeBanner, showBanner, setStatus, showNoConnection, showNoWebsocket } from "./live_state.js";
-import { createPageRefresher } from "../../web/refresh.js";
+import { createPageRefresher } from "../../core/refresh.js";
 import { setRowOrder } from "../../common/rows.js";
 
 const MIN_BACKOFF_MS = 500;

@@ -1,1 +1,0 @@
-"""Tracks what is encrypted with which key. `dashboard.config.secret_keys` loads the keys."""

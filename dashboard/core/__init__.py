@@ -1,0 +1,1 @@
+"""The base, which knows nothing about members: configuration, middleware, components, forms and formats."""

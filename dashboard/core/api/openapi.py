@@ -1,0 +1,29 @@
+"""Builds the parts of the OpenAPI document that endpoints add themselves."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from dashboard.core.api.errors import CONTENT_TYPE, DEFAULT_DETAILS
+
+
+def remove_field_default(field: dict[str, Any]) -> None:
+    """Remove the default value from a field's schema.
+
+    Otherwise a generated client would send the default for an omitted field, which would overwrite the stored value.
+    """
+    field.pop("default", None)
+
+
+def build_openapi_media_types(kinds: Mapping[str, str]) -> dict[str, Any]:
+    """Build the OpenAPI `content` object for a non-JSON response. `kinds` maps media types to descriptions."""
+    return {"content": {kind: {"schema": {"type": "string", "description": says}} for kind, says in kinds.items()}}
+
+
+def build_openapi_error_response(status: int) -> dict[str, Any]:
+    """Build the OpenAPI response object for an error status."""
+    return {
+        "description": DEFAULT_DETAILS[status],
+        "content": {CONTENT_TYPE: {"schema": {"$ref": "#/components/schemas/Problem"}}},
+    }

@@ -1,0 +1,32 @@
+"""The database wrapper. Django loads it from a module with this name."""
+
+from __future__ import annotations
+
+from typing import ClassVar
+
+from django.db.backends.postgresql import base
+from django.db.backends.utils import CursorWrapper
+
+from dashboard.core.config.postgresql import is_behind_connection_pooler
+
+
+class DatabaseWrapper(base.DatabaseWrapper):
+    """A PostgreSQL backend that avoids server-side cursors when a connection pooler would break them.
+
+    They only break outside transactions. Django's DISABLE_SERVER_SIDE_CURSORS would turn them off inside transactions
+    too, where backups need them to stream large tables.
+    """
+
+    # By host and port. The web process opens a connection per request, so the result outlives the connection.
+    _pooled: ClassVar[dict[tuple[str, str], bool]] = {}
+
+    def chunked_cursor(self) -> CursorWrapper:
+        if self.in_atomic_block or not self._is_behind_pooler():
+            return super().chunked_cursor()
+        return self.cursor()
+
+    def _is_behind_pooler(self) -> bool:
+        server = (self.settings_dict["HOST"], self.settings_dict["PORT"])
+        if server not in self._pooled:
+            self._pooled[server] = is_behind_connection_pooler(self)
+        return self._pooled[server]

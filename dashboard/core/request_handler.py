@@ -1,0 +1,42 @@
+"""Serves HTTP requests under ASGI."""
+
+from __future__ import annotations
+
+from asgiref.sync import sync_to_async
+from django.core.handlers.asgi import ASGIHandler
+from django.core.signals import request_finished
+from django.db import connections
+from django.dispatch import receiver
+from django.http import HttpRequest
+from django.http.response import HttpResponseBase
+
+from dashboard.core.config.sqlite3.base import DatabaseWrapper
+
+
+class RequestHandler(ASGIHandler):
+    """Runs all middleware and the view in one call to the request's thread.
+
+    Django's handler switches between the event loop and that thread for each middleware hook, which costs more than a
+    small page does. Warren has no asynchronous views that would benefit.
+    """
+
+    def __init__(self) -> None:
+        self.load_middleware(is_async=False)
+
+    async def get_response_async(self, request: HttpRequest) -> HttpResponseBase:
+        return await sync_to_async(self.get_response)(request)
+
+
+@receiver(request_finished)
+def _release_database_connections(**_: object) -> None:
+    """Release a request's database connections, because the request's thread ends with it.
+
+    If left open until garbage collection, they could exhaust PostgreSQL's connection limit.
+    """
+    for connection in connections.all(initialized_only=True):
+        if connection.in_atomic_block:
+            continue
+        if isinstance(connection, DatabaseWrapper):
+            connection.release()
+        else:
+            connection.close()

@@ -1,1 +1,0 @@
-"""Page and API building blocks that know nothing about members: components, forms, formats and middleware."""

@@ -1,0 +1,129 @@
+// `data-dialog` on a link, form or submit button shows the response in a modal dialog over the current page. Forms in
+// the dialog submit in place. A link with `data-dialog="inside"` does so only from within a dialog.
+// A redirect means success and ends the dialog. See dashboard/core/in_place.py.
+
+import { carryRange } from "./carried_range.js";
+import { getDialog, showError, showPage } from "./dialog_view.js";
+
+const UNCERTAIN = "The change may have been applied. Check the audit log before you try again.";
+
+let busy = null;
+// Signing in again replaces the CSRF token.
+let tokenMayBeStale = false;
+
+const isCancel = (button) => button.matches("[data-cancel]");
+const parse = async (response) => new DOMParser().parseFromString(await response.text(), "text/html");
+
+function request(url, options = {}) {
+  const headers = { Accept: "text/html", "Warren-Dialog": location.pathname + location.search };
+  return fetch(url, { ...options, headers, cache: "no-store" });
+}
+
+/** Return whether `url` and `other` are the same page, ignoring parameters that only `other` has, such as filters. */
+function isPage(url, other) {
+  const { pathname, searchParams } = new URL(other);
+  return url.pathname === pathname && [...url.searchParams].every(([name, value]) => searchParams.get(name) === value);
+}
+
+/** Follow a redirect. If it has the same target as the dialog's Cancel link, stay on the current page instead. */
+function finish(url) {
+  const cancel = [...(getDialog()?.querySelectorAll("a.btn[href]") ?? [])].find(isCancel);
+  const stays = isPage(url, location.href) || (cancel && url.href === cancel.href);
+  if (!stays) location.assign(carryRange(url.href));
+  // Reloading keeps the scroll position, but would repeat a POST.
+  else if ("reloadable" in document.body.dataset) location.reload();
+  else location.replace(location.pathname + location.search);
+}
+
+async function refreshToken(body) {
+  const response = await request(location.href);
+  const headers = response.status === 200 && (await parse(response)).body.getAttribute("hx-headers");
+  if (headers) body.set("csrfmiddlewaretoken", JSON.parse(headers)["X-CSRFToken"]);
+}
+
+function describeFailure(status, page, isPost) {
+  const explanation = page.querySelector("#main .blank p")?.textContent.trim();
+  if (status < 500) return explanation || `The request was rejected (error ${status}). Nothing was changed. Try again.`;
+  return `Warren returned error ${status}. ${isPost ? UNCERTAIN : "Try again."}`;
+}
+
+/** Return true if the browser is leaving the page. */
+async function handleResponse(response, title, isPost) {
+  const target = response.status === 204 && response.headers.get("Location");
+  if (target) {
+    const url = new URL(target, response.url);
+    if (url.pathname !== document.getElementById("dialog-error").dataset.signIn) {
+      finish(url);
+      return true;
+    }
+    tokenMayBeStale = true;
+    const link = Object.assign(document.createElement("a"), { href: url.pathname, target: "_blank" });
+    link.textContent = "Sign in";
+    showError(title, "Your session has expired. ", link, " in a new tab, then try again here.");
+    return false;
+  }
+  const page = await parse(response);
+  const isForm = response.status < 500 && page.querySelector("#main .dialog--here, #main form[method=post]");
+  if (page.getElementById("main") && (response.ok || response.status === 422 || isForm)) {
+    await showPage(page, response.url);
+  } else {
+    tokenMayBeStale ||= response.status === 403;
+    showError(title, describeFailure(response.status, page, isPost));
+  }
+  return false;
+}
+
+function setBusy(elements) {
+  for (const element of busy ?? []) element.ariaBusy = null;
+  busy = elements;
+  for (const element of busy ?? []) element.ariaBusy = "true";
+}
+
+/** Load `url` into the dialog; with a `body`, by POST. One request runs at a time, so a double click submits once. */
+async function load(trigger, url, body) {
+  if (busy) return;
+  setBusy([trigger, getDialog()].filter(Boolean));
+  const title = trigger.textContent.trim().replace(/…$/, "") || "Error";
+  let isLeaving = false;
+  try {
+    if (body && tokenMayBeStale) await refreshToken(body);
+    isLeaving = await handleResponse(await request(url, body && { method: "POST", body }), title, Boolean(body));
+  } catch (error) {
+    console.warn(error);
+    showError(title, `Warren is not responding. ${body ? UNCERTAIN : "Check your connection and try again."}`);
+  }
+  if (!isLeaving) setBusy(null);
+}
+
+document.addEventListener("click", (event) => {
+  const target = event.target.closest?.("a[href], button");
+  if (!target || event.defaultPrevented || event.ctrlKey || event.metaKey || event.shiftKey || event.altKey) return;
+  if (getDialog()?.contains(target) && isCancel(target) && !target.hasAttribute("popovertarget")) {
+    event.preventDefault();
+    if (!busy) getDialog().close();
+  } else if (target.matches("a[data-dialog]") && (getDialog() || target.dataset.dialog !== "inside")) {
+    event.preventDefault();
+    load(target, target.href);
+  }
+});
+
+document.addEventListener("submit", (event) => {
+  const { target: form, submitter } = event;
+  const isOurs = getDialog()?.contains(form) || form.matches("[data-dialog]") || submitter?.matches("[data-dialog]");
+  // A field named "action" or "method" hides the form's property of that name.
+  const readAttribute = (name) => submitter?.getAttribute(`form${name}`) ?? form.getAttribute(name) ?? "";
+  const method = readAttribute("method").toLowerCase();
+  if (!isOurs || event.defaultPrevented || method === "dialog" || readAttribute("target")) return;
+  event.preventDefault();
+  const url = new URL(readAttribute("action"), location.href);
+  const data = new FormData(form, submitter);
+  if (method !== "post") url.search = new URLSearchParams(data);
+  load(submitter ?? form, url, method === "post" ? data : undefined);
+});
+
+// The Back button can restore the page as it was left, in the middle of a request.
+addEventListener("pageshow", (event) => {
+  if (!event.persisted) return;
+  setBusy(null);
+  getDialog()?.close();
+});
