@@ -26,7 +26,7 @@ from brokers.collect.due_check import is_anything_due  # noqa: E402 - as above
 from brokers.jobs.due_check import has_due_follow_ups, has_waiting_jobs  # noqa: E402 - as above
 from brokers.probe.due_check import has_due_probes  # noqa: E402 - as above
 from brokers.usage.due_check import has_listeners_to_start  # noqa: E402 - as above
-from dashboard.accounts.audit_log.due_check import has_entries_ready_to_forward  # noqa: E402 - as above
+from dashboard.audit_log.due_check import has_entries_ready_to_forward  # noqa: E402 - as above
 from dashboard.problems.notifications.due_check import has_pending_notifications  # noqa: E402 - as above
 
 logger = logging.getLogger(__name__)

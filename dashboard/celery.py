@@ -124,7 +124,7 @@ app.conf.imports = [
     "dashboard.accounts.audit",
     "dashboard.accounts.sessions",
     "dashboard.accounts.undo_log",
-    "dashboard.accounts.audit_log.forwarding",
+    "dashboard.audit_log.forwarding",
     "dashboard.install.checks.tasks",
     "dashboard.problems.notifications.tasks",
     "dashboard.problems.detection.tasks",

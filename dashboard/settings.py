@@ -148,7 +148,7 @@ INSTALLED_APPS = [
     "dashboard",
     "dashboard.accounts",
     "dashboard.timeline.annotations",
-    "dashboard.accounts.audit_log",
+    "dashboard.audit_log",
     "dashboard.install.backup",
     "dashboard.common.confirmations",
     "dashboard.charts.dashboards",

@@ -8,6 +8,7 @@ from dashboard.access import urls as access
 from dashboard.accounts import urls as accounts
 from dashboard.accounts.views.own_account import sign_in
 from dashboard.alerts import urls as alerts
+from dashboard.audit_log import urls as audit_log
 from dashboard.charts import urls as charts
 from dashboard.cluster import urls as cluster
 from dashboard.connections import urls as connections
@@ -29,6 +30,7 @@ _pages = [
     *access.urlpatterns,
     *accounts.urlpatterns,
     *alerts.urlpatterns,
+    *audit_log.urlpatterns,
     *charts.urlpatterns,
     *cluster.urlpatterns,
     *connections.urlpatterns,

@@ -29,12 +29,12 @@ from brokers.jobs.signals import job_ended
 from brokers.nul_characters import VISIBLE_NUL, replace_nul_characters
 from brokers.rabbitmq.secrets import hide_secrets
 from brokers.registry.models import Broker
-from dashboard.accounts.audit_log.changes import diff_fields
-from dashboard.accounts.audit_log.models import AuditChange
+from dashboard.accounts.audit_changes import diff_fields
 from dashboard.accounts.guards import PermissionTarget, RefusedError, describe_missing_permission, describe_missing_role
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.request_info import get_client_ip_address
 from dashboard.accounts.rights import Permission, Rights, Role, Scope, get_request_rights
+from dashboard.audit_log.models import AuditChange
 
 _MAX_DETAIL = 2000
 _INTENT_TEXT_MOST = 1000

@@ -5,7 +5,6 @@ from __future__ import annotations
 from django.urls import path
 from django.urls.resolvers import URLPattern
 
-from dashboard.accounts.audit_log import views as audit_log
 from dashboard.accounts.views import member_credentials, members, own_account, security, sso
 
 # Under /account/.
@@ -21,6 +20,5 @@ urlpatterns = [
     *members.urlpatterns,
     *member_credentials.urlpatterns,
     *sso.urlpatterns,
-    *audit_log.urlpatterns,
     *security.urlpatterns,
 ]

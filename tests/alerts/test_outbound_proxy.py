@@ -22,9 +22,9 @@ from brokers.rabbitmq import deadline_sockets
 from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.http import Client, get_token_cache
 from brokers.rabbitmq.oauth import OAuthClient, TokenError
-from dashboard.accounts.audit_log.transports import SerializedEntry, send_lines
 from dashboard.accounts.sso.claims import SsoError
 from dashboard.accounts.sso.http import ProviderSession
+from dashboard.audit_log.transports import SerializedEntry, send_lines
 from dashboard.core.config.audit_destination import parse_destination
 from dashboard.problems.notifications.heartbeat import beat
 from tests.alerts.receivers import http_receiver, status

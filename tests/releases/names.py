@@ -16,7 +16,7 @@ from brokers.alerts.document import RuleDocument
 from brokers.alerts.message import AlertedObject, Message
 from brokers.series.metrics import Kind
 from brokers.teams.document import TeamDocument
-from dashboard.accounts.audit_log.records import CSV_COLUMNS, AuditRecord
+from dashboard.audit_log.records import CSV_COLUMNS, AuditRecord
 from dashboard.core.cells import Cell, ChartPoints, View
 from dashboard.core.config.settings_catalog import VARIABLES
 from dashboard.integrations.cli.arguments import PARSERS

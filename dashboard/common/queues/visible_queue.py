@@ -16,9 +16,9 @@ from brokers.registry.models import BrokerObject
 from brokers.registry.slots import UNDEFINED, KnownObject
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
-from dashboard.accounts.audit_log.queries.search import NO_CHANGE
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights
+from dashboard.audit_log.queries.search import NO_CHANGE
 from dashboard.common.metrics.cell_keys import build_queue_key
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.common.queues.arrays import decode_queue_detail

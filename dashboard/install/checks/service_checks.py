@@ -10,7 +10,7 @@ from django.db.migrations.executor import MigrationExecutor
 
 from brokers import clock
 from brokers.collect.models import PollState
-from dashboard.accounts.audit_log.forwarding import get_forwarding_status
+from dashboard.audit_log.forwarding import get_forwarding_status
 from dashboard.common.process_checks.finding import Finding
 from dashboard.core.config.data_folder import COMMAND
 from dashboard.core.config.keys.fingerprints import list_own_fingerprints
@@ -109,7 +109,7 @@ def check_clock() -> Finding:
 
 def check_audit_forwarding() -> list[Finding]:
     """Report whether audit log forwarding works, if it is configured. Raises DatabaseError."""
-    from dashboard.accounts.audit_log.transports import find_connection_error  # noqa: PLC0415 - probes don't need HTTP clients
+    from dashboard.audit_log.transports import find_connection_error  # noqa: PLC0415 - probes don't need HTTP clients
 
     status, destination = get_forwarding_status(), settings.WARREN_AUDIT_FORWARD
     if status is None or destination is None:

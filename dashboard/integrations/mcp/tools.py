@@ -30,9 +30,9 @@ from brokers.series.metrics import Kind
 from brokers.units.plurals import pluralize
 from dashboard.access.queries.all_brokers import OBJECT_OPERATIONS, check_access_on_all_brokers, list_visible_brokers
 from dashboard.accounts.audit import ActionOutcome, ActionRefusedError
-from dashboard.accounts.audit_log.queries import search as audit_queries
 from dashboard.accounts.guards import RefusedError
 from dashboard.accounts.rights import Rights, Role
+from dashboard.audit_log.queries import search as audit_queries
 from dashboard.common.links.queues import build_queue_url
 from dashboard.common.queues.visible_queue import find_queue
 from dashboard.core.api.quantities import Count, Hours

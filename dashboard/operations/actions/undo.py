@@ -30,9 +30,9 @@ from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
 from brokers.units.plurals import format_count_with_noun
 from dashboard.accounts.audit import ActionOutcome, ActionRefusedError, Actor, redact_secrets
-from dashboard.accounts.audit_log.queries import search as audit_queries
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.undo_log import RETENTION, UndoStep, decrypt_undo_steps
+from dashboard.audit_log.queries import search as audit_queries
 from dashboard.common import failures
 from dashboard.common.confirmations.allowance import Allowance
 from dashboard.common.confirmations.contract import NO_CONSENT, Consent, require_confirmation

@@ -18,10 +18,10 @@ from dashboard.access.api import usage
 from dashboard.accounts.api import members, sessions, sso, tokens
 from dashboard.accounts.api.auth import Person
 from dashboard.accounts.api.broker_names import allow_broker_name_in_url
-from dashboard.accounts.audit_log import api as audit
 from dashboard.alerts.api import alerts, rule_files
 from dashboard.alerts.api import channels as alert_channels
 from dashboard.alerts.api import rules as alert_rules
+from dashboard.audit_log import api as audit
 from dashboard.charts.api import series, series_metrics
 from dashboard.charts.dashboards.api import router as dashboards_router
 from dashboard.cluster.api import brokers, definitions, load_tests, probe, readiness, retention

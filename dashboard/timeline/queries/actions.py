@@ -12,10 +12,10 @@ from django.urls import reverse
 from brokers.jobs.models import Job
 from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.audit import ActionOutcome, ActionSource
-from dashboard.accounts.audit_log.queries import VisibleAuditEntry, build_visible_audit_entries
-from dashboard.accounts.audit_log.queries import search as audit_queries
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Role
+from dashboard.audit_log.queries import VisibleAuditEntry, build_visible_audit_entries
+from dashboard.audit_log.queries import search as audit_queries
 from dashboard.timeline.compare import describe_difference, format_change_title
 from dashboard.timeline.models import AffectedObject
 from dashboard.timeline.queries.appearance import get_changed_object_url, get_label_and_icon

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from dashboard.accounts.audit_log.records import build_audit_record, prefetch_entry_details
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.accounts.rights import load_rights
 from dashboard.accounts.sso.backend import audit_refused_sign_in
 from dashboard.accounts.sso.claims import Profile, SsoError
 from dashboard.accounts.sso.identities import get_or_create_authorized_member
+from dashboard.audit_log.records import build_audit_record, prefetch_entry_details
 from tests.accounts.sso.helpers import map_role
 from tests.support.builders import make_user
 

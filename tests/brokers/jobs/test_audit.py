@@ -16,9 +16,9 @@ from brokers.jobs.models import Job, JobState
 from brokers.jobs.running_job import RunningJob
 from brokers.jobs.worker import Worker
 from dashboard.accounts.audit import ActionRefusedError, AuditedAction, act, get_command_line_actor
-from dashboard.accounts.audit_log.queries import search as audit_queries
-from dashboard.accounts.audit_log.queries.search import Filter
 from dashboard.accounts.models import AuditEntry, Role
+from dashboard.audit_log.queries import search as audit_queries
+from dashboard.audit_log.queries.search import Filter
 from tests.brokers.jobs.conftest import RunFunction
 from tests.support.builders import make_user
 from tests.support.pages import read_html

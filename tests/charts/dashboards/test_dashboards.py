@@ -18,9 +18,9 @@ from brokers.registry.details import NodeDetail, VhostDetail
 from brokers.series.metrics import Kind
 from brokers.teams.models import Team
 from dashboard.accounts.audit import get_command_line_actor
-from dashboard.accounts.audit_log.models import AuditChange
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.accounts.rights import load_rights
+from dashboard.audit_log.models import AuditChange
 from dashboard.charts.dashboards import actions
 from dashboard.charts.dashboards.models import MAX_PANELS, Dashboard, Panel
 from dashboard.charts.dashboards.page import UNAVAILABLE_SHAPE

@@ -16,8 +16,8 @@ from mcp.server.mcpserver.exceptions import ToolError
 
 from dashboard.accounts import members, tokens
 from dashboard.accounts.audit import get_command_line_actor
-from dashboard.accounts.audit_log.queries import search as audit_queries
 from dashboard.accounts.models import ApiToken, AuditEntry, Role
+from dashboard.audit_log.queries import search as audit_queries
 from tests.integrations.mcp.test_read_tools import Assistant
 from tests.shell.api.conftest import Api
 from tests.support.builders import make_broker, make_user

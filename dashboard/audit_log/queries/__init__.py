@@ -1,5 +1,5 @@
 """Prepares audit entries and their undo links for display in the audit log and the timeline."""
 
-from dashboard.accounts.audit_log.queries.entries import VisibleAuditEntry, build_visible_audit_entries
+from dashboard.audit_log.queries.entries import VisibleAuditEntry, build_visible_audit_entries
 
 __all__ = ["VisibleAuditEntry", "build_visible_audit_entries"]

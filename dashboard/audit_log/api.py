@@ -10,13 +10,8 @@ from pydantic import Field
 
 from dashboard.accounts.api import streaming
 from dashboard.accounts.api.auth import get_api_rights
-from dashboard.accounts.audit_log.queries import search as audit_queries
-from dashboard.accounts.audit_log.records import (
-    AuditRecord,
-    build_audit_record,
-    iter_csv_chunks,
-    prefetch_entry_details,
-)
+from dashboard.audit_log.queries import search as audit_queries
+from dashboard.audit_log.records import AuditRecord, build_audit_record, iter_csv_chunks, prefetch_entry_details
 from dashboard.core.api import timestamps
 from dashboard.core.api.errors import ProblemError
 from dashboard.core.api.openapi import build_openapi_error_response, build_openapi_media_types

@@ -11,8 +11,8 @@ from django.conf import settings
 from django.db.models import Q, QuerySet
 
 from brokers import clock
-from dashboard.accounts.audit_log.models import ForwardingState
 from dashboard.accounts.models import NOT_FORWARDED, AuditEntry
+from dashboard.audit_log.models import ForwardingState
 
 # Most actions finish within this time, and are then forwarded only once.
 WAIT_FOR_OUTCOME = timedelta(seconds=5)

@@ -14,18 +14,18 @@ from django.utils.http import urlencode
 from django.views.decorators.http import require_safe
 
 from brokers import clock
-from dashboard.accounts.audit_log.forms import AuditFilterForm
-from dashboard.accounts.audit_log.forwarding import get_forwarding_status
-from dashboard.accounts.audit_log.queries import VisibleAuditEntry, build_visible_audit_entries
-from dashboard.accounts.audit_log.queries import search as audit_queries
-from dashboard.accounts.audit_log.records import (
+from dashboard.accounts.rights import get_request_rights
+from dashboard.audit_log.forms import AuditFilterForm
+from dashboard.audit_log.forwarding import get_forwarding_status
+from dashboard.audit_log.queries import VisibleAuditEntry, build_visible_audit_entries
+from dashboard.audit_log.queries import search as audit_queries
+from dashboard.audit_log.records import (
     LISTED_CHANGES,
     AuditRecord,
     ObjectChange,
     build_audit_record,
     prefetch_entry_details,
 )
-from dashboard.accounts.rights import get_request_rights
 from dashboard.core.ids import parse_whole_number
 from dashboard.core.time_range.period import parse_period
 
@@ -98,7 +98,7 @@ def audit_log_page(request: HttpRequest) -> HttpResponse:
         "listed_changes": LISTED_CHANGES,
         "forwarding": get_forwarding_status() if rights.is_global_admin else None,
     }
-    return render(request, "accounts/audit_log/page.html", context)
+    return render(request, "audit_log/page.html", context)
 
 
 def _build_audit_row(activity: VisibleAuditEntry, record: AuditRecord) -> AuditRow:

@@ -12,9 +12,9 @@ from pytest_django import DjangoAssertNumQueries
 
 from brokers.jobs.models import Job
 from brokers.registry.models import Broker
-from dashboard.accounts.audit_log.queries import search as audit_queries
 from dashboard.accounts.models import AuditEntry, Role, User
 from dashboard.accounts.rights import NOBODY
+from dashboard.audit_log.queries import search as audit_queries
 from tests.support.builders import make_broker, make_user
 from tests.support.pages import read_html
 

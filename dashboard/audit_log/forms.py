@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from brokers.nul_characters import remove_nul_characters
-from dashboard.accounts.audit_log.queries import search as audit_queries
-from dashboard.accounts.audit_log.queries.labels import get_action_label
+from dashboard.audit_log.queries import search as audit_queries
+from dashboard.audit_log.queries.labels import get_action_label
 from dashboard.core.forms.base import Form
 from dashboard.core.forms.fields import Choice, OpenChoice, Text
 from dashboard.core.time_range.period import Period

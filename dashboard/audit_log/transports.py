@@ -14,9 +14,9 @@ from django.conf import settings
 
 from brokers.alerts.channels import outgoing
 from brokers.alerts.channels.base import DeliveryError
-from dashboard.accounts.audit_log.syslog import check_connection, send_frames
-from dashboard.accounts.audit_log.syslog_format import build_frames
-from dashboard.accounts.audit_log.tls import CA_FILE, build_forwarding_tls_context
+from dashboard.audit_log.syslog import check_connection, send_frames
+from dashboard.audit_log.syslog_format import build_frames
+from dashboard.audit_log.tls import CA_FILE, build_forwarding_tls_context
 from dashboard.core.config.audit_destination import STDOUT, Destination
 
 

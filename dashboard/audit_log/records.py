@@ -11,12 +11,12 @@ from django.db.models import Prefetch, QuerySet
 from pydantic import BaseModel, Field
 
 from dashboard.accounts.audit import ActionOutcome
-from dashboard.accounts.audit_log.changes import diff_fields
-from dashboard.accounts.audit_log.models import AuditChange
-from dashboard.accounts.audit_log.queries import search as audit_queries
-from dashboard.accounts.audit_log.queries.labels import get_action_label
+from dashboard.accounts.audit_changes import diff_fields
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights
+from dashboard.audit_log.models import AuditChange
+from dashboard.audit_log.queries import search as audit_queries
+from dashboard.audit_log.queries.labels import get_action_label
 from dashboard.core.csv_format import escape_spreadsheet_formula, format_csv_line
 
 # A bulk action can change thousands of objects. Lists and forwarded lines include this many of them.

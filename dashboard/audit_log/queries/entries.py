@@ -10,11 +10,11 @@ from django.urls import reverse
 
 from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.audit import ActionOutcome
-from dashboard.accounts.audit_log.queries import search as audit_queries
-from dashboard.accounts.audit_log.queries.labels import get_action_label
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.operation_permissions import can_run_operation
 from dashboard.accounts.rights import Rights, Role
+from dashboard.audit_log.queries import search as audit_queries
+from dashboard.audit_log.queries.labels import get_action_label
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,7 +16,7 @@ from brokers import clock
 from brokers.alerts.channels import outgoing
 from brokers.alerts.channels.base import DeliveryError
 from brokers.rabbitmq.deadline_sockets import CALL
-from dashboard.accounts.audit_log.tls import CERT_FILE, KEY_FILE, build_forwarding_tls_context
+from dashboard.audit_log.tls import CERT_FILE, KEY_FILE, build_forwarding_tls_context
 from dashboard.core.config.audit_destination import Destination
 
 # How long the receiver has to refuse a batch. A retry waits longer, because it is likely to be refused again.

@@ -15,9 +15,9 @@ from brokers.messages.replay.spec import REPLAY
 from brokers.rabbitmq.secrets import hide_secrets
 from dashboard.accounts.action_names import build_action_filter, get_main_name
 from dashboard.accounts.audit import ActionOutcome
-from dashboard.accounts.audit_log.models import AuditChange
 from dashboard.accounts.models import AuditEntry, AuditStep
 from dashboard.accounts.rights import Rights, Role
+from dashboard.audit_log.models import AuditChange
 
 PER_PAGE = 50
 HIDDEN_PLACE = "a vhost that you can’t access"

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 
 from dashboard.accounts.audit import act, get_command_line_actor
-from dashboard.accounts.audit_log import records
 from dashboard.accounts.models import AuditEntry, Role
-from tests.accounts.audit_log.test_audit_page import entry, list_visible_actions
+from dashboard.audit_log import records
+from tests.audit_log.test_audit_page import entry, list_visible_actions
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_broker, make_user
 from tests.support.pages import signed_in

@@ -17,13 +17,13 @@ from django.utils import timezone
 
 from brokers.clock import now_ms
 from dashboard.accounts.audit import act, get_command_line_actor
-from dashboard.accounts.audit_log import forwarding
-from dashboard.accounts.audit_log.due_check import get_unforwarded_entries, has_entries_ready_to_forward
-from dashboard.accounts.audit_log.forwarding import forward_entries
-from dashboard.accounts.audit_log.models import ForwardingState
-from dashboard.accounts.audit_log.syslog_format import build_frames
-from dashboard.accounts.audit_log.tls import CA_FILE, CERT_FILE, KEY_FILE
 from dashboard.accounts.models import AuditEntry, Role
+from dashboard.audit_log import forwarding
+from dashboard.audit_log.due_check import get_unforwarded_entries, has_entries_ready_to_forward
+from dashboard.audit_log.forwarding import forward_entries
+from dashboard.audit_log.models import ForwardingState
+from dashboard.audit_log.syslog_format import build_frames
+from dashboard.audit_log.tls import CA_FILE, CERT_FILE, KEY_FILE
 from dashboard.core.config.audit_destination import parse_destination
 from dashboard.install.checks.service_checks import check_audit_forwarding
 from tests.alerts.receivers import Receiver, http_receiver, status

@@ -13,11 +13,11 @@ from ipaddress import ip_network
 import pytest
 from django.utils import timezone
 
-from dashboard.accounts.audit_log import syslog
-from dashboard.accounts.audit_log.due_check import get_unforwarded_entries
-from dashboard.accounts.audit_log.forwarding import forward_entries
-from dashboard.accounts.audit_log.models import ForwardingState
 from dashboard.accounts.models import AuditEntry, Role
+from dashboard.audit_log import syslog
+from dashboard.audit_log.due_check import get_unforwarded_entries
+from dashboard.audit_log.forwarding import forward_entries
+from dashboard.audit_log.models import ForwardingState
 from dashboard.core.config.audit_destination import parse_destination
 from dashboard.install.checks.service_checks import check_audit_forwarding
 from tests.support.builders import make_user
