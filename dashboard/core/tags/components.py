@@ -45,7 +45,7 @@ def escape_bidi(text: str) -> str:
 
 
 @register.simple_tag
-def bdi(name: object) -> SafeString:
+def bdi(name: str) -> SafeString:
     """Render a user-chosen name in a `<bdi>` element, with its bidirectional control characters escaped.
 
     If the element needs attributes or other content, write it by hand and use the `escape_bidi` filter.
@@ -118,7 +118,7 @@ class _ComponentNode(SimpleBlockNode):
         outer = context.render_context.get(_SLOTS)
         slots: dict[str, SafeString] = {}
         context.render_context[_SLOTS] = slots
-        args, kwargs = super().get_resolved_arguments(context)
+        args, kwargs = cast("tuple[list[Any], dict[str, Any]]", super().get_resolved_arguments(context))
         context.render_context[_SLOTS] = outer
         content_index = 1 if self.takes_context else 0
         args[content_index] = trim(args[content_index])
