@@ -22,7 +22,7 @@ from dashboard.accounts.rights import Rights, get_request_rights
 from dashboard.alerts.queries.silence_list import count_silences
 from dashboard.charts.queries.scope import parse_page_scope
 from dashboard.cluster.queries.collector.page import STATES
-from dashboard.common.links.menu_pages import Page
+from dashboard.common.links.menu_pages import OPEN_PROBLEMS, RECOMMENDATIONS, Page
 from dashboard.common.metrics.data_age import (
     StaleDataWarning,
     build_stale_data_warning,
@@ -188,9 +188,9 @@ class Navigation:
         return get_problem_count(self.rights, self.scope.broker_id, self.scope.vhost or None, self._now_ms)
 
     def _format_tab_badge_text(self, page: Page) -> str:
-        if page is menu.OPEN_PROBLEMS:
+        if page is OPEN_PROBLEMS:
             return formats.format_count(self._problem_count.total)
-        if page is menu.RECOMMENDATIONS:
+        if page is RECOMMENDATIONS:
             return formats.format_count(self._problem_count.recommendations)
         if page is menu.SILENCES:
             ids = {self._rows[broker_id].name: broker_id for broker_id in self._broker_ids}

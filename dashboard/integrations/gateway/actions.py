@@ -17,6 +17,7 @@ from brokers.rabbitmq.http import BrokerResponse
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor, act
 from dashboard.accounts.rights import Permission, Role
+from dashboard.common.queues.active_replay import check_no_active_replay
 from dashboard.core.config.base_path import API_ROOT
 from dashboard.messages.actions import messages
 
@@ -73,7 +74,7 @@ def send_and_audit_broker_request(
             intent=intent,
         ) as done:
             if route.action in _EMPTIES:
-                messages.check_no_active_replay(broker, vhost, names["name"])
+                check_no_active_replay(broker, vhost, names["name"])
                 suspend_auto_scans(broker.pk, vhost, names["name"])
             answer = call()
             done.detail = f"RabbitMQ answered {answer.status}."

@@ -33,6 +33,7 @@ from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_acto
 from dashboard.accounts.guards import describe_missing_permission, require_permission
 from dashboard.accounts.rights import Permission, Rights, get_request_rights
 from dashboard.common.confirmations.preview import format_message_count
+from dashboard.common.queues.active_replay import check_no_active_replay
 from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.core.responses import build_download_response, redirect_with_full_page_load
 from dashboard.messages.actions import messages as acting
@@ -162,7 +163,7 @@ def _archive_messages(request: HttpRequest, broker: Broker, queue: VisibleQueue,
         )
     actor = get_request_actor(request)
     if count > _ARCHIVE_AT_ONCE and actor.rights.has_permission(Permission.REPLAY, broker.pk, queue.vhost):
-        acting.check_no_active_replay(broker, queue.vhost, queue.name)
+        check_no_active_replay(broker, queue.vhost, queue.name)
         archive = ReplayRequest(queue.vhost, queue.name, away="inbox", first=count)
         return redirect_with_full_page_load(
             request, reverse("pages:replay", args=[start_audited_replay(actor, broker, archive).pk])
