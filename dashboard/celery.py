@@ -75,7 +75,7 @@ _SCHEDULE = {
     "tidy up access": ("brokers.access.tasks.tidy", 3600.0, 600),
     "start automatic scans": ("brokers.auto_scans.tasks.start_due_scans", 1.0, 4),
     "delete expired scans": ("brokers.messages.tasks.tidy_scans", 600.0, 300),
-    "tidy up after looks": ("brokers.messages.tasks.tidy", 60.0, 50),
+    "tidy up after peeks": ("brokers.messages.tasks.tidy", 60.0, 50),
     "probe": ("brokers.probe.tasks.probe_due", 5.0, 30),
     "start usage listeners": ("brokers.usage.tasks.start_listeners", 2.0, 10),
     "delete old usage": ("brokers.usage.tasks.delete_old_usage", 3600.0, 600),

@@ -299,7 +299,7 @@ AXES_SENSITIVE_PARAMETERS = ["username", "ip_address", "csrfmiddlewaretoken"]
 AXES_SENSITIVE_PARAMETERS += ["old_password", "new_password1", "new_password2"]
 AXES_ENABLE_ADMIN = False
 AXES_VERBOSE = False
-# allauth counts in a per-process cache. Axes and dashboard.second_factor.forms count in the database instead.
+# allauth counts in a per-process cache. Axes and the second factor's forms count in the database instead.
 ACCOUNT_RATE_LIMITS = False
 MFA_ADAPTER = "dashboard.accounts.second_factor.adapter.SecondFactorAdapter"
 MFA_SUPPORTED_TYPES = ["totp", "webauthn", "recovery_codes"]
@@ -307,7 +307,7 @@ MFA_TOTP_ISSUER = "Warren"
 MFA_TOTP_TOLERANCE = 1  # also accept the previous and the next code
 MFA_RECOVERY_CODE_DIGITS = 12
 MFA_RECOVERY_CODES_SHOW_ONCE = True
-MFA_REAUTHENTICATION_REQUIRED = False  # dashboard.second_factor.enroll confirms the password
+MFA_REAUTHENTICATION_REQUIRED = False  # accounts/second_factor/enroll.py confirms the password
 WARREN_REQUIRE_SECOND_FACTOR = env.get_text("WARREN_REQUIRE_SECOND_FACTOR").strip().lower()
 if WARREN_REQUIRE_SECOND_FACTOR not in {"", "viewer", "operator", "administrator"}:
     raise ImproperlyConfigured(

@@ -58,10 +58,10 @@ def get_queue_traits(queue: KnownObject) -> QueueTraits:
 @lru_cache(maxsize=50_000)
 def _decode_traits(raw: bytes) -> QueueTraits:
     detail = decode_object_detail(raw, QueueDetail)
-    messages, limit = detail.is_dead_letter_queue, get_length_limit(detail)
+    is_dlq, limit = detail.is_dead_letter_queue, get_length_limit(detail)
     return QueueTraits(
-        holds_dead_letters=messages,
-        needs_consumer=not (messages or detail.waits or detail.role_unknown) and detail.type not in {None, "stream"},
+        holds_dead_letters=is_dlq,
+        needs_consumer=not (is_dlq or detail.waits or detail.role_unknown) and detail.type not in {None, "stream"},
         loses_above=None if limit is None or limit.dead_letters else limit,
         broken=detail.state in DOWN or detail.state == "minority",
         paused=detail.state == "paused",

@@ -65,10 +65,10 @@ def plan_temporary_retry_setup(retry: RetryPlan, vhost: str) -> RetryPlan:
     arguments = {**queue.declared_arguments, "x-queue-type": queue.type or "classic"}
     # Set the policy first. A new queue gets an existing policy immediately, but a later one only after a delay.
     *declared, policy = copy.steps
-    of_messages = find_matching_policy(
+    dlq_policy = find_matching_policy(
         topology.policies.values(), vhost, copy.dead_letter_queue, queue.type, version=topology.version
     )
-    keys = (*policy.values["definition"], *(of_messages.keys if of_messages else ()))
+    keys = (*policy.values["definition"], *(dlq_policy.keys if dlq_policy else ()))
     if any(key.startswith("federation-") for key in keys):
         raise RetryRefusedError(
             "A policy would federate the test queues, so they could receive real messages from upstream."
@@ -103,19 +103,19 @@ def _delete_temporary_object(calls: OperationCalls, step: Step) -> None:
 
 
 def _publish_and_reject_test_message(connection: Connection, copy: RetryPlan) -> Iterator[DeliveredTestMessage]:
-    work, messages = connection.channel(), connection.channel()
+    work, dlq = connection.channel(), connection.channel()
     work.consume(copy.queue.encode())
-    messages.consume(copy.dead_letter_queue.encode())
+    dlq.consume(copy.dead_letter_queue.encode())
     work.publish(b"", copy.queue.encode(), _NO_PROPERTIES, b"Warren's test of a retry")
     for _ in range(len(copy.waits_ms) + 2):
         since = clock.monotonic()
-        while not (work.deliveries or messages.deliveries):
+        while not (work.deliveries or dlq.deliveries):
             if work.error is not None:
                 raise work.error
             if clock.monotonic() - since > _PATIENCE_S:
                 return
             connection.process_events(0.1)
-        yield DeliveredTestMessage(round((clock.monotonic() - since) * 1000), dead=bool(messages.deliveries))
-        if messages.deliveries:
+        yield DeliveredTestMessage(round((clock.monotonic() - since) * 1000), dead=bool(dlq.deliveries))
+        if dlq.deliveries:
             return
         work.reject(work.deliveries.pop().tag, requeue=copy.uses_builtin_delay)

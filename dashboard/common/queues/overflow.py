@@ -15,10 +15,9 @@ def describe_full_queue(limit: LengthLimit | None, lost: float = 0.0) -> str:
     """
     if limit is None:
         return ""
-    messages = limit.dead_letters
     if limit.refuses:
-        does = "rejecting and dead-lettering new messages" if messages else "rejecting new messages"
-    elif messages:
+        does = "rejecting and dead-lettering new messages" if limit.dead_letters else "rejecting new messages"
+    elif limit.dead_letters:
         does = "dead-lettering its oldest messages"
     else:
         does = "dropping its oldest messages"

@@ -82,13 +82,13 @@ def build_live_totals(all_facts: Sequence[VisibleBrokerState], zone: dt.tzinfo) 
     cells["page.ack.detail"] = Cell(
         text=describe_backlog_trend(sum(compute_backlog_growth(facts) for facts in fresh)) if fresh else ""
     )
-    messages = [group for facts in fresh for group in facts.dead_letters]
+    groups = [group for facts in fresh for group in facts.dead_letters]
     untold = next((facts for facts in fresh if math.isnan(count_dead_letters(facts))), None)
     cells["page.dead"] = cell_builders.build_count_cell(
-        sum(group.messages for group in messages) if fresh else math.nan,
+        sum(group.messages for group in groups) if fresh else math.nan,
         cell_builders.explain_missing_data(untold) if untold else none,
     )
-    cells["page.dead.detail"] = Cell(text=_describe_dead_letter_queues(messages) if fresh else "")
+    cells["page.dead.detail"] = Cell(text=_describe_dead_letter_queues(groups) if fresh else "")
     connections = sum_broker_totals(seen_whole, "connections")
     cells["page.connections"] = cell_builders.build_count_cell(connections, explain_unknown_sum("connections"))
     cells["page.connections.spark"] = _build_unfilled_sparkline(sum_sparklines(seen_whole, "connections"))
@@ -182,9 +182,9 @@ def describe_peak_in_last_hour(
     return f"peak {formats.format_count(values[at])} at {dt.datetime.fromtimestamp(times[at] / 1000, zone):%H:%M}"
 
 
-def _describe_dead_letter_queues(messages: Sequence[DeadLetters]) -> str:
-    queues = sum(group.queues for group in messages)
-    is_known = not any(math.isnan(group.messages) for group in messages)
+def _describe_dead_letter_queues(groups: Sequence[DeadLetters]) -> str:
+    queues = sum(group.queues for group in groups)
+    is_known = not any(math.isnan(group.messages) for group in groups)
     return f"in {formats.format_queue_count(queues)}" if queues else "none" if is_known else ""
 
 

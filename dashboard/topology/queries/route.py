@@ -126,11 +126,11 @@ def _describe_dead_letter_chain(
     fates: list[tuple[str, str]] = []
     waiting = [(queue, key, False)]
     visited = {(queue, key)}
-    for name, own, message in waiting:
+    for name, own, is_dead_letter in waiting:
         death = deaths.get((name, own))
         if death is None or len(fates) == _STEPS:
             break
-        fates.append(words.describe_dead_letter_outcome(death, is_dead_letter=message))
+        fates.append(words.describe_dead_letter_outcome(death, is_dead_letter=is_dead_letter))
         for following in death.queues:
             if (following, death.onward_key) not in visited:
                 visited.add((following, death.onward_key))

@@ -43,7 +43,7 @@ def retry_setup_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     if not vhost:
         raise Http404("The URL has no vhost. Open this page from Topology.")
     require_vhost_access(rights, broker, vhost)
-    waits, messages = form.get("waits", DEFAULT_DELAYS), form.get("letters", "").strip() or (f"{queue}.dlq")
+    waits, dead_letter_queue = form.get("waits", DEFAULT_DELAYS), form.get("letters", "").strip() or (f"{queue}.dlq")
     able = can_run_operation(rights, OPERATIONS["policy.set"], broker_id, vhost)
     delayed = form.get("way") == "delayed"
     retry, trial, problem = None, None, ""
@@ -51,7 +51,7 @@ def retry_setup_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         if queue:
             # Creating the topology must use the current policies, not cached ones.
             topology = (fetch_topology if request.method == "POST" else get_recent_topology)(broker, vhost)
-            retry = plan_retry(topology, vhost, queue, _parse_delays_ms(waits), messages, delayed=delayed)
+            retry = plan_retry(topology, vhost, queue, _parse_delays_ms(waits), dead_letter_queue, delayed=delayed)
         if retry is not None and "test" in request.POST:
             trial = retries.send_test_message(get_request_actor(request), broker, vhost, retry)
         elif retry is not None and request.method == "POST":
