@@ -7,12 +7,13 @@ import time
 from collections.abc import Iterable
 from typing import Any
 
+from brokers.rabbitmq.amqp.address import build_address_from_url
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.amqp.wire import wait_for_io
+from brokers.rabbitmq.endpoint import Endpoint
 from brokers.rabbitmq.errors import BrokerError
 from tests.support.brokers import TestBroker
-from tests.support.peeks import build_amqp_address
 
 PERSISTENT = b"\x10\x00\x02"
 WORK, DEAD = b"work", b"dead"
@@ -20,10 +21,11 @@ WORK, DEAD = b"work", b"dead"
 
 def connect_with_retry(broker: TestBroker, vhost: str, seconds: float = 60) -> Connection:
     """Connect to a broker, retrying while the broker or its vhost is starting."""
+    endpoint = Endpoint(broker.management, broker.username, broker.password)
     end = time.monotonic() + seconds
     while True:
         try:
-            return connect(build_amqp_address(broker, vhost), "benchmark")
+            return connect(build_address_from_url(endpoint, broker.amqp, vhost), "benchmark")
         except BrokerError:
             if time.monotonic() > end:
                 raise

@@ -123,7 +123,7 @@ def _time_replay(broker: TestBroker, setup: Setup, *, profile: bool) -> tuple[fl
         assert lease is not None
         _run_profiled(lambda: worker.run_job(job.pk, lease, threading.Event()), on=profile)
         job.refresh_from_db()
-        assert job.counts["sent"] == setup.to_move, (job.counts, job.detail)
+        assert job.counts["sent"] == setup.to_move, vars(job)
 
     return _time_on_filled_queue(broker, setup, run_replay)
 
