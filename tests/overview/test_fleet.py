@@ -260,8 +260,8 @@ def test_events_require_access_to_the_whole_broker() -> None:
 def test_timeline_uses_a_renamed_brokers_new_name() -> None:
     broker = make_polled_broker("new")
     for kind, title in (
-        ("unreachable", detect_reachability_events("old", 1, 2, "It refused.", 0)[0].detail),
-        ("back", detect_reachability_events("old", 2, 0, "", 7_000)[0].detail),
+        ("unreachable", detect_reachability_events("old", 1, 2, "It refused.", 0)[0].title),
+        ("back", detect_reachability_events("old", 2, 0, "", 7_000)[0].title),
         ("back", "old answers again after 9 s."),
     ):
         BrokerEvent.objects.create(broker=broker, at_ms=now(), kind=kind, severity="ok", title=title)

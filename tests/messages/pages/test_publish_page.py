@@ -41,7 +41,7 @@ def test_message_can_be_published_to_a_queue(here: Broker, vhost: str, empty: Sh
     client = administrator()
     page = read_html(client.get(build_url(here, vhost, queue="dead")))
     assert "This publishes 1 message to <bdi>dead</bdi>." in page
-    assert f'/brokers/{here.pk}/queue?vhost={vhost}&amp;name=dead">Cancel<' in page
+    assert f'/brokers/{here.pk}/queue?vhost={vhost}&amp;name=dead" data-cancel>Cancel<' in page
     given = {
         "to": "queue",
         "queue": "dead",
