@@ -1,15 +1,15 @@
 #!/usr/bin/env python3
 """Retake the screenshots in docs/images from the demo: `make screenshots`.
 
-Without --url, this starts a demo and lets it collect history first. Install Roboto (Debian: fonts-roboto-unhinted), or
-the pages use a fallback font.
+Without --url, this starts a demo and lets it collect history first. With --url, the demo should be about 15 minutes
+old, so that the charts show both the deploy and the rollback. Install Roboto (Debian: fonts-roboto-unhinted), or the
+pages use a fallback font.
 """
 
 from __future__ import annotations
 
 import argparse
 import os
-import re
 import secrets
 import shutil
 import socket
@@ -21,9 +21,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from playwright.sync_api import Page, sync_playwright
+from playwright.sync_api import Page, ViewportSize, sync_playwright
 
 IMAGES = Path(__file__).parent / "images"
+VIEWPORT: ViewportSize = {"width": 1440, "height": 900}
+FOOTER_PX = 40  # the footer and the gap above it
 BROKER = "/brokers/1"
 QUEUE = f"{BROKER}/queue?vhost=shop&name=payments.capture&range=15m"
 
@@ -54,6 +56,7 @@ def save(page: Page, name: str, wait_for: str) -> None:
     page.wait_for_selector(wait_for)
     page.mouse.move(0, 899)
     page.wait_for_timeout(2000)
+    page.wait_for_selector(".htmx-request", state="detached")
     # A problem that has just been resolved shows as unknown until the page refreshes.
     page.wait_for_selector(".tops .unknown", state="detached")
     page.screenshot(path=IMAGES / f"{name}.png", animations="disabled")
@@ -63,22 +66,31 @@ def save(page: Page, name: str, wait_for: str) -> None:
 def take_all(page: Page) -> None:
     """Follow the steps of docs/tour.md. Nothing here changes the broker's configuration or removes a message."""
     page.goto(f"{BROKER}?range=15m")
+    # The number of problems varies, so fit the height to the charts and their legends.
+    charts = page.get_by_role("region", name="Publisher confirms chart")
+    charts.locator(".js-plotly-plot").wait_for()
+    bottom = charts.evaluate("card => Math.ceil(card.getBoundingClientRect().bottom)")
+    page.set_viewport_size({"width": VIEWPORT["width"], "height": bottom + FOOTER_PX})
     save(page, "overview", ".js-plotly-plot")
+    page.set_viewport_size(VIEWPORT)
     page.goto(QUEUE)
     save(page, "queue", ".js-plotly-plot")
     page.keyboard.press("Control+k")
     page.keyboard.type("purge orders")
     save(page, "palette", "#palette-options >> text=orders.export")
-    page.goto(f"{BROKER}/dead-letters/queue?vhost=shop&name=payments.payout.dlq")
-    scan = page.get_by_role("button", name=re.compile(r"^Scan"))
-    if scan.count():
-        scan.first.click()
-    page.get_by_role("link", name="ProviderUnavailableError").first.click()
+    page.goto(f"{BROKER}/dead-letters?vhost=shop")
+    page.get_by_role("link", name="SocketTimeoutException").first.click()
     save(page, "dead-letters", "h2:text-is('Sample messages')")
-    page.goto(f"{BROKER}/topology?vhost=shop")
+    page.goto(f"{BROKER}/topology?vhost=shop&exchange=payments&key=capture.card")
+    page.wait_for_selector("text=Waiting for the broker", state="detached")
     save(page, "topology", "main svg text >> text=orders.export")
     page.goto("/alerts/rules/new")
-    save(page, "alert-rule", "h2:text-is('Backtest')")
+    page.wait_for_selector("h2:text-is('Backtest')")
+    page.fill("main [name=object]", "payments.capture")
+    page.fill("main [name=threshold]", "15")
+    page.fill("main [name=for]", "1m")
+    page.locator("main [name=for]").blur()
+    save(page, "alert-rule", "text=This rule would have fired")
     page.emulate_media(color_scheme="light")
     page.goto(f"{BROKER}/access")
     save(page, "access", "main table")
@@ -90,7 +102,7 @@ def photograph(url: str, password: str) -> None:
         browser = playwright.chromium.launch(
             executable_path=shutil.which("chromium-headless-shell") or shutil.which("chromium")
         )
-        page = browser.new_page(base_url=url, viewport={"width": 1440, "height": 900}, color_scheme="dark")
+        page = browser.new_page(base_url=url, viewport=VIEWPORT, color_scheme="dark")
         page.set_default_timeout(90_000)
         page.goto("/account/sign-in")
         page.fill("[name=username]", "admin")
@@ -122,6 +134,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--url", help="use this running demo; set WARREN_ADMIN_PASSWORD to its password")
     parser.add_argument("--warm-up", type=int, default=900, metavar="SECONDS", help="default: %(default)s")
+    parser.add_argument("--skip-reviews", action="store_true", help="skip the access review images, which run a test")
     options = parser.parse_args()
     password = os.environ.get("WARREN_ADMIN_PASSWORD", "")
     if options.url:
@@ -132,7 +145,8 @@ def main() -> None:
         password = password or secrets.token_urlsafe()
         with run_demo(password, options.warm_up) as url:
             photograph(url, password)
-    take_review_screenshots()
+    if not options.skip_reviews:
+        take_review_screenshots()
 
 
 if __name__ == "__main__":
