@@ -5,7 +5,6 @@ from __future__ import annotations
 import requests
 
 from dashboard.demo.local_rabbitmq import LocalBroker
-from tests.support.pages import read_html
 
 POLL_S = 5
 # Paths by the number of polls between two requests.
@@ -35,7 +34,7 @@ def fetch_responses(session: requests.Session, nodes: list[LocalBroker], poll: i
     for url in urls:
         try:
             response = session.get(url, timeout=20, headers={"Accept-Encoding": "identity"})
-            responses[url] = (response.status_code, read_html(response))
+            responses[url] = (response.status_code, response.content.decode())
         except requests.RequestException:
             responses[url] = (0, "")
     return responses
