@@ -75,7 +75,7 @@ def read_hover_time(page: Page) -> str:
         assert box is not None
         page.mouse.move(box["x"] + box["width"] - 40, box["y"] + box["height"] / 2)
         page.mouse.move(box["x"] + box["width"] - 2, box["y"] + box["height"] / 2, steps=5)
-        if told := page.locator(".plot-cursor:visible").all_text_contents():
+        if told := page.locator(".plot-cursor:visible").all_inner_texts():
             return told[0]
         page.wait_for_timeout(500)
     raise AssertionError("Nothing is told under the pointer.")
