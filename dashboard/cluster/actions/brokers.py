@@ -16,7 +16,7 @@ from brokers.registry.settings import COLUMNS, BrokerInput, load_broker_settings
 from brokers.series.read import find_history_start_ms
 from brokers.teams import storage as team_storage
 from brokers.topology.models import DefinitionsCopy
-from brokers.units.plurals import format_count_with_noun
+from brokers.units.plurals import format_count_with_noun, format_message_count
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.guards import PermissionTarget, require_role
 from dashboard.accounts.rights import Role
@@ -24,7 +24,7 @@ from dashboard.cluster.actions import broker_form as form
 from dashboard.cluster.actions import connection_test as connection
 from dashboard.cluster.actions.connection_test import SignInResult, StepReport, run_connection_test_with_deadline
 from dashboard.common.confirmations.contract import ConfirmationRequiredError, Consent, require_confirmation
-from dashboard.common.confirmations.preview import DestructiveAction, Preview, format_message_count
+from dashboard.common.confirmations.preview import DestructiveAction, Preview
 from dashboard.core import formats
 from dashboard.core.wording import format_quantity
 from dashboard.messages.actions.archive import count_archived_messages_per_queue

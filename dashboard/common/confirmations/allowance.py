@@ -10,8 +10,9 @@ from typing import Any, Self
 
 import msgspec
 
+from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import ActionRefusedError
-from dashboard.common.confirmations.preview import Loss, format_message_count
+from dashboard.common.confirmations.preview import Loss
 
 
 class MoreThanConfirmedError(ActionRefusedError):

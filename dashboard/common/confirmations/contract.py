@@ -9,10 +9,11 @@ from datetime import timedelta
 from typing import Final
 
 from brokers import clock
+from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.common.confirmations.allowance import Allowance, MoreThanConfirmedError
 from dashboard.common.confirmations.models import Confirmation
-from dashboard.common.confirmations.preview import Preview, format_message_count
+from dashboard.common.confirmations.preview import Preview
 
 LIFETIME: Final = timedelta(hours=1)
 

@@ -10,7 +10,7 @@ from enum import StrEnum
 from typing import Any, Final
 
 from brokers.registry.models import Broker
-from brokers.units.plurals import format_count_with_noun
+from brokers.units.plurals import format_message_count
 
 _LISTED: Final = 12
 
@@ -138,11 +138,6 @@ class Preview:
         """
         brokers = [(broker.pk, broker.revision) for broker in self.brokers]
         return hashlib.sha256(json.dumps([self.kind, brokers, self.request], sort_keys=True).encode()).hexdigest()
-
-
-def format_message_count(count: int | None) -> str:
-    """Return "1 message", "1,200 messages" or "an unknown number of messages"."""
-    return "an unknown number of messages" if count is None else format_count_with_noun(count, "message")
 
 
 def _sort_by_message_count(losses: Iterable[Loss]) -> list[Loss]:

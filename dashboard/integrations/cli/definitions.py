@@ -11,6 +11,7 @@ from http import HTTPStatus
 from typing import Final, Protocol
 
 from brokers.rabbitmq.definitions.sections import SECTIONS
+from brokers.units.plurals import format_message_count
 from dashboard.integrations.cli.client import ApiError, Client
 from dashboard.integrations.cli.output import (
     CliError,
@@ -22,7 +23,6 @@ from dashboard.integrations.cli.output import (
     read_file,
     write_file,
 )
-from dashboard.integrations.cli.reports import format_message_count
 
 _MARKS: Final = {"conflict": "!", "new": "+", "changed": "~", "extra": "-"}
 _OPTIONS: Final = {"vhost": "--vhost", "from_vhost": "--from-vhost"}

@@ -7,9 +7,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 
+from brokers.units.plurals import format_message_count
 from dashboard.integrations.cli.client import Client, quote_path_segment
 from dashboard.integrations.cli.output import CliError, Json, print_json, print_to_stderr
-from dashboard.integrations.cli.reports import format_message_count
 
 _MAX_COUNT: Final = 1000
 _DETAILS: Final = ("position", "offset", "redelivered", "delivery_count", "inbox_id", "decoded")

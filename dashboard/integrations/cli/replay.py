@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 
 from brokers import clock
+from brokers.units.plurals import format_message_count
 from dashboard.integrations.cli.client import Client
 from dashboard.integrations.cli.output import CliError, Json, print_json, print_to_stderr
-from dashboard.integrations.cli.reports import format_message_count
 
 # The options that have the same name in the REST API and in ReplayRequest.
 _FIELDS: Final = (

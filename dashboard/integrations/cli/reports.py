@@ -11,10 +11,6 @@ import yaml
 from dashboard.integrations.cli.output import escape_json_for_terminal
 
 
-def format_message_count(count: int) -> str:
-    return "1 message" if count == 1 else f"{count:,} messages"
-
-
 def describe_changes_from_file(summary: Mapping[str, Any], *, prune: bool) -> Iterator[str]:
     """Compare a YAML file of alert rules or teams with the database, and yield the differences as lines of text."""
     for name in summary["added"]:

@@ -6,9 +6,9 @@ import re
 from argparse import Namespace
 from collections.abc import Iterator
 
+from brokers.units.plurals import format_message_count
 from dashboard.integrations.cli.client import Client
 from dashboard.integrations.cli.output import CliError, Json, print_json, print_table, print_to_stderr
-from dashboard.integrations.cli.reports import format_message_count
 
 _STATES = {"queued": "in the dead-letter queue", "archived": "in the archive"}
 

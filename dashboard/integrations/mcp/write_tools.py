@@ -19,10 +19,10 @@ from brokers.messages.unacked import describe_unacked_messages
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
+from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.guards import RefusedError
 from dashboard.common.confirmations.contract import ConfirmationRequiredError, Consent, issue_confirmation_token
-from dashboard.common.confirmations.preview import format_message_count
 from dashboard.common.failures import explain_broker_error
 from dashboard.integrations.mcp.caller import CALLER, Caller, ToolCallError, mark_as_untrusted
 from dashboard.messages.actions import replays

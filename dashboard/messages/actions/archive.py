@@ -9,11 +9,12 @@ from django.db.models import Count, QuerySet
 from brokers.messages import archive_storage, archiving
 from brokers.messages.models import ArchivedMessage
 from brokers.registry.models import Broker
+from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission
 from dashboard.common.confirmations.contract import Consent, require_confirmation
-from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview, format_message_count
+from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,11 +31,11 @@ from brokers.messages.streams import Start
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
+from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission
 from dashboard.common import failures
-from dashboard.common.confirmations.preview import format_message_count
 from dashboard.common.queues.active_replay import check_no_active_replay
 from dashboard.messages.actions.replay_request import LONGEST_NAME, TOO_LONG
 

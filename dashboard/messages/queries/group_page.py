@@ -29,9 +29,9 @@ from brokers.messages.scans.index import GroupSummary, Mask, Rows, load_summary
 from brokers.messages.scans.segments import iter_messages
 from brokers.messages.scans.selection import SelectedMessages, Selection, select_messages
 from brokers.registry.models import Broker
+from brokers.units.plurals import format_message_count
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission, Rights
-from dashboard.common.confirmations.preview import format_message_count
 from dashboard.core import formats
 from dashboard.messages.queries.group_history import DEPLOY_WINDOW_MS, HistoryEntry, load_failure_group_events
 from dashboard.messages.queries.histogram import EventMarker, Histogram, build_histogram

@@ -19,6 +19,7 @@ from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.scans.store import ScanUnavailableError
 from brokers.nul_characters import remove_nul_characters
 from brokers.registry.models import Broker
+from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import (
     get_broker_or_404,
@@ -27,7 +28,6 @@ from dashboard.accounts.guards import (
 )
 from dashboard.accounts.rights import Permission, get_request_rights
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
-from dashboard.common.confirmations.preview import format_message_count
 from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
 from dashboard.common.failures import convert_broker_errors
 from dashboard.common.links.queues import build_dead_letters_url

@@ -19,6 +19,7 @@ from django.views.decorators.http import require_http_methods
 from brokers.messages.files.read import check_file_size
 from brokers.messages.publish import PublishStatus
 from brokers.text_encoding import FileError
+from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
 from dashboard.accounts.guards import require_permission
 from dashboard.accounts.rights import Permission
@@ -28,7 +29,7 @@ from dashboard.common.confirmations.contract import (
     issue_confirmation_token,
     require_confirmation,
 )
-from dashboard.common.confirmations.preview import DestructiveAction, Preview, format_message_count
+from dashboard.common.confirmations.preview import DestructiveAction, Preview
 from dashboard.core.in_place import get_dialog_parent_url
 from dashboard.messages.actions.publish_file import FileOutcome, PublishTarget, check_file, publish_file
 from dashboard.messages.forms.publish_file import MAX_FILE_BYTES, PublishFileForm

@@ -12,13 +12,14 @@ from brokers.rabbitmq.operations.calls import Change, OperationCalls, validate_o
 from brokers.rabbitmq.operations.operation import Operation, Record, RequiredPermission, Step, describe_changed_object
 from brokers.registry.connections import get_management_user_client
 from brokers.registry.models import Broker
+from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.guards import PermissionTarget
 from dashboard.accounts.models import AuditStep
 from dashboard.accounts.operation_permissions import can_run_operation, get_requirements
 from dashboard.common import failures
 from dashboard.common.confirmations.contract import NO_CONSENT, Consent, require_confirmation
-from dashboard.common.confirmations.preview import DestructiveAction, Preview, format_message_count
+from dashboard.common.confirmations.preview import DestructiveAction, Preview
 from dashboard.operations.actions import outcome_checks
 from dashboard.operations.actions.monitoring_access import grant_monitoring_access
 from dashboard.operations.actions.steps import StepRunner, UnverifiedChangeError, check_change_is_safe

@@ -10,8 +10,8 @@ from typing import Final
 from brokers.jobs.running_job import RunningJob
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.operations.operation import Step
+from brokers.units.plurals import format_message_count
 from dashboard.accounts.models import AuditStep
-from dashboard.common.confirmations.preview import format_message_count
 from dashboard.operations.actions.steps import StepRunner
 
 State = AuditStep.State

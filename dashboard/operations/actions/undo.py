@@ -28,7 +28,7 @@ from brokers.rabbitmq.operations.operation import (
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.credentials import DecryptionError
 from brokers.registry.models import Broker
-from brokers.units.plurals import format_count_with_noun
+from brokers.units.plurals import format_count_with_noun, format_message_count
 from dashboard.accounts.audit import ActionOutcome, ActionRefusedError, Actor, redact_secrets
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.undo_log import RETENTION, UndoStep, decrypt_undo_steps
@@ -36,7 +36,7 @@ from dashboard.audit_log.queries import search as audit_queries
 from dashboard.common import failures
 from dashboard.common.confirmations.allowance import Allowance
 from dashboard.common.confirmations.contract import NO_CONSENT, Consent, require_confirmation
-from dashboard.common.confirmations.preview import DestructiveAction, Preview, format_message_count
+from dashboard.common.confirmations.preview import DestructiveAction, Preview
 from dashboard.operations.actions import step_report
 from dashboard.operations.actions.operations import OperationResult, audit_operation, require_permission
 from dashboard.operations.actions.step_report import OperationTotals, State, get_job_error_formatter, run_steps

@@ -29,10 +29,10 @@ from brokers.messages.streams import parse_stream_offset
 from brokers.nul_characters import remove_nul_characters
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
+from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
 from dashboard.accounts.guards import describe_missing_permission, require_permission
 from dashboard.accounts.rights import Permission, Rights, get_request_rights
-from dashboard.common.confirmations.preview import format_message_count
 from dashboard.common.queues.active_replay import check_no_active_replay
 from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.core.responses import build_download_response, redirect_with_full_page_load
