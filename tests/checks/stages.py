@@ -67,7 +67,7 @@ GATE = (
     Stage(
         "upgrade",
         "An upgrade from the latest release",
-        _pytest("releases/test_upgrade.py::test_upgrade_keeps_data_and_credentials[ba4dd7e3-sqlite]", workers=0),
+        _pytest("releases/test_upgrade.py::test_upgrade_keeps_data_and_credentials[a53e2333-sqlite]", workers=0),
     ),
     Stage("sections", "Every section in a browser", _pytest("shell/test_sections_browser.py", workers=0), (NEWEST,)),
 )
