@@ -32,6 +32,7 @@ from tests.support.dashboard_server import free_port
 from tests.support.downloads import UNAVAILABLE
 from tests.support.played_cluster import SimulatedCluster
 from tests.support.postgres import make_cluster
+from tests.support.services import plain_redis
 
 pytestmark = [*SOAK_MARKS, pytest.mark.faults]
 
@@ -106,7 +107,8 @@ def test_stored_polls_survive_restarts_and_kills(tmp_path: Path) -> None:
             "WARREN_ADMIN_PASSWORD": secrets.token_hex(12),
             "WARREN_LOG_LEVEL": "ERROR",
         }
-        subprocess.run([sys.executable, "manage.py", "prepare"], cwd=ROOT, env=environment, check=True)
+        with plain_redis(redis_port):
+            subprocess.run([sys.executable, "manage.py", "prepare"], cwd=ROOT, env=environment, check=True)
         # Django in this process is bound to the test database, so a child queries the installation's.
         child = stack.enter_context(multiprocessing.get_context("spawn").Pool(1))
         child.apply(_set_up_django, (environment,))
