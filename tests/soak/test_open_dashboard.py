@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import time
+from statistics import median
 from urllib.parse import quote
 
 import psutil
@@ -15,7 +16,7 @@ from tests.support.browser import sign_in_page
 
 MINUTES = float(os.environ.get("WARREN_TEST_DASHBOARD_MINUTES", "30"))
 pytestmark = [pytest.mark.browser, pytest.mark.slow, pytest.mark.timeout(MINUTES * 60 + 900)]
-SAMPLES_PER_HALF = 15
+SAMPLES_PER_HALF, READINGS_PER_SAMPLE = 15, 7
 QUEUES = [f"wall.{number}" for number in range(5)]
 QUEUE_METRICS = ("ready", "unacked", "total", "consumers", "message_bytes", "memory", "time_lag", "publish_rate")
 SERIES = [
@@ -41,10 +42,10 @@ WATCH_PANELS = """() => {
 def measure(devtools, server) -> dict[str, float]:
     """Return the browser's counters after garbage collection, and the server's private memory (USS)."""
     devtools.send("HeapProfiler.collectGarbage")
+    heap = devtools.send("Runtime.getHeapUsage")["usedSize"] / 1e6
     counters = devtools.send("Memory.getDOMCounters")
     processes = {"up": psutil.Process(server.process.pid), **server.children()}
     memory = {name: process.memory_full_info().uss / 1e6 for name, process in processes.items()}
-    heap = devtools.send("Runtime.getHeapUsage")["usedSize"] / 1e6
     values = heap, counters["nodes"], counters["jsEventListeners"], memory["web"], sum(memory.values())
     return dict(zip((*BROWSER_COLUMNS, *SERVER_COLUMNS), values, strict=True))
 
@@ -97,8 +98,12 @@ def test_open_dashboard_survives_a_restart_and_memory_levels_off(
                 any_broker.api("DELETE", f"{queues}/{temporary[-1]}")
                 temporary.append(f"wall.temporary-{len(temporary)}")
                 any_broker.api("PUT", f"{queues}/{temporary[-1]}", {"durable": True})
-            run_traffic(page, any_broker, vhost, MINUTES * 30 / SAMPLES_PER_HALF)
-            samples.append(measure(devtools, server))
+            readings = []
+            for _ in range(READINGS_PER_SAMPLE):
+                run_traffic(page, any_broker, vhost, MINUTES * 30 / SAMPLES_PER_HALF / READINGS_PER_SAMPLE)
+                readings.append(measure(devtools, server))
+            # While the page draws an update, it holds up to 1.5 MB more. The lowest reading is one between updates.
+            samples.append({name: min(one[name] for one in readings) for name in readings[0]})
             print(f"{(time.monotonic() - began) / 60:6.1f}", *(f"{value:16.1f}" for value in samples[-1].values()))
 
     watch_for_half_of_the_run()
@@ -117,8 +122,7 @@ def test_open_dashboard_survives_a_restart_and_memory_levels_off(
     expect(page.locator("[data-panel]").first).to_contain_text(temporary[-1], timeout=120_000)
 
     def compute_growth(name: str, first: int) -> float:
-        # Some samples are about 1.5 MB lower than their neighbors, and not every sixth has one, so compare the peaks.
-        return max(one[name] for one in samples[-5:]) / max(one[name] for one in samples[first : first + 5]) - 1
+        return median(one[name] for one in samples[-5:]) / median(one[name] for one in samples[first : first + 5]) - 1
 
     # The last sixth is compared with the sixth before it, and for the browser also with the first half's end.
     recent = {name: compute_growth(name, -10) for name in samples[0]}
