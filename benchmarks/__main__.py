@@ -36,6 +36,7 @@ NAMES = (
     "probe_agreement",
     "problem_list",
     "replays_pace",
+    "request_cost",
     "scaling",
     "usage_churn",
     "usual_range",

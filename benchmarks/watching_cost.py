@@ -11,20 +11,17 @@ import argparse
 import time
 from contextlib import nullcontext
 from pathlib import Path
-from urllib.parse import urljoin, urlsplit
-
-import requests
+from urllib.parse import urljoin
 
 from benchmarks import cpu
 from benchmarks.apart import set_up_django, working_folder
 from benchmarks.load import many_queues
+from benchmarks.request_cost import RequestMeter
 from tests.support.brokers import TestBroker, choose_source, get_test_broker, list_broker_versions
 
 # The request that the official UI sends every 5 s when sorted by backlog.
 _PAGE = "queues?page=1&page_size=100&name=&use_regex=false&pagination=true&sort=messages_ready&sort_reverse=true"
 _OPEN_S = 40
-# Repetitions of a normal request, repetitions of a slow one, and the threshold for slow.
-_CALLS, _LEAST, _LONG_S = 8, 2, 0.5
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -48,22 +45,20 @@ def _measure_versions(folder: Path, wanted: list[str], queues: int) -> None:
 
 
 def _measure_broker_cpu(broker: TestBroker, queues: int) -> None:
-    beam = cpu.find_listening_pid(urlsplit(broker.management).port or 15672)
-    session = requests.Session()
-    session.auth = (broker.username, broker.password)
-    idle = cpu.measure_idle_cpu(beam, 8)
+    meter = RequestMeter(broker)
     total = 0.0
     for what, every_ms in _get_call_intervals(broker, queues).items():
-        cost_ms = _measure_call_ms(session, broker, beam, what, idle)
+        # Warren compresses management API responses, but not those from a nearby Prometheus endpoint.
+        cost_ms = meter.measure([what], compressed=what.startswith("/api/")).cpu_ms
         total += cost_ms * 1000 / every_ms
         print(f"  {cost_ms:6.0f} ms every {every_ms / 1000:4.0f} s: {what[:110]}", flush=True)
-    before, began = cpu.read_cpu_seconds(beam), time.monotonic()
+    before, began = cpu.read_cpu_seconds(meter.pid), time.monotonic()
     while time.monotonic() - began < _OPEN_S:
         due = time.monotonic() + 5
-        session.get(urljoin(f"{broker.management}/api/", _PAGE), timeout=60)
+        meter.session.get(urljoin(f"{broker.management}/api/", _PAGE), timeout=60)
         time.sleep(max(0.0, due - time.monotonic()))
     took = time.monotonic() - began
-    page = ((cpu.read_cpu_seconds(beam) - before) / took - idle) * 1000
+    page = ((cpu.read_cpu_seconds(meter.pid) - before) / took - meter.idle_cpu) * 1000
     print(
         f"RabbitMQ {broker.version}, {queues:,} queues, CPU in ms a second: Warren {total:.1f}, "
         f"the official page {page:.1f}, ratio {total / page:.2f}",
@@ -101,21 +96,3 @@ def _get_call_intervals(broker: TestBroker, queues: int) -> dict[str, int]:
             every[call.what] = chosen.every_ms[Tier(call.tier)]
     definitions = {call.what: chosen.definitions_every_ms for call in fetch_definitions(clients).measures}
     return every | {what: every_ms for what, every_ms in definitions.items() if what not in every}
-
-
-def _measure_call_ms(session: requests.Session, broker: TestBroker, beam: int, what: str, idle: float) -> float:
-    """Return the CPU time of one call, in milliseconds."""
-    managed = what.startswith("/api/")
-    url = broker.management + what if managed else urljoin(broker.prometheus, what)
-    headers = {"Accept-Encoding": "gzip" if managed else "identity"}
-    spent, took, count = 0.0, 0.0, 0
-    while count < _LEAST or (count < _CALLS and took / count < _LONG_S):
-        began, before = time.monotonic(), cpu.read_cpu_seconds(beam)
-        session.get(url, headers=headers, timeout=60).raise_for_status()
-        one = time.monotonic() - began
-        spent += cpu.read_cpu_seconds(beam) - before - idle * one
-        took += one
-        count += 1
-        # The management API caches a response for five times as long as it took to build.
-        time.sleep(min(10.0, 6 * one) if managed else 0.0)
-    return max(0.0, spent / count * 1000)
