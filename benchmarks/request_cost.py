@@ -16,6 +16,7 @@ from urllib.parse import urlencode, urljoin, urlsplit
 import requests
 
 from benchmarks import cpu
+from benchmarks.apart import working_folder
 from benchmarks.load import many_queues
 from tests.support.brokers import TestBroker, choose_source, get_test_broker, list_broker_versions
 
@@ -72,15 +73,19 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> None:
     choose_source()
-    for version in list_broker_versions():
-        broker = get_test_broker(version)
-        with many_queues(broker, options.queues) as vhosts:
-            time.sleep(10)
-            meter = RequestMeter(broker)
-            print(f"RabbitMQ {broker.version}, {options.queues:,} queues. Plain, then gzip:", flush=True)
-            for name, paths in _list_requests(options.queues, vhosts[0]).items():
-                costs = (meter.measure(paths, compressed=compressed) for compressed in (False, True))
-                print(f"  {name:48}", *(f"{c.cpu_ms:7.0f} ms {c.size_bytes / 1e6:6.2f} MB" for c in costs), flush=True)
+    with working_folder("warren-requests-"):
+        for version in list_broker_versions():
+            _print_costs(get_test_broker(version), options.queues)
+
+
+def _print_costs(broker: TestBroker, queues: int) -> None:
+    with many_queues(broker, queues) as vhosts:
+        time.sleep(10)
+        meter = RequestMeter(broker)
+        print(f"RabbitMQ {broker.version}, {queues:,} queues. Plain, then gzip:", flush=True)
+        for name, paths in _list_requests(queues, vhosts[0]).items():
+            costs = (meter.measure(paths, compressed=compressed) for compressed in (False, True))
+            print(f"  {name:48}", *(f"{c.cpu_ms:7.0f} ms {c.size_bytes / 1e6:6.2f} MB" for c in costs), flush=True)
 
 
 def _list_requests(queues: int, vhost: str) -> dict[str, list[str]]:
