@@ -48,7 +48,7 @@ def _measure_broker_cpu(broker: TestBroker, queues: int) -> None:
     meter = RequestMeter(broker)
     total = 0.0
     for what, every_ms in _get_call_intervals(broker, queues).items():
-        # Warren compresses management API responses, but not those from a nearby Prometheus endpoint.
+        # Warren requests gzip from the management API, but not from a nearby Prometheus endpoint.
         cost_ms = meter.measure([what], compressed=what.startswith("/api/")).cpu_ms
         total += cost_ms * 1000 / every_ms
         print(f"  {cost_ms:6.0f} ms every {every_ms / 1000:4.0f} s: {what[:110]}", flush=True)
