@@ -31,6 +31,10 @@ _NOT_FOUND = 404
 _NOT_ALLOWED = 530
 
 
+class InvalidReplayError(ActionRefusedError):
+    """A replay request has conflicting options, or a value that is out of range."""
+
+
 class UnavailableSourceOrTargetError(ActionRefusedError):
     """A replay's source or target is missing or inaccessible. `field` names the invalid request field."""
 
@@ -95,9 +99,10 @@ class ReplayRequest:
             return "letters.edit"
         return {"": "letters.replay", "inbox": "letters.archive", "nowhere": "letters.delete"}[self.away]
 
-    def find_validation_error(self) -> str:
-        """Return the first validation error message, or "" if the request is valid."""
-        return self._find_target_error() or self._find_error_in_counts_or_rate()
+    def validate(self) -> None:
+        """Raise InvalidReplayError for the first invalid option. The target must be normalized."""
+        if detail := self._find_target_error() or self._find_error_in_counts_or_rate():
+            raise InvalidReplayError(detail)
 
     def _find_target_error(self) -> str:
         if (self.to_queue is not None) + (self.to_exchange is not None) + self.to_own_queue + bool(self.away) > 1:

@@ -258,12 +258,10 @@ def _change_stopped_replay(actor: Actor, action: str, job: Job, setting: str, pa
 def _validate_request(actor: Actor, broker: Broker, request: ReplayRequest) -> ReplayRequest:
     """Validate a replay request and the user's permissions on its target, and return the normalized request.
 
-    Raises ActionRefusedError and RefusedError.
+    Raises InvalidReplayError and RefusedError.
     """
     request = request.normalize_target(broker)
-    problem = request.find_validation_error()
-    if problem:
-        raise ActionRefusedError(problem)
+    request.validate()
     if request.away == "nowhere":
         require_permission(actor.rights, Permission.PURGE, broker, request.vhost)
     if request.to_broker is not None or request.to_vhost is not None:

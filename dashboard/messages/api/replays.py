@@ -33,7 +33,7 @@ from dashboard.core.api.schemas import Page, build_page
 from dashboard.core.config.base_path import API_ROOT
 from dashboard.messages.actions import replays as acting
 from dashboard.messages.actions.replay_confirmation import preview_replay
-from dashboard.messages.actions.replay_request import ReplayRequest, UnavailableSourceOrTargetError
+from dashboard.messages.actions.replay_request import InvalidReplayError, ReplayRequest, UnavailableSourceOrTargetError
 from dashboard.messages.actions.scan_selections import limit_to_selection
 from dashboard.messages.api.message_schemas import Previewed
 from dashboard.messages.api.replay_schemas import (
@@ -96,16 +96,13 @@ def start_replay(
     actor = get_api_actor(request)
     broker = get_broker_or_404(actor.rights, body.broker_id)
     require_vhost_access(actor.rights, broker, body.vhost)
-    spec = _build_replay_request(actor.rights, body).normalize_target(broker)
+    spec = _build_replay_request(actor.rights, body)
     if body.scan_id is not None:
         spec = _limit_replay_to_scanned_messages(
             actor.rights, broker, spec, body.scan_id, body.variants or (), body.q or ""
         )
     elif body.variants or body.q:
         raise ProblemError(422, errors={"scan_id": "Required with `variants` or `q`."})
-    problem = spec.find_validation_error()
-    if problem:
-        raise ProblemError(422, problem)
     try:
         if body.dry_run:
             dry_run = acting.simulate_replay(actor, broker, spec)
@@ -114,6 +111,8 @@ def start_replay(
             fields = {**asdict(dry_run), "redelivery_warning": preview.warning, "confirmation": token}
             return Status(HTTPStatus.OK, DryRunAnswer.model_validate(fields))
         job = acting.start_audited_replay(actor, broker, spec, consent=body.to_consent())
+    except InvalidReplayError as error:
+        raise ProblemError(422, str(error)) from error
     except UnavailableSourceOrTargetError as error:
         field = "to_broker_id" if error.field == "to_broker" else error.field
         raise ProblemError(422, errors={field: str(error)}) from error
