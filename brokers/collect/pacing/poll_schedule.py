@@ -31,7 +31,7 @@ class IntervalRule:
 
     - `per_1000_s`: the interval in seconds per 1,000 objects.
     - `shortest_s`, `longest_s`: the limits of the interval.
-    - `cost_us`: the broker's CPU time per object, in microseconds.
+    - `cost_us`: an estimate of the broker's CPU time per object, in microseconds. The real cost depends on its CPU.
     """
 
     per_1000_s: float

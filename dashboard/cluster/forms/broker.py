@@ -153,14 +153,14 @@ class BrokerForm(Form):
     )
     budget_percent = _PercentField(
         "Broker time budget (%)",
-        "This setting limits the load that Warren puts on the broker. If polling exceeds this limit, Warren "
-        "polls less often.",
+        "The share of one CPU that polling should use, estimated from the number of queues. Lower it to poll a large "
+        "broker less often.",
         implied_unit="%",
         error_messages={"invalid": "Enter the time budget as a number."},
     )
     budget_kb_s = WholeNumber(
         "Traffic budget (kB/s)",
-        "This limits the bandwidth used for polling. If polling exceeds this limit, Warren polls less often.",
+        "The estimated bandwidth that polling should use. Lower it to poll a large broker less often.",
         implied_unit="kB/s",
         error_messages={"invalid": "Enter the traffic budget as a whole number."},
     )
