@@ -197,8 +197,8 @@ class Management:
 
         Pass `columns=None` to get all fields.
 
-        The queues are fetched in one request if possible, because pagination costs the broker more CPU time (3.9 s
-        instead of 1.2 s for 10,000 queues on RabbitMQ 3.10).
+        The queues are fetched in one request if possible, because pagination costs the broker more CPU time. See "Cost
+        to the broker" in benchmarks/README.md.
         """
         return self._fetch_queue_list(vhost, {"columns": columns} if columns else {})
 
@@ -208,8 +208,7 @@ class Management:
         Message counts aren't requested either, because on RabbitMQ 3.10 the `enable_queue_totals` option doubles the
         cost and removes some fields from the response.
 
-        The queues are fetched in one request if possible, because the broker scans all queues for every page. For
-        10,000 queues on RabbitMQ 4.3, one request takes 0.5 s of CPU time, while twenty pages take 8.5 s.
+        The queues are fetched in one request if possible, because the broker scans all queues for every page.
         """
         return self._fetch_queue_list(vhost, {"disable_stats": "true"})
 

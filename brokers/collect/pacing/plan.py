@@ -1,7 +1,6 @@
 """Chooses a poll's requests and their intervals based on the broker's capabilities and size.
 
-Prometheus is preferred because it is cheaper. On RabbitMQ 3.10.8 with 10,000 queues, `/api/queues` costs the broker
-about 70 times as much as `/metrics/detailed`.
+Prometheus is preferred because it is much cheaper. See "Cost to the broker" in benchmarks/README.md.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 // Formats durations for pages, ages and charts.
 
-/** Must match dashboard.formats.format_duration. */
+/** Must match dashboard.core.formats.format_duration. */
 export function duration(seconds) {
   const total = Math.max(0, Math.floor(seconds));
   if (total < 60) return `${total} s`;
