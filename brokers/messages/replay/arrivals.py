@@ -15,10 +15,9 @@ from brokers.messages.peek_planning import CrashProtection, PeekMethod
 from brokers.messages.peeking import PeekedMessage, PeekRefusedError
 from brokers.messages.queue_lock import QueueBusyError
 from brokers.messages.replay import ledger
-from brokers.messages.replay.dead_lettered_again import read_replay_id
 from brokers.messages.replay.doubt_log import TargetSearchResult
 from brokers.messages.replay.ledger import LoggedMessage, MessageOutcome
-from brokers.messages.replay.outgoing import read_deduplication_key
+from brokers.messages.replay.outgoing import read_publish_id
 from brokers.rabbitmq.errors import BrokerError, UnreachableError
 from brokers.registry.models import Broker
 from brokers.topology.reading import fetch_topology
@@ -29,23 +28,22 @@ logger = logging.getLogger(__name__)
 _READ_AT_MOST = 20_000
 
 
-def search_target_queues(
-    job_id: int, token: str, target: Broker, vhost: str
-) -> dict[tuple[int, int], TargetSearchResult]:
+def search_target_queues(job_id: int, target: Broker, vhost: str) -> dict[tuple[int, int], TargetSearchResult]:
     """Search the target queues for a replay's unconfirmed messages, and mark those found as arrived.
 
-    `token` is the replay's ID, which every replayed message carries in a header. The returned dict explains why each
-    remaining message was not found, and is keyed by (batch number, index in batch). Raises UnreachableError.
+    The returned dict explains why each remaining message was not found, and is keyed by (batch number, index in
+    batch). Raises UnreachableError.
     """
+    logged = ledger.iter_logged_messages(job_id, {MessageOutcome.DOUBT})
     # A message with a note was not published by this attempt.
-    doubts = [line for line in ledger.iter_logged_messages(job_id, {MessageOutcome.DOUBT}) if not line.entry.note]
+    doubts = [line for line in logged if line.entry.publish_id and not line.entry.note]
     results = dict.fromkeys(_get_positions_in_replay_log(doubts), TargetSearchResult.FAILED)
     arrived: set[tuple[int, int]] = set()
     try:
         for queues, lines in _group_by_target_queues(doubts, target, vhost).items():
             result = _find_reason_to_skip_search(target, vhost, queues)
             if result is None:
-                found, result = _search_queue(queues[0], lines, token, target, vhost)
+                found, result = _search_queue(queues[0], lines, target, vhost)
                 arrived.update(found)
             results |= dict.fromkeys(_get_positions_in_replay_log(lines), result)
     except UnreachableError:
@@ -76,18 +74,15 @@ def _group_by_target_queues(
 
 
 def _search_queue(
-    queue: str, lines: list[LoggedMessage], token: str, target: Broker, vhost: str
+    queue: str, lines: list[LoggedMessage], target: Broker, vhost: str
 ) -> tuple[list[tuple[int, int]], TargetSearchResult]:
     """Return (batch number, index in batch) for each replayed message in a queue, and the result for the others."""
-    places: defaultdict[bytes, list[tuple[int, int]]] = defaultdict(list)
-    for line in lines:
-        places[line.entry.key].append((line.batch, line.place))
+    places = {line.entry.publish_id: (line.batch, line.place) for line in lines}
     arrived: list[tuple[int, int]] = []
 
     def record_message_if_expected(message: PeekedMessage) -> None:
-        properties = message.raw.properties
-        if read_replay_id(properties) == token and places.get(read_deduplication_key(properties)):
-            arrived.append(places[read_deduplication_key(properties)].pop())
+        if place := places.pop(read_publish_id(message.raw.properties), None):
+            arrived.append(place)
 
     report = peeking.peek_queue(target, vhost, queue, _READ_AT_MOST, each=record_message_if_expected)
     return arrived, TargetSearchResult.TOO_LONG if report.fewer else TargetSearchResult.NOT_FOUND

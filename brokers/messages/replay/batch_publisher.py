@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 from brokers.messages.replay.batch import Batch, ReplayMessage
 from brokers.messages.replay.ledger import MessageOutcome
-from brokers.messages.replay.outgoing import Outgoing, read_deduplication_key
+from brokers.messages.replay.outgoing import Outgoing, read_publish_id
 from brokers.rabbitmq.amqp.channel import Channel, ReturnedMessage
 from brokers.rabbitmq.amqp.refusals import RefusalTracker
 from brokers.rabbitmq.errors import BrokerError
@@ -81,11 +81,15 @@ class BatchPublisher:
         self._under_way.clear()
 
     def _handle_return(self, returned: ReturnedMessage) -> None:
-        key = read_deduplication_key(returned.properties)
+        publish_id = read_publish_id(returned.properties)
         for message in self._under_way.values():
-            if message.outgoing.key == key and message.outcome is MessageOutcome.INTENT:
+            if message.outgoing.publish_id == publish_id:
                 message.outcome = MessageOutcome.UNROUTABLE
                 return
+        # A plugin has changed the header, so none of the pending confirms proves that a message was routed.
+        for message in self._under_way.values():
+            if message.outcome is MessageOutcome.INTENT:
+                message.outcome = MessageOutcome.DOUBT
 
     def _handle_confirm(self, tag: int, *, ok: bool) -> None:
         message = self._under_way.pop(tag, None)

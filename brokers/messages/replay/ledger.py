@@ -107,6 +107,8 @@ class Entry(msgspec.Struct, array_like=True, gc=False):
     masked_key: bytes | None = None
     # The rules that masked `message_id` and `masked_key`: see `ContentReader.has_field_rule_newer_than`.
     last_name_rule: int = 0
+    # Empty in a ledger from 1.1 or earlier.
+    publish_id: bytes = b""
 
 
 @dataclass(frozen=True, slots=True)

@@ -110,7 +110,7 @@ class MessageMover:
         self._exists = exists
         self._saved = saved
         self._job_id = running.job.pk
-        # The number of this pass's first batch, which makes its replay keys unique.
+        # The number of this pass's first batch, which makes its publish IDs unique.
         self._first = self._number = ledger.get_next_batch_number(self._job_id)
         self._keys_made = 0
         self._ready: deque[ReplayMessage] = deque()
@@ -304,6 +304,7 @@ class MessageMover:
             lasting=self.source.get_stable_digest(incoming),
             masked_key=self._filter.mask_routing_key(incoming.raw, outgoing.routing_key) if outgoing.exchange else None,
             last_name_rule=self._filter.last_name_rule,
+            publish_id=outgoing.publish_id,
         )
         body = incoming.raw.body if outgoing.edited_body is None else outgoing.edited_body
         return ReplayMessage(incoming, entry, outgoing, outcome, body, len(body) >= LARGE)

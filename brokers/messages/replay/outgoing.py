@@ -50,6 +50,8 @@ from brokers.topology.reading import Topology
 
 # The same for every attempt to send a message, so that consumers can detect duplicates.
 REPLAY_KEY: Final = b"x-warren-replay-key"
+# Unique to each publish. Unlike the key, it is never taken from the message, so it identifies a returned message.
+PUBLISH_ID: Final = b"x-warren-publish"
 # The token of the last replay that sent the message, used to detect messages that fail again.
 SENT_BY: Final = b"x-warren-replay"
 # The number of replays, including this one.
@@ -57,10 +59,10 @@ REPLAYS: Final = b"x-warren-replays"
 
 _READ: Final = ORIGIN_HEADERS | {b"x-delivery-count", REPLAY_KEY, REPLAYS, DEATHS}
 _PLANNED_FROM: Final = _READ | REPLAY_HEADERS
-_KEY: Final = frozenset({REPLAY_KEY})
 DROPPED_HEADERS: Final = DEATH_HEADERS | {b"CC", b"BCC"}
-_REPLACED: Final = DROPPED_HEADERS | {REPLAY_KEY, REPLAYS, SENT_BY, DEATHS, FAILED_IN}
+_REPLACED: Final = DROPPED_HEADERS | {REPLAY_KEY, PUBLISH_ID, REPLAYS, SENT_BY, DEATHS, FAILED_IN}
 _KEY_NAME: Final = encode_header_name(REPLAY_KEY)
+_PUBLISH_NAME: Final = encode_header_name(PUBLISH_ID)
 _DROP: Final = frozenset({"expiration"})
 _DROP_WITH_USER: Final = _DROP | {"user_id"}
 UNKNOWN_SOURCE: Final = "Neither the headers nor the bindings identify one source queue. Choose a target queue."
@@ -88,6 +90,7 @@ class Outgoing:
     died_in: str = ""
     # Replaces the message's body.
     edited_body: bytes | None = None
+    publish_id: bytes = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,11 +170,10 @@ class MessagePreparer:
                 table, _ = split_headers(properties, _REPLACED)
             if plan.also_replaced:
                 table, _ = entries.split_table(table, 0, len(table), plan.also_replaced)
-            own = plan.own_key
-            if key or own is None:
-                text = (key or f"{self._token}-{number}").encode()
-                own = b"S%b%b" % (len(text).to_bytes(4), text)
-            properties = replace_headers(properties, b"".join((table, _KEY_NAME, own, plan.headers)), plan.drop)
+            publish_id = _encode_text(f"{self._token}-{number}")
+            own = _encode_text(key) if key else plan.own_key or publish_id
+            table = b"".join((table, _KEY_NAME, own, _PUBLISH_NAME, publish_id, plan.headers))
+            properties = replace_headers(properties, table, plan.drop)
             message_id = get_text_property(message.properties, "message_id") or b""
         except CodecError as error:
             return Outgoing(b"", b"", message.properties, b"", 0, None, f"The headers can't be read: {error}")
@@ -186,6 +188,7 @@ class MessagePreparer:
             message_id,
             plan.died_in,
             body,
+            publish_id[5:],
         )
 
     def _plan_from_headers(self, failure_headers: bytes, exchange: bytes, routing_key: bytes) -> _PublishPlan | None:
@@ -308,9 +311,17 @@ def resolve_destination(
     return *origin.route, ""
 
 
-def read_deduplication_key(properties: bytes) -> bytes:
-    """Return the deduplication key that a replay added to a message's headers. Raises CodecError."""
-    return get_raw_headers(properties, _KEY).get(REPLAY_KEY, b"")[5:]
+def read_publish_id(properties: bytes) -> bytes:
+    """Return the ID of the publish that last carried a message, or empty bytes."""
+    try:
+        return get_raw_headers(properties, frozenset({PUBLISH_ID})).get(PUBLISH_ID, b"")[5:]
+    except CodecError:
+        return b""
+
+
+def _encode_text(text: str) -> bytes:
+    data = text.encode()
+    return b"S%b%b" % (len(data).to_bytes(4), data)
 
 
 @lru_cache(maxsize=64)

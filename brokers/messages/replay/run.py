@@ -180,9 +180,7 @@ def _search_for_unconfirmed_messages(running: RunningJob, one_pass: ArchiveRepla
     if first.batch < running.progress.get("heard", 0):
         # Messages that are found will only be acknowledged now.
         running.persist_progress({"heard": first.batch})
-    doubt_log.record_search_results(
-        running, search_target_queues(job.pk, spec.token, one_pass.target, one_pass.target_vhost)
-    )
+    doubt_log.record_search_results(running, search_target_queues(job.pk, one_pass.target, one_pass.target_vhost))
 
 
 def _save_remaining_count(running: RunningJob, one_pass: ArchiveReplayAttempt | QueueReplayAttempt) -> None:

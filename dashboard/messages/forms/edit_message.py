@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from brokers.content.decoding.body import BodyForm
 from brokers.messages.content import MASK, Content
-from brokers.messages.replay.outgoing import DROPPED_HEADERS, REPLAY_KEY, SENT_BY
+from brokers.messages.replay.outgoing import DROPPED_HEADERS, PUBLISH_ID, REPLAY_KEY, SENT_BY
 from brokers.rabbitmq.amqp.fields import CodecError, Field, Table, encode_value
 from brokers.rabbitmq.amqp.properties import decode_properties, edit_properties
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage
@@ -28,7 +28,7 @@ _LARGEST_BODY: Final = 1 << 20
 _MASKED_PROPERTIES: Final = ("message_id", "correlation_id", "reply_to", "type", "app_id")
 _PLAIN_JSON_LABELS: Final = frozenset({"", "utf-8", "application/json", "application/json; charset=utf-8"})
 # The edited message is a new one, so consumers that deduplicate by replay key must not drop it.
-_EARLIER_REPLAY: Final = frozenset({REPLAY_KEY, SENT_BY})
+_EARLIER_REPLAY: Final = frozenset({PUBLISH_ID, REPLAY_KEY, SENT_BY})
 # The queues in these headers already got the original.
 _COPIES: Final = frozenset({b"CC", b"BCC"})
 

@@ -2,7 +2,7 @@
 
 from django.http import QueryDict
 
-from brokers.messages.replay.outgoing import REPLAY_KEY, REPLAYS, MessagePreparer, read_deduplication_key
+from brokers.messages.replay.outgoing import REPLAY_KEY, REPLAYS, MessagePreparer, read_publish_id
 from brokers.messages.replay.spec import Target
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import Field
@@ -85,7 +85,9 @@ def test_user_id_is_kept_if_the_sender_has_the_impersonator_tag():
 def test_replay_key_header_is_kept_on_a_second_replay():
     first = preparer().prepare(build_message(), "0-1")
     again = preparer().prepare(build_message((*HEADERS, (REPLAY_KEY, Field("S", first.key)))), "7-7")
-    assert read_deduplication_key(again.properties) == first.key == b"token-0-1"
+    assert again.key == first.key == b"token-0-1"
+    assert first.key in again.properties
+    assert read_publish_id(again.properties) == b"token-7-7"
 
 
 @all_cases(

@@ -40,6 +40,7 @@ def test_sends_each_message_to_its_origin_in_order(broker, vhost, shop):
     assert set(properties.headers) - {"x-delivery-count"} == {
         "x-warren-replay",
         "x-warren-replay-key",
+        "x-warren-publish",
         "x-warren-replays",
         "x-warren-deaths",
     }

@@ -1,0 +1,31 @@
+"""Tests that a returned message is never mistaken for another one."""
+
+import pika
+import pytest
+
+from brokers.messages.replay.spec import Target
+from tests.support.messages import Shop, register_test_broker, replay
+
+pytestmark = pytest.mark.django_db(transaction=True)
+
+
+def test_copies_with_one_replay_key_stay_if_their_queue_is_gone(broker, vhost):
+    shop = Shop(broker, vhost)
+    channel = shop.channel
+    registered = register_test_broker(broker)
+    shop.dead_letter([b"%d" % number for number in range(10)], lambda _: pika.BasicProperties(delivery_mode=2))
+    to_dead = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
+    channel.queue_declare("mail", durable=True, arguments=to_dead)
+    channel.queue_bind("mail", "orders", "#")
+    replay(registered, vhost)
+    for count, queue in enumerate(["work", "mail"] * 10, 1):
+        channel.basic_reject(channel.basic_get(queue)[0].delivery_tag, requeue=False)
+        shop.wait("dead", count)
+    channel.queue_delete("mail")
+
+    job = replay(registered, vhost, target=Target("own_queue"))
+
+    assert (job.counts["sent"], job.counts["unroutable"]) == (10, 10)
+    assert [properties.headers["x-death"][0]["queue"] for _, properties, _ in shop.take("dead")] == ["mail"] * 10
+    assert len(shop.take("work")) == 10
+    shop.close()
