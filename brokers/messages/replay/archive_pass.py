@@ -10,6 +10,7 @@ from brokers.messages.replay.archive_source import ArchiveSource
 from brokers.messages.replay.departures import RedeliveryTracker, load_possibly_sent_messages
 from brokers.messages.replay.mover import ReplayLimits
 from brokers.messages.replay.replay_pass import ReplayAttempt, require_no_resource_alarm
+from brokers.messages.replay.state import edit_state, load_state
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.registry.connections import get_amqp_address
 
@@ -23,13 +24,14 @@ class ArchiveReplayAttempt(ReplayAttempt):
         require_no_resource_alarm(self.target)
         self._load_routes()
         here = ArchivedMessage.objects.filter(broker=self.source, vhost=spec.vhost, queue=spec.queue, place=Place.HERE)
-        if "total" not in running.progress:
+        state = load_state(running.progress)
+        if state.total is None:
             summary = here.aggregate(count=Count("pk"), last=Max("pk"))
             # Messages archived after this point are not included.
-            running.persist_progress(
-                {"total": min(summary["count"], spec.first or summary["count"]), "last": summary["last"] or 0}
-            )
-        total = running.progress["total"]
+            with edit_state(running, durable=True) as state:
+                state.total = min(summary["count"], spec.first or summary["count"])
+                state.last_archive_id = summary["last"] or 0
+        total = state.total or 0
         written = ledger.count_outcomes(running.job.pk).total()
         canary = spec.canary and not running.job.confirmed
         to_send = (min(total, spec.canary) if canary else total) - written
@@ -37,7 +39,7 @@ class ArchiveReplayAttempt(ReplayAttempt):
             running,
             spec.vhost,
             spec.queue,
-            running.progress.get("last"),
+            state.last_archive_id,
             settles=spec.settles is not None,
             digests=self._attachment.digests,
         )

@@ -16,7 +16,7 @@ from brokers.messages.peeking import PeekedMessage, PeekRefusedError
 from brokers.messages.queue_lock import QueueBusyError
 from brokers.messages.replay import ledger
 from brokers.messages.replay.doubt_log import TargetSearchResult
-from brokers.messages.replay.ledger import LoggedMessage, MessageOutcome
+from brokers.messages.replay.ledger import LoggedMessage, MessageOutcome, Repeat
 from brokers.messages.replay.outgoing import read_publish_id
 from brokers.rabbitmq.errors import BrokerError, UnreachableError
 from brokers.registry.models import Broker
@@ -35,8 +35,7 @@ def search_target_queues(job_id: int, target: Broker, vhost: str) -> dict[tuple[
     batch). Raises UnreachableError.
     """
     logged = ledger.iter_logged_messages(job_id, {MessageOutcome.DOUBT})
-    # A message with a note was not published by this attempt.
-    doubts = [line for line in logged if line.entry.publish_id and not line.entry.note]
+    doubts = [line for line in logged if line.entry.publish_id and line.entry.repeat is Repeat.NO]
     results = dict.fromkeys(_get_positions_in_replay_log(doubts), TargetSearchResult.FAILED)
     arrived: set[tuple[int, int]] = set()
     try:

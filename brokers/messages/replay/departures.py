@@ -22,17 +22,16 @@ from brokers.jobs.models import Job
 from brokers.messages.identity import has_message_id
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay import ledger
-from brokers.messages.replay.ledger import LoggedMessage, MessageOutcome
+from brokers.messages.replay.ledger import LoggedMessage, MessageOutcome, Repeat
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY
+from brokers.messages.replay.state import load_state
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
 from brokers.registry.connections import get_http_clients
 from brokers.registry.models import Broker
 
-# The note on a message that this replay may already have sent. Ledgers store it and match it by text: don't reword it.
-CAME_AGAIN: Final = "It may have been sent before: its queue gave it back after a connection or a broker had failed."
 _IN_ARCHIVE: Final = "This message is already in the archive."
 _SENT_FROM_ARCHIVE: Final = "This message, or an identical one, was already sent from the archive."
 _MAY_BE_IN_ARCHIVE: Final = "This message may already be in the archive."
@@ -52,11 +51,12 @@ class RedeliveryCheckResult:
 
     outcome: MessageOutcome | None = None
     note: str = ""
+    repeat: Repeat = Repeat.NO
     line: tuple[int, int] | None = None
 
 
 _NEW: Final = RedeliveryCheckResult()
-_COMES_AGAIN: Final = RedeliveryCheckResult(MessageOutcome.SENT, CAME_AGAIN)
+_COMES_AGAIN: Final = RedeliveryCheckResult(MessageOutcome.SENT, ledger.REDELIVERED_NOTE, Repeat.REDELIVERED)
 
 
 @dataclass(slots=True)
@@ -77,21 +77,22 @@ class RedeliveryTracker:
         """Classify a message as new, already handled or possibly sent."""
         if self.standing.get(digest):
             line = self.standing[digest].popleft()
-            return RedeliveryCheckResult(line.outcome, line.entry.note, (line.batch, line.place))
+            return RedeliveryCheckResult(line.outcome, line.entry.note, line.entry.repeat, (line.batch, line.place))
         if self.doubted.get(digest):
             return RedeliveryCheckResult(MessageOutcome.HELD, self.doubted[digest].popleft())
         if message.redelivered and self.left.get(digest):
             before = self.left[digest]
             if before[0].outcome is not MessageOutcome.DOUBT and has_message_id(message):
                 return before[0]
-            note = before.pop(0).note
-            return RedeliveryCheckResult(MessageOutcome.DOUBT, _MAY_BE_IN_ARCHIVE if note == _IN_ARCHIVE else note)
+            earlier = before.pop(0)
+            note = _MAY_BE_IN_ARCHIVE if earlier.repeat is Repeat.IN_ARCHIVE else earlier.note
+            return RedeliveryCheckResult(MessageOutcome.DOUBT, note, earlier.repeat)
         return _NEW
 
     @property
     def max_redeliveries(self) -> int:
         """The maximum number of extra messages that the replay may read because of redeliveries."""
-        left = sum(len(before) for before in self.left.values() if before[0].note == CAME_AGAIN)
+        left = sum(one.repeat is Repeat.REDELIVERED for before in self.left.values() for one in before)
         return left + sum(len(lines) for lines in self.standing.values())
 
     def add_possible_redelivery(self, digest: bytes, verdict: RedeliveryCheckResult) -> None:
@@ -111,7 +112,7 @@ def load_redelivery_tracker(
     departed = RedeliveryTracker()
     restarted_ms = fetch_last_restart_ms(broker)
     jobs = Job.objects.filter(kind=REPLAY, source=build_queue_lock_key(broker.pk, vhost, queue)).order_by("pk")
-    if restarted_ms is not None and any(job.progress.get("read_whole_ms", 0) > restarted_ms for job in jobs):
+    if restarted_ms is not None and any(load_state(job.progress).read_whole_ms > restarted_ms for job in jobs):
         # The whole queue has been read since the restart, so its redeliveries have been handled.
         restarted_ms = 0
     # Messages restored by a later restart are not part of the count, whichever replay sent them.
@@ -166,8 +167,9 @@ def _iter_redeliverable_messages(job: Job, restarted_ms: int | None) -> Iterator
     batches = Q()
     if restarted_ms is not None:
         batches = Q(settled_ms__lte=restarted_ms)
-        if "heard" in job.progress:
-            batches |= Q(number__gte=int(job.progress["heard"]))
+        first_unacked = load_state(job.progress).first_unacked_batch
+        if first_unacked is not None:
+            batches |= Q(number__gte=first_unacked)
     return ledger.iter_logged_messages(job.pk, ledger.LEFT, batches)
 
 
@@ -182,18 +184,21 @@ def _classify_archived_messages(
     if restarted_ms is not None:
         rows = rows.filter(Q(acknowledged=False) | Q(archived_ms__lte=restarted_ms))
     for digest, place in rows.values_list("digest", "place").iterator():
-        if place in _CONTENT_LOST:
-            verdict = RedeliveryCheckResult(MessageOutcome.DOUBT, CAME_AGAIN if later else _WAS_IN_ARCHIVE)
-        elif later:
-            verdict = _COMES_AGAIN
-        else:
-            verdict = RedeliveryCheckResult(
-                MessageOutcome.SENT_BEFORE, _SENT_FROM_ARCHIVE if place == Place.REPLAYED else _IN_ARCHIVE
-            )
-        yield bytes(digest), verdict
+        yield bytes(digest), _classify_archived_message(place, later=later)
+
+
+def _classify_archived_message(place: str, *, later: bool) -> RedeliveryCheckResult:
+    if place in _CONTENT_LOST and later:
+        return RedeliveryCheckResult(MessageOutcome.DOUBT, ledger.REDELIVERED_NOTE, Repeat.REDELIVERED)
+    if place in _CONTENT_LOST:
+        return RedeliveryCheckResult(MessageOutcome.DOUBT, _WAS_IN_ARCHIVE, Repeat.HANDLED_EARLIER)
+    if later:
+        return _COMES_AGAIN
+    if place == Place.REPLAYED:
+        return RedeliveryCheckResult(MessageOutcome.SENT_BEFORE, _SENT_FROM_ARCHIVE, Repeat.HANDLED_EARLIER)
+    return RedeliveryCheckResult(MessageOutcome.SENT_BEFORE, _IN_ARCHIVE, Repeat.IN_ARCHIVE)
 
 
 def _build_already_sent_result(job: Job) -> RedeliveryCheckResult:
-    return RedeliveryCheckResult(
-        MessageOutcome.SENT_BEFORE, f"Replay {job.pk} already sent this message or an identical one."
-    )
+    note = f"Replay {job.pk} already sent this message or an identical one."
+    return RedeliveryCheckResult(MessageOutcome.SENT_BEFORE, note, Repeat.HANDLED_EARLIER)

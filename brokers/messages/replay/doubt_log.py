@@ -13,10 +13,10 @@ import msgspec
 
 from brokers.jobs.running_job import RunningJob
 from brokers.messages.models import LedgerBatch
-from brokers.messages.replay.ledger import LoggedMessage, MessageOutcome
+from brokers.messages.replay.ledger import LoggedMessage, MessageOutcome, Repeat
+from brokers.messages.replay.state import edit_state, load_state
 
 _KEY: Final = "doubts"
-_BLOCKED_KEY: Final = "blocked_pages"
 
 
 class Cause(StrEnum):
@@ -72,7 +72,7 @@ def explain_unconfirmed_message(
 ) -> tuple[Cause, TargetSearchResult]:
     """Return why a message was not confirmed, and the result of searching the target for it."""
     record = records.get(line.batch, UnconfirmedBatchRecord(Cause.UNKNOWN))
-    if line.entry.note:
+    if line.entry.repeat is not Repeat.NO:
         return Cause.MARKED_IN_ARCHIVE if from_archive else Cause.REDELIVERED, TargetSearchResult.NOT_TRIED
     # One power failure can stop both Warren and the broker.
     is_unproven = record.cause is Cause.WARREN_STOPPED and not record.broker_ran
@@ -93,7 +93,7 @@ def assign_cause_to_unconfirmed_batches(
     batches = LedgerBatch.objects.filter(job_id=job_id).values_list("number", "outcomes")
     for number, outcomes in batches.iterator():
         if MessageOutcome.DOUBT in bytes(outcomes):
-            was_blocked = number in progress.get(_BLOCKED_KEY, ())
+            was_blocked = number in load_state(progress).blocked_batches
             known = cause if in_flight is None or number in in_flight else Cause.UNKNOWN
             records.setdefault(number, UnconfirmedBatchRecord(Cause.BLOCKED if was_blocked else known))
     return _to_progress_update(records)
@@ -104,7 +104,8 @@ def record_batches_blocked_by_alarm(running: RunningJob, batches: list[int]) -> 
 
     If their confirms never arrive, the alarm is reported as the cause.
     """
-    running.save_progress(progress={_BLOCKED_KEY: batches})
+    with edit_state(running) as state:
+        state.blocked_batches = batches
 
 
 def record_broker_restart(running: RunningJob, restarted_ms: int | None) -> None:

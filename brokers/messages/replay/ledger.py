@@ -18,6 +18,7 @@ from django.db.models import Q
 
 from brokers import clock
 from brokers.messages.models import LedgerBatch
+from brokers.messages.replay.state import load_state
 
 
 class MessageOutcome(IntEnum):
@@ -84,6 +85,19 @@ LEFT = frozenset(
 )
 
 
+class Repeat(IntEnum):
+    """The reason why a replay didn't publish a message: it, or an identical one, may have been handled before."""
+
+    NO = 0
+    REDELIVERED = 1  # came back after the replay had counted the queue, so it is not part of that count
+    HANDLED_EARLIER = 2  # an earlier job sent, deleted or archived it
+    IN_ARCHIVE = 3  # the archive still has it
+
+
+# Up to 1.1, ledgers have no `Repeat`, and those releases recognize a redelivery by this exact note.
+REDELIVERED_NOTE = "It may have been sent before: its queue gave it back after a connection or a broker had failed."
+
+
 class Entry(msgspec.Struct, array_like=True, gc=False):
     """A replayed message and its destination, as stored in the replay's log.
 
@@ -109,6 +123,7 @@ class Entry(msgspec.Struct, array_like=True, gc=False):
     last_name_rule: int = 0
     # Empty in a ledger from 1.1 or earlier.
     publish_id: bytes = b""
+    repeat: Repeat = Repeat.NO
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,12 +190,17 @@ def count_outcomes(job_id: int) -> Counter[MessageOutcome]:
     return Counter({MessageOutcome(code): number for code, number in by_code.items()})
 
 
+def count_first_deliveries(job_id: int) -> int:
+    """Count a replay's logged messages, without those that a crash brought back."""
+    return sum(line.entry.repeat is not Repeat.REDELIVERED for line in iter_logged_messages(job_id))
+
+
 def count_messages_archived_by_job(job_id: int, progress: Mapping[str, Any]) -> int:
     """Count the messages that a job has archived.
 
     This includes messages that were not selected but had to be archived because they reached their delivery limit.
     """
-    return count_outcomes(job_id)[MessageOutcome.DELETED] + int(progress.get("at_limit", 0))
+    return count_outcomes(job_id)[MessageOutcome.DELETED] + load_state(progress).archived_at_limit
 
 
 def mark_pending_messages_as_possibly_sent(job_id: int) -> list[int]:
@@ -218,4 +238,15 @@ def iter_logged_messages(
         for place in places:
             outcome = MessageOutcome(codes[place])
             if chosen is None or outcome in chosen:
-                yield LoggedMessage(batch.number, place, entries[place], outcome, batch.written_ms, batch.settled_ms)
+                entry = entries[place]
+                if entry.note and entry.repeat is Repeat.NO:
+                    entry.repeat = _derive_repeat_from_old_note(entry.note, outcome)
+                yield LoggedMessage(batch.number, place, entry, outcome, batch.written_ms, batch.settled_ms)
+
+
+def _derive_repeat_from_old_note(note: str, outcome: MessageOutcome) -> Repeat:
+    if note == REDELIVERED_NOTE:
+        return Repeat.REDELIVERED
+    if outcome in {MessageOutcome.DOUBT, MessageOutcome.SENT_BEFORE}:
+        return Repeat.HANDLED_EARLIER
+    return Repeat.NO

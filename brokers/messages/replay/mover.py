@@ -28,11 +28,12 @@ from brokers.messages.replay.batch import (
     SourceMessage,
 )
 from brokers.messages.replay.batch_publisher import BatchPublisher
-from brokers.messages.replay.departures import CAME_AGAIN, RedeliveryTracker
-from brokers.messages.replay.ledger import Entry, MessageOutcome
+from brokers.messages.replay.departures import RedeliveryCheckResult, RedeliveryTracker
+from brokers.messages.replay.ledger import Entry, MessageOutcome, Repeat
 from brokers.messages.replay.outgoing import MessagePreparer
 from brokers.messages.replay.pace import Throttle
 from brokers.messages.replay.selection_filter import PreviousReplayKeys, ReplayFilter
+from brokers.messages.replay.state import report_stall
 from brokers.messages.replay.target_gate import TargetAvailabilityGuard
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.errors import build_reply_timeout_error
@@ -211,7 +212,7 @@ class MessageMover:
                 break
             if not self.gate.try_add_to_next_batch(message, idle=not messages and not self._batches):
                 if self.gate.waits_for:
-                    self.running.save_progress(progress={"waits_for": self.gate.waits_for})
+                    report_stall(self.running, self.gate.waits_for)
                 break
             messages.append(message)
             if message.is_large:
@@ -220,7 +221,7 @@ class MessageMover:
 
     def _report_blocked_target(self) -> None:
         reason = self.flight.connection.blocked
-        self.running.save_progress(progress={"waits_for": f"The target is blocking publishers: {reason}."})
+        report_stall(self.running, f"The target is blocking publishers: {reason}.")
 
     def _compute_batch_size(self) -> int:
         if self._is_done_sending:
@@ -245,27 +246,27 @@ class MessageMover:
             self.source.keep_messages((incoming,), NOT_CHOSEN)
             return
         verdict = self._departures.classify(incoming.raw, incoming.digest)
-        outcome, note = verdict.outcome, verdict.note
+        outcome = verdict.outcome
         if verdict.line is not None:
             # The ledger already lists it as in doubt, undelivered or held back.
             if outcome is MessageOutcome.FOUND:
                 self._arrived[verdict.line] = incoming
             else:
                 self.source.keep_messages(
-                    (incoming,), note or f"Replay {self._job_id}: {MessageOutcome(outcome or 0).description}"
+                    (incoming,), verdict.note or f"Replay {self._job_id}: {MessageOutcome(outcome or 0).description}"
                 )
             return
         if outcome is MessageOutcome.SENT:
             # Already sent. Only the ack was lost.
             self.source.remove_messages((incoming,))
             return
-        if note == CAME_AGAIN:
+        if verdict.repeat is Repeat.REDELIVERED:
             self.came_again += 1
         elif not self._accept_message_if_selected(incoming):
             return
         if outcome is None and incoming.doubt:
-            outcome, note = MessageOutcome.DOUBT, incoming.doubt
-        self._ready.append(self._prepare_message_for_batch(incoming, outcome, note))
+            verdict = RedeliveryCheckResult(MessageOutcome.DOUBT, incoming.doubt, Repeat.HANDLED_EARLIER)
+        self._ready.append(self._prepare_message_for_batch(incoming, verdict))
 
     def _accept_message_if_selected(self, incoming: SourceMessage) -> bool:
         """Return whether to replay a message, and update the counters.
@@ -282,9 +283,9 @@ class MessageMover:
             self.source.stop()
         return True
 
-    def _prepare_message_for_batch(
-        self, incoming: SourceMessage, outcome: MessageOutcome | None, note: str
-    ) -> ReplayMessage:
+    def _prepare_message_for_batch(self, incoming: SourceMessage, verdict: RedeliveryCheckResult) -> ReplayMessage:
+        outcome = verdict.outcome
+        note = verdict.note
         self._keys_made += 1
         key = self._keys.pop_key(incoming.digest)
         outgoing = self._preparer.prepare(incoming.raw, f"{self._first}-{self._keys_made}", key)
@@ -305,6 +306,7 @@ class MessageMover:
             masked_key=self._filter.mask_routing_key(incoming.raw, outgoing.routing_key) if outgoing.exchange else None,
             last_name_rule=self._filter.last_name_rule,
             publish_id=outgoing.publish_id,
+            repeat=verdict.repeat,
         )
         body = incoming.raw.body if outgoing.edited_body is None else outgoing.edited_body
         return ReplayMessage(incoming, entry, outgoing, outcome, body, len(body) >= LARGE)

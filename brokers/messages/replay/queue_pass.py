@@ -12,7 +12,6 @@ from brokers.messages.errors import ReplayError
 from brokers.messages.queue_lock import QueueBusyError
 from brokers.messages.replay import dead_lettered_again, ledger
 from brokers.messages.replay.departures import (
-    CAME_AGAIN,
     RedeliveryTracker,
     fetch_last_restart_ms,
     load_redelivery_tracker,
@@ -20,9 +19,11 @@ from brokers.messages.replay.departures import (
 from brokers.messages.replay.disk_write import DiskWriteWait
 from brokers.messages.replay.mover import PASS_AT_MOST_S, MessageMover, ReplayLimits
 from brokers.messages.replay.pace import ReplayRateLimiter
+from brokers.messages.replay.pass_plan import PassPlan, count_covered_messages, plan_pass
 from brokers.messages.replay.queue_source import QueueSource, lock_source_queue
 from brokers.messages.replay.replay_pass import ReplayAttempt, require_no_resource_alarm
 from brokers.messages.replay.spec import Spec
+from brokers.messages.replay.state import ReplayState, edit_state, load_state, report_stall
 from brokers.messages.replay.watch.monitor import SourceRead
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.errors import build_connection_lost_error
@@ -49,13 +50,18 @@ class QueueReplayAttempt(ReplayAttempt):
         self._broke_at = -math.inf
         self._began_at = clock.monotonic()
         # When the current pass began, and whether all nodes were running then.
-        self._pass_began_ms, self._all_ran = clock.now_ms(), False
+        self._pass_began_ms = clock.now_ms()
+        self._were_all_nodes_up = False
         # Whether the broker had received all earlier acks when the current pass began.
-        self._all_heard = True
+        self._were_acks_received = True
         self._missing = 0
         # The number of in-doubt messages that were assumed to be redeliveries.
-        self._copies = 0
+        self._assumed_redeliveries = 0
         self._reasons: list[str] = []
+
+    @property
+    def _state(self) -> ReplayState:
+        return load_state(self.running.progress)
 
     def describe_disappeared_messages(self) -> str:
         """Describe the messages that disappeared from the queue during the replay, or return an empty string."""
@@ -65,7 +71,7 @@ class QueueReplayAttempt(ReplayAttempt):
         if self._missing == 1:
             messages, were, are = "1 message is", "it was", "is"
         detail = f"{messages} missing: {were} in the queue when the replay started, but {are} no longer there"
-        if self._copies:
+        if self._assumed_redeliveries:
             # A redelivered message can't be distinguished from an identical one that was never sent.
             detail = f"Up to {detail}, or {are} among the messages in doubt"
         return " ".join(["", f"{detail}.", *self._reasons])
@@ -76,8 +82,11 @@ class QueueReplayAttempt(ReplayAttempt):
         if spec.target.requires_publishing:
             require_no_resource_alarm(self.target)
         self._load_routes()
-        passes, highest_count = int(running.progress.get("passes", 0)), ledger.get_highest_delivery_count(job.pk)
-        running.persist_progress({"passes": passes + 1, "heard": running.progress.get("heard", 0)})
+        highest_count = ledger.get_highest_delivery_count(job.pk)
+        passes = self._state.passes
+        with edit_state(running, durable=True) as state:
+            state.passes += 1
+            state.first_unacked_batch = state.first_unacked_batch or 0
         source: QueueSource | None = None
         try:
             with (
@@ -105,7 +114,8 @@ class QueueReplayAttempt(ReplayAttempt):
                 return self._replay_locked_queue(source, reading, publishing)
         except BrokerError:
             self._broke_at = clock.monotonic()
-            running.persist_progress({"lost_connection": True})
+            with edit_state(running, durable=True) as state:
+                state.has_lost_connection = True
             raise
         finally:
             if self._missing and source is not None:
@@ -120,7 +130,8 @@ class QueueReplayAttempt(ReplayAttempt):
         """
         running = self.running
         if self.spec.target.is_archive:
-            running.save_progress(progress={"at_limit": running.progress.get("at_limit", 0) + at_limit})
+            with edit_state(running) as state:
+                state.archived_at_limit += at_limit
             count = ledger.count_messages_archived_by_job(running.job.pk, running.progress)
         else:
             count = running.counts.get("to_inbox", 0) + at_limit
@@ -128,62 +139,94 @@ class QueueReplayAttempt(ReplayAttempt):
             running.save_progress(counts={"to_inbox": count})
 
     def _replay_locked_queue(self, source: QueueSource, reading: Connection, publishing: Connection) -> bool:
-        running, spec, job_id = self.running, self.spec, self.running.job.pk
-        self._pass_began_ms, self._all_ran = clock.now_ms(), fetch_last_restart_ms(self.source) is not None
-        counted_ms = running.progress.get("counted_ms", running.job.started_ms) if "there" in running.progress else None
+        """Run one pass, and return whether the replay is complete."""
+        self._pass_began_ms = clock.now_ms()
+        self._were_all_nodes_up = fetch_last_restart_ms(self.source) is not None
+        departed = self._load_redelivery_tracker()
+        redeliveries = departed.max_redeliveries
         self._count_messages_and_start_monitor(source, reading)
-        at_start, total = running.progress["there"], running.progress["total"]
-        written = sum(line.entry.note != CAME_AGAIN for line in ledger.iter_logged_messages(job_id))
-        # With a filter, every message that was in the queue must be read.
-        to_come = (total if spec.select.selects_all else at_start) - written
-        canary = bool(spec.canary) and not running.job.confirmed
-        to_send = min(to_come, min(spec.first or at_start, spec.select.count or at_start) - written)
-        if canary:
-            to_send = min(to_send, spec.canary - written)
-        # Messages can be held for only a few minutes, so a slow replay reads only as many as it can send.
-        at_once = min(to_send, self.pace.count_messages_allowed_within(PASS_AT_MOST_S / 2))
-        departed = load_redelivery_tracker(
-            self.source, spec.vhost, spec.queue, job_id, counted_ms=counted_ms, only_own=spec.settles is not None
-        )
-        to_read = (at_once if spec.select.selects_all else to_come) + departed.max_redeliveries
-        source.open(reading, to_read, self._abort_if_node_restarted, publishing if self.target == self.source else None)
-        limits = ReplayLimits(max(0, at_once), spec.stop_after, reads_all=departed.max_redeliveries > 0)
-        self._all_heard = running.progress.get("heard", 0) == ledger.get_next_batch_number(job_id)
+        plan = self._plan_pass()
+
+        same_broker_connection = publishing if self.target == self.source else None
+        source.open(reading, plan.to_read_now + redeliveries, self._abort_if_node_restarted, same_broker_connection)
+        limits = ReplayLimits(max(0, plan.to_send_now), self.spec.stop_after, reads_all=redeliveries > 0)
+        self._were_acks_received = self._state.first_unacked_batch == ledger.get_next_batch_number(self.running.job.pk)
         broke_lately = clock.monotonic() - max(self._broke_at, self._began_at) < _HELD_AT_MOST_S
-        mover = self._move_messages_and_record_queue_depth(source, (reading, publishing), departed, total, limits)
+        mover = self._move_messages_and_record_queue_depth(source, (reading, publishing), departed, plan.total, limits)
+
         self._enforce_failure_limit(mover)
         if self.monitor.must_stop:
             return False
-        if mover.taken < at_once and not mover.has_reached_time_limit:
+        if mover.has_reached_time_limit:
+            self._require_deliveries(source)
+            return not mover.examined
+        if mover.taken < plan.to_send_now:
             source.require_complete_read()
-        if mover.has_reached_time_limit and not source.read_count:
-            raise QueueBusyError(
-                f"{spec.queue} is not delivering messages. Another consumer may have exclusive access."
-            )
-        if not (broke_lately or mover.has_reached_time_limit or source.reader.memory_limit):
+        if not broke_lately and not source.reader.memory_limit:
             # Messages held by a broken connection have been requeued and read by now.
             self._record_that_broker_received_acks()
-        if mover.has_reached_time_limit or at_once <= mover.taken < to_send:
+        if plan.to_send_now <= mover.taken < plan.to_send:
             return not mover.examined
-        has_enough = (mover.taken >= to_send and not limits.reads_all) or source.reader.memory_limit
-        if not has_enough and source.read_count < to_read and self._wait_for_more_messages(source, reading):
+        if _has_read_too_few(source, plan, mover.taken, redeliveries) and self._wait_for_more_messages(source, reading):
             return False
-        if canary and written + mover.taken >= spec.canary and spec.canary < min(total, spec.first or total):
-            running.require_confirmation(dead_lettered_again.describe_test_batch(running.counts))
-        self._copies = running.counts["total"] - total
-        newly_held = max(0, self._update_unacked_count(source, reading) - running.progress.get("held_at_start", 0))
+        self._pause_after_test_batch(plan, mover.taken)
+        self._account_for_unread_messages(source, reading, plan, mover)
+        return True
+
+    def _load_redelivery_tracker(self) -> RedeliveryTracker:
+        """Call this before the first pass counts the queue."""
+        spec = self.spec
+        job = self.running.job
+        counted_ms = None
+        if self._state.ready_at_start is not None:
+            counted_ms = self._state.counted_ms or job.started_ms
+        return load_redelivery_tracker(
+            self.source, spec.vhost, spec.queue, job.pk, counted_ms=counted_ms, only_own=spec.settles is not None
+        )
+
+    def _plan_pass(self) -> PassPlan:
+        job = self.running.job
+        return plan_pass(
+            self.spec,
+            self._state,
+            logged=ledger.count_first_deliveries(job.pk),
+            is_confirmed=job.confirmed,
+            # Messages can be held for only a few minutes, so a slow replay reads only as many as it can send.
+            max_per_pass=self.pace.count_messages_allowed_within(PASS_AT_MOST_S / 2),
+        )
+
+    def _require_deliveries(self, source: QueueSource) -> None:
+        if not source.read_count:
+            raise QueueBusyError(
+                f"{source.queue} is not delivering messages. Another consumer may have exclusive access."
+            )
+
+    def _pause_after_test_batch(self, plan: PassPlan, taken: int) -> None:
+        """Raise StopJob if the test batch is sent, and the user has yet to confirm the rest."""
+        spec = self.spec
+        is_sent = 0 < spec.canary <= plan.logged + taken
+        has_more = spec.canary < min(plan.total, spec.first or plan.total)
+        if is_sent and has_more:
+            self.running.require_confirmation(dead_lettered_again.describe_test_batch(self.running.counts))
+
+    def _account_for_unread_messages(
+        self, source: QueueSource, reading: Connection, plan: PassPlan, mover: MessageMover
+    ) -> None:
+        """Count the expected messages that the last pass never received as unacked or missing. Raises ReplayError."""
+        self._assumed_redeliveries = self.running.counts["total"] - plan.total
+        newly_held = max(0, self._update_unacked_count(source, reading) - self._state.unacked_at_start)
         if newly_held and self._may_have_stranded_messages(source):
             raise ReplayError(
                 f"Warren lost its connection, and RabbitMQ still counts {newly_held:,} of the queue’s messages as "
                 f"unacked. They are not lost. {unacked.HOW_TO_FREE} Then replay them again."
             )
-        return self._record_disappeared_messages(
-            source, to_come - mover.examined - newly_held if mover.taken < at_once else 0
-        )
+        missing = plan.expected - mover.examined - newly_held
+        if missing > 0 and mover.taken < plan.to_send_now:
+            self._record_disappeared_messages(source, missing)
 
     def _may_have_stranded_messages(self, source: QueueSource) -> bool:
         """Return whether unacked messages may belong to a connection that this replay has lost."""
-        return "lost_connection" in self.running.progress and source.info.facts.queue_type == "quorum"
+        return self._state.has_lost_connection and source.info.facts.queue_type == "quorum"
 
     def _count_initial_unacked_messages(self, source: QueueSource, ready: int) -> int:
         info = source.info
@@ -196,7 +239,8 @@ class QueueReplayAttempt(ReplayAttempt):
 
         Call this after the replay has requeued its own messages, so that they are not counted.
         """
-        at_start, end = self.running.progress.get("held_at_start", 0), clock.monotonic() + unacked.STATS_LAG_S
+        at_start = self._state.unacked_at_start
+        end = clock.monotonic() + unacked.STATS_LAG_S
         ready, consumers = peeking.fetch_queue_counts(reading, source.queue)
         held = 0
         while consumers or at_start or self._may_have_stranded_messages(source):
@@ -243,46 +287,47 @@ class QueueReplayAttempt(ReplayAttempt):
         because the replay's connection may be to another node, and so stays open.
         """
         restarted_ms = fetch_last_restart_ms(self.source)
-        if (restarted_ms or 0) > self._pass_began_ms or (restarted_ms is None and self._all_ran):
+        if (restarted_ms or 0) > self._pass_began_ms or (restarted_ms is None and self._were_all_nodes_up):
             raise build_connection_lost_error(self.source.name, "a node was restarted")
 
     def _record_remaining_count(self, source: QueueSource, reading: Connection) -> None:
         """Save the number of messages left in the queue. Call this after requeuing the unsent messages."""
         gone = ledger.count_outcomes(self.running.job.pk)
-        expected = self.running.progress["there"] - sum(gone[outcome] for outcome in ledger.LEFT)
+        expected = (self._state.ready_at_start or 0) - sum(gone[outcome] for outcome in ledger.LEFT)
         left = count_remaining_messages(reading, source.queue.encode(), max(source.kept, expected))
         if not source.info.facts.consumers and source.info.facts.expires_ms is None:
             # A busy broker can take longer to requeue messages than Warren waits.
             left = max(left, source.kept)
         source.record_requeued_count(left)
-        if source.has_reordered:
-            self.running.save_progress(progress={"reordered": True})
         self.running.save_progress(counts={"left": left})
         reported = source.info.record.messages
-        if reported is not None and reported <= source.read_count and left <= source.kept:
-            self.running.save_progress(progress={"read_whole_ms": self._pass_began_ms})
+        with edit_state(self.running) as state:
+            state.has_reordered |= source.has_reordered
+            if reported is not None and reported <= source.read_count and left <= source.kept:
+                state.read_whole_ms = self._pass_began_ms
         restarted_ms = fetch_last_restart_ms(self.source)
-        if self._all_heard and (restarted_ms or 0) <= self._pass_began_ms:
+        if self._were_acks_received and (restarted_ms or 0) <= self._pass_began_ms:
             self._record_that_broker_received_acks()
 
     def _record_that_broker_received_acks(self) -> None:
         """Record that the broker has received the acks for all messages sent so far."""
-        self.running.save_progress(progress={"heard": ledger.get_next_batch_number(self.running.job.pk)})
+        with edit_state(self.running) as state:
+            state.first_unacked_batch = ledger.get_next_batch_number(self.running.job.pk)
 
     def _count_messages_and_start_monitor(self, source: QueueSource, reading: Connection) -> None:
         """Measure the queue before reading it. The first pass also fixes how many messages the replay covers."""
         running, spec = self.running, self.spec
         live, _ = peeking.fetch_queue_counts(reading, source.queue)
         ready = (source.info.facts.ready or 0) if live is None else live
-        if "there" not in running.progress:
-            is_counted = spec.select.selects_all or spec.select.count is not None
-            total = min(ready, spec.first or ready, spec.select.count or ready) if is_counted else ready
-            held = self._count_initial_unacked_messages(source, ready)
-            start = {"total": total, "there": ready, "counted_ms": clock.now_ms()}
-            running.persist_progress(start | {"held_at_start": held})
+        if self._state.ready_at_start is None:
+            with edit_state(running, durable=True) as state:
+                state.total = count_covered_messages(spec, ready)
+                state.ready_at_start = ready
+                state.unacked_at_start = self._count_initial_unacked_messages(source, ready)
+                state.counted_ms = clock.now_ms()
         if self._throttle.disk_write is None:
             fetch_record = partial(facts.fetch_queue_record, self.source, spec.vhost, spec.queue)
-            limits = running.progress["total"], spec.first, 0 if running.job.confirmed else spec.canary
+            limits = self._state.total, spec.first, 0 if running.job.confirmed else spec.canary
             to_send = min(filter(None, limits), default=0)
             self._throttle.disk_write = DiskWriteWait(source.info.record, ready, to_send, fetch_record)
         self.monitor.begin_pass(self._routes.topology, SourceRead(ready, reading.count_deliveries))
@@ -307,24 +352,19 @@ class QueueReplayAttempt(ReplayAttempt):
             unknown = record.messages is None and self._broke_at > self._began_at
             if not unknown and (record.messages or 0) <= source.kept:
                 return False
-            self.running.save_progress(progress={"waits_for": "The queue has messages but is not delivering them."})
+            report_stall(self.running, "The queue has messages but is not delivering them.")
             self._sleep_with_heartbeats(_ASKED_AGAIN_AFTER_S, reading)
         return False
 
-    def _record_disappeared_messages(self, source: QueueSource, missing: int) -> bool:
-        """Record how many messages disappeared before the replay reached them, and the likely reasons.
-
-        Always returns True, which tells the caller that the replay is complete.
-        """
-        broker, job = self.source, self.running.job
-        if missing <= 0:
-            return True
-        self._missing, self._reasons = missing, []
+    def _record_disappeared_messages(self, source: QueueSource, missing: int) -> None:
+        """Record how many messages disappeared before the replay reached them, and the likely reasons."""
+        self._missing = missing
+        self._reasons = []
         archived = self.count_messages_archived_since_start()
-        restarted_ms = fetch_last_restart_ms(broker)
+        restarted_ms = fetch_last_restart_ms(self.source)
         if archived:
             self._reasons.append(f"{archived:,} {'was' if archived == 1 else 'were'} archived in the meantime.")
-        if restarted_ms is not None and restarted_ms >= (job.started_ms or 0):
+        if restarted_ms is not None and restarted_ms >= (self.running.job.started_ms or 0):
             self._reasons.append(
                 "RabbitMQ restarted in the meantime, which loses messages that were not yet written to disk."
             )
@@ -332,7 +372,15 @@ class QueueReplayAttempt(ReplayAttempt):
             self._reasons.append("Messages in this queue have a TTL and may have expired.")
         if source.info.facts.consumers:
             self._reasons.append("The queue has consumers, which may have received the messages.")
-        return True
+
+
+def _has_read_too_few(source: QueueSource, plan: PassPlan, taken: int, redeliveries: int) -> bool:
+    """Return whether the queue stopped delivering while the pass still expected messages."""
+    if source.reader.memory_limit:
+        return False
+    if taken >= plan.to_send and not redeliveries:
+        return False
+    return source.read_count < plan.to_read_now + redeliveries
 
 
 def count_remaining_messages(connection: Connection, queue: bytes, least: int) -> int:

@@ -13,10 +13,10 @@ from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay import attachment, doubt_log, ledger
 from brokers.messages.replay.batch import MessageSource
 from brokers.messages.replay.batch_publisher import BatchPublisher
-from brokers.messages.replay.departures import CAME_AGAIN, RedeliveryTracker
+from brokers.messages.replay.departures import RedeliveryTracker
 from brokers.messages.replay.doubt_log import Cause
 from brokers.messages.replay.exchanges import ExchangeChecker
-from brokers.messages.replay.ledger import MessageOutcome
+from brokers.messages.replay.ledger import MessageOutcome, Repeat
 from brokers.messages.replay.mover import MessageMover, ReplayLimits
 from brokers.messages.replay.outgoing import MessagePreparer
 from brokers.messages.replay.pace import ReplayRateLimiter, Throttle
@@ -24,6 +24,7 @@ from brokers.messages.replay.routes import Routes
 from brokers.messages.replay.selection_filter import PreviousReplayKeys, ReplayFilter
 from brokers.messages.replay.sources import SourceFinder, load_source_finder
 from brokers.messages.replay.spec import Spec
+from brokers.messages.replay.state import edit_state
 from brokers.messages.replay.target_gate import TargetAvailabilityGuard, fetch_routes
 from brokers.messages.replay.target_probe import TargetQueueInspector
 from brokers.messages.replay.watch.monitor import ReplayMonitor
@@ -112,13 +113,10 @@ class ReplayAttempt:
         gate = TargetAvailabilityGuard(self._routes, TargetQueueInspector(self.target, self.target_vhost, publishing))
 
         def save_counts() -> None:
-            running.save_progress(
-                counts=self._build_job_counts(mover, total + extra),
-                progress={
-                    "waits_for": gate.waits_for or self._throttle.waits_for,
-                    "waits_for_consumers": bool(self.monitor.waits_for),
-                },
-            )
+            running.save_progress(counts=self._build_job_counts(mover, total + extra))
+            with edit_state(running) as state:
+                state.stall_reason = gate.waits_for or self._throttle.waits_for
+                state.is_waiting_for_consumers = bool(self.monitor.waits_for)
 
         mover = MessageMover(
             running,
@@ -146,11 +144,10 @@ class ReplayAttempt:
                 )
             if mover.sent_at is not None or mover.has_reached_time_limit:
                 self.moved_at = clock.monotonic()
-            flags = {"nacked": gate.doubts, "target_unavailable": gate.has_held_back}
-            running.save_progress(
-                counts=self._build_job_counts(mover, total + extra),
-                progress={name: True for name in flags if flags[name]},
-            )
+            running.save_progress(counts=self._build_job_counts(mover, total + extra))
+            with edit_state(running) as state:
+                state.was_nacked |= gate.doubts > 0
+                state.was_target_unavailable |= gate.has_held_back
         return mover
 
     def _build_message_preparer(self) -> MessagePreparer:
@@ -184,7 +181,7 @@ class ReplayAttempt:
         for line in ledger.iter_logged_messages(self.running.job.pk):
             message_filter.try_claim_digest(line.entry.digest)
             keys.discard_key(line.entry.digest, line.entry.key)
-            extra += line.entry.note == CAME_AGAIN
+            extra += line.entry.repeat is Repeat.REDELIVERED
         return message_filter, keys, extra
 
     def _build_job_counts(self, mover: MessageMover, total: int) -> dict[str, int]:

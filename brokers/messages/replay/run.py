@@ -16,12 +16,13 @@ from brokers.messages.replay.archive_pass import ArchiveReplayAttempt
 from brokers.messages.replay.archive_source import return_unconfirmed_messages_to_archive
 from brokers.messages.replay.arrivals import search_target_queues
 from brokers.messages.replay.dead_lettered_again import describe_replay_result
-from brokers.messages.replay.departures import CAME_AGAIN, fetch_last_restart_ms
+from brokers.messages.replay.departures import fetch_last_restart_ms
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.pace import ReplayRateLimiter
 from brokers.messages.replay.queue_pass import QueueReplayAttempt, count_remaining_messages
 from brokers.messages.replay.replay_pass import BROKER_REMOVED
 from brokers.messages.replay.spec import Spec, parse_replay_spec
+from brokers.messages.replay.state import edit_state, load_state, report_stall
 from brokers.messages.unacked import describe_unacked_messages
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, UnreachableError
@@ -96,7 +97,7 @@ def _replay_with_retries(running: RunningJob, one_pass: ArchiveReplayAttempt | Q
             if clock.monotonic() > gives_up_at:
                 _save_remaining_count(running, one_pass)
                 raise
-            running.save_progress(progress={"waits_for": error.detail})
+            report_stall(running, error.detail)
             logger.info("Job %s waits %.1f s: %s", running.job.pk, rest_s, error.detail)
             _sleep_interruptibly(running, rest_s)
             rest_s = min(rest_s * 2, _LONGEST_REST_S)
@@ -116,14 +117,15 @@ def _build_result_notes(running: RunningJob, spec: Spec) -> list[str]:
 
     They never name the target, because some users may not be allowed to see it.
     """
+    state = load_state(running.progress)
     notes = [
         _describe_messages_not_found(running, spec),
         describe_unacked_messages(running.counts.get("held_by_consumers", 0)),
-        REORDERED if running.progress.get("reordered") else "",
+        REORDERED if state.has_reordered else "",
     ]
-    if running.progress.get("nacked"):
+    if state.was_nacked:
         notes.append("RabbitMQ rejected messages that may still have reached a queue.")
-    elif running.progress.get("target_unavailable"):
+    elif state.was_target_unavailable:
         notes.append("A target queue was full or down.")
     return [note for note in notes if note]
 
@@ -133,7 +135,7 @@ def _describe_messages_not_found(running: RunningJob, spec: Spec) -> str:
     if spec.select.from_scan is None and not spec.is_edited:
         return ""
     selected = min(spec.select.count or 0, spec.first or sys.maxsize)
-    missing = selected - sum(line.entry.note != CAME_AGAIN for line in ledger.iter_logged_messages(running.job.pk))
+    missing = selected - ledger.count_first_deliveries(running.job.pk)
     if missing <= 0:
         return ""
     place = "archive" if spec.from_archive else "queue"
@@ -177,9 +179,9 @@ def _search_for_unconfirmed_messages(running: RunningJob, one_pass: ArchiveRepla
     doubt_log.record_broker_restart(running, fetch_last_restart_ms(one_pass.target))
     if spec.from_archive:
         return
-    if first.batch < running.progress.get("heard", 0):
+    with edit_state(running, durable=True) as state:
         # Messages that are found will only be acknowledged now.
-        running.persist_progress({"heard": first.batch})
+        state.first_unacked_batch = min(first.batch, state.first_unacked_batch or 0)
     doubt_log.record_search_results(running, search_target_queues(job.pk, one_pass.target, one_pass.target_vhost))
 
 

@@ -13,6 +13,7 @@ from brokers import clock
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
 from brokers.messages.replay.spec import parse_replay_spec
+from brokers.messages.replay.state import load_state
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.common.confirmations.contract import Consent, issue_confirmation_token
@@ -114,7 +115,7 @@ def _explain_why_job_is_waiting(job: Job) -> str:
         return f"The replay is paused. To resume it, use {_build_replay_url(job)}"
     if job.state == JobState.RUNNING and job.claimed_until_ms < clock.now_ms():
         return "The worker has stopped. The replay will continue when another worker picks it up."
-    waits_for = job.progress.get("waits_for", "")
+    waits_for = load_state(job.progress).stall_reason
     return f"Waiting: {waits_for}" if waits_for else ""
 
 

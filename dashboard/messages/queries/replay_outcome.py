@@ -8,6 +8,7 @@ from enum import StrEnum
 from brokers.jobs.models import ACTIVE, Job, JobState
 from brokers.messages.replay.dead_lettered_again import describe_replay_result
 from brokers.messages.replay.spec import Spec
+from brokers.messages.replay.state import load_state
 from brokers.messages.replay.watch.state import Watch, load_watch
 from dashboard.core import formats
 from dashboard.core.formats import format_count
@@ -89,7 +90,10 @@ def get_replay_result(job: Job, spec: Spec) -> ReplayResult:
 def _get_expected_count(job: Job, spec: Spec) -> int | None:
     if count := spec.select.count:
         return min(count, spec.first or count)
-    return job.progress.get("total", job.counts.get("total")) if spec.select.selects_all else None
+    if not spec.select.selects_all:
+        return None
+    total = load_state(job.progress).total
+    return job.counts.get("total") if total is None else total
 
 
 def _describe_failures(job: Job, watch: Watch) -> ReplayResult | None:

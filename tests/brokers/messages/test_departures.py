@@ -8,7 +8,7 @@ from brokers.clock import now_ms
 from brokers.jobs.models import Job
 from brokers.messages.replay import departures as found
 from brokers.messages.replay import ledger
-from brokers.messages.replay.departures import CAME_AGAIN, RedeliveryCheckResult, load_redelivery_tracker
+from brokers.messages.replay.departures import RedeliveryCheckResult, load_redelivery_tracker
 from brokers.messages.replay.ledger import Entry, MessageOutcome
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.rabbitmq.amqp.channel import Delivery
@@ -66,7 +66,9 @@ def test_redelivered_message_without_an_id_may_be_a_duplicate(source):
     job = record_replay(source, [MessageOutcome.SENT, MessageOutcome.SENT])
     known = load_redelivery_tracker(source, "/", "dead", job.pk)
     told = [known.classify(build_message(WITHOUT), b"a") for _ in range(3)]
-    assert told == [RedeliveryCheckResult(MessageOutcome.DOUBT, CAME_AGAIN)] * 2 + [RedeliveryCheckResult()]
+    assert told == [
+        RedeliveryCheckResult(MessageOutcome.DOUBT, ledger.REDELIVERED_NOTE, ledger.Repeat.REDELIVERED)
+    ] * 2 + [RedeliveryCheckResult()]
 
 
 def test_message_without_the_redelivered_flag_is_treated_as_new(source):

@@ -17,9 +17,8 @@ from brokers.jobs.models import LIVE, Job
 from brokers.messages.models import ArchivedMessage, LedgerBatch
 from brokers.messages.replay import doubt_log, ledger, mover, run
 from brokers.messages.replay.batch_publisher import BatchPublisher
-from brokers.messages.replay.departures import CAME_AGAIN
 from brokers.messages.replay.doubt_log import Cause, TargetSearchResult, UnconfirmedBatchRecord
-from brokers.messages.replay.ledger import Entry, MessageOutcome
+from brokers.messages.replay.ledger import REDELIVERED_NOTE, Entry, MessageOutcome
 from brokers.messages.replay.spec import Target
 from brokers.registry.models import Broker
 from dashboard.accounts import tokens
@@ -176,7 +175,7 @@ def test_resending_is_recommended_for_indistinguishable_messages() -> None:
     for sent, expected in ((1, ("redelivered", True)), (2, ("identical", True))):
         job = create_ended_job(broker, Target())
         ledger.update_message_outcomes(job.pk, {(0, 0): MessageOutcome.SENT})
-        entries = [Entry(b"2", b"", b"work", 1, True, None, note=note) for note in [""] * sent + [CAME_AGAIN]]
+        entries = [Entry(b"2", b"", b"work", 1, True, None, note=note) for note in [""] * sent + [REDELIVERED_NOTE]]
         ledger.log_message_batch(job.pk, 1, entries, bytes([MessageOutcome.SENT] * sent + [MessageOutcome.DOUBT]))
         assert get_advice(job) == [expected]
 

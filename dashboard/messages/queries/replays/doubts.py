@@ -114,7 +114,7 @@ def group_unconfirmed_messages(replay: Replay) -> list[UnconfirmedMessageGroup]:
 
 def _find_duplicate_content_hashes(job_id: int, doubts: list[LoggedMessage]) -> set[bytes]:
     """Return the content hashes of redelivered messages that aren't unique within the replay."""
-    redelivered = Counter(line.entry.digest for line in doubts if line.entry.note)
+    redelivered = Counter(line.entry.digest for line in doubts if line.entry.repeat)
     if not redelivered:
         return set()
     handled = Counter(line.entry.digest for line in ledger.iter_logged_messages(job_id) if not line.entry.note)

@@ -16,6 +16,7 @@ from brokers.jobs.services import get_worker_last_seen
 from brokers.messages.memory_budget import ARCHIVE_ADVICE
 from brokers.messages.models import LedgerBatch
 from brokers.messages.replay.ledger import MessageOutcome
+from brokers.messages.replay.state import load_state
 from brokers.messages.replay.watch.state import load_watch
 from dashboard.accounts.rights import Rights
 from dashboard.charts.plots.standalone import StandaloneChart
@@ -352,7 +353,7 @@ def _get_expected_message_count(replay: Replay, dry_run: DryRunSummary | None) -
     if count := replay.spec.select.count:
         return min(count, replay.spec.first or count)
     if replay.spec.select.selects_all:
-        total = replay.job.counts.get("total", replay.job.progress.get("total"))
+        total = replay.job.counts.get("total", load_state(replay.job.progress).total)
         return total if isinstance(total, int) else None
     return dry_run.go + dry_run.stay if dry_run is not None and dry_run.has_read_all_messages else None
 

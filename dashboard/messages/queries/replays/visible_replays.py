@@ -14,6 +14,7 @@ from brokers.jobs.models import LIVE, Job, JobState
 from brokers.messages.content import ContentReader, load_content_reader
 from brokers.messages.replay.replay_job import describe_target
 from brokers.messages.replay.spec import REPLAY, Spec, Target, parse_replay_spec
+from brokers.messages.replay.state import load_state
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Permission, Rights, Role
 from dashboard.messages.queries.replay_outcome import ReplayResult, get_replay_result
@@ -88,10 +89,14 @@ class Replay:
     def stall_reason(self) -> str:
         """The reason that a running replay is stalled, or ""."""
         return (
-            self._redact_status_message(str(self.job.progress.get("waits_for") or ""))
+            self._redact_status_message(load_state(self.job.progress).stall_reason)
             if self.job.state == JobState.RUNNING
             else ""
         )
+
+    @property
+    def is_waiting_for_consumers(self) -> bool:
+        return load_state(self.job.progress).is_waiting_for_consumers
 
     @property
     def result(self) -> ReplayResult:

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from brokers.jobs.models import JobState
 from brokers.messages.groups.titles import find_group_title
 from brokers.messages.replay.ledger import MessageOutcome
+from brokers.messages.replay.state import load_state
 from brokers.messages.unacked import describe_unacked_messages
 from dashboard.core import formats
 from dashboard.core.wording import format_quantity
@@ -108,7 +109,7 @@ def describe_remaining_messages(replay: Replay, progress: ReplayProgress) -> str
     if not isinstance(left, int):
         return ""
     archives = replay.spec.target.is_archive
-    stored = replay.job.progress.get("at_limit", 0) if archives else replay.get_message_count("to_inbox")
+    stored = load_state(replay.job.progress).archived_at_limit if archives else replay.get_message_count("to_inbox")
     more = f" Archived {format_quantity(stored, 'message')} that requeuing would have destroyed." if stored else ""
     held = describe_unacked_messages(replay.get_message_count("held_by_consumers"))
     remained = f"{format_quantity(left, 'message')} remained in {place} when the {replay.noun} ended." if left else ""
