@@ -44,6 +44,7 @@ class Place(models.TextChoices):
     REPLAYED = "replayed", "Replayed"
     PUT_BACK = "put_back", "Put back"
     DISCARDED = "discarded", "Deleted"
+    COPY = "copy", "Safety copy"  # see `brokers.messages.safety_copies`
 
 
 class ArchivedMessage(models.Model):

@@ -4,8 +4,8 @@ RabbitMQ redelivers a message if its ack was lost. A message counts as a redeliv
 and a connection has failed or a node has restarted.
 
 Warren never resends a redelivery automatically. If the message has a message ID and its first delivery was confirmed,
-Warren just acknowledges it. Otherwise a user must decide, because it could be a different message with the same
-content.
+Warren keeps a safety copy and acknowledges it. Otherwise a user must decide, because it could be a different message
+with the same content.
 """
 
 from __future__ import annotations
@@ -81,10 +81,10 @@ class RedeliveryTracker:
         if self.doubted.get(digest):
             return RedeliveryCheckResult(MessageOutcome.HELD, self.doubted[digest].popleft())
         if message.redelivered and self.left.get(digest):
-            before = self.left[digest]
-            if before[0].outcome is not MessageOutcome.DOUBT and has_message_id(message):
-                return before[0]
-            earlier = before.pop(0)
+            # Each removed message can come back only once. Any further ones are new, even with the same ID.
+            earlier = self.left[digest].pop(0)
+            if earlier.outcome is not MessageOutcome.DOUBT and has_message_id(message):
+                return earlier
             note = _MAY_BE_IN_ARCHIVE if earlier.repeat is Repeat.IN_ARCHIVE else earlier.note
             return RedeliveryCheckResult(MessageOutcome.DOUBT, note, earlier.repeat)
         return _NEW
@@ -180,7 +180,7 @@ def _classify_archived_messages(
 
     Pass `later=True` if the broker may have restarted since the current replay began.
     """
-    rows = ArchivedMessage.objects.filter(broker=broker, vhost=vhost, queue=queue)
+    rows = ArchivedMessage.objects.filter(broker=broker, vhost=vhost, queue=queue).exclude(place=Place.COPY)
     if restarted_ms is not None:
         rows = rows.filter(Q(acknowledged=False) | Q(archived_ms__lte=restarted_ms))
     for digest, place in rows.values_list("digest", "place").iterator():

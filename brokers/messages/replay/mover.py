@@ -8,7 +8,7 @@ batches are unconfirmed at a time.
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import islice
@@ -16,6 +16,7 @@ from typing import Final
 
 from brokers import clock
 from brokers.jobs.running_job import Reason, RunningJob, StopJob
+from brokers.messages import safety_copies
 from brokers.messages.errors import ReplayError
 from brokers.messages.replay import doubt_log, ledger
 from brokers.messages.replay.batch import (
@@ -35,6 +36,7 @@ from brokers.messages.replay.pace import Throttle
 from brokers.messages.replay.selection_filter import PreviousReplayKeys, ReplayFilter
 from brokers.messages.replay.state import report_stall
 from brokers.messages.replay.target_gate import TargetAvailabilityGuard
+from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.errors import build_reply_timeout_error
 from brokers.rabbitmq.amqp.wire import wait_for_io
@@ -72,6 +74,7 @@ class MessageMover:
 
     - `exists` is a callback that returns whether an exchange exists.
     - `saved` is a callback that runs after each update of the replay's log.
+    - `store_copies` is a callback that stores (message, note) pairs as safety copies.
     - `counts` holds the number of messages per outcome since the replay job started.
     """
 
@@ -89,6 +92,7 @@ class MessageMover:
         throttle: Throttle,
         exists: Callable[[bytes], bool],
         saved: Callable[[], None],
+        store_copies: Callable[[list[tuple[Delivery, str]]], None],
     ) -> None:
         self.running = running
         self.source = source
@@ -110,6 +114,7 @@ class MessageMover:
         self._throttle, self._monitor = throttle, throttle.monitor
         self._exists = exists
         self._saved = saved
+        self._store_copies = store_copies
         self._job_id = running.job.pk
         # The number of this pass's first batch, which makes its publish IDs unique.
         self._first = self._number = ledger.get_next_batch_number(self._job_id)
@@ -119,6 +124,8 @@ class MessageMover:
         self._batches: deque[Batch] = deque()
         # In-doubt messages that were found at their target. They are recorded as sent, then removed from the source.
         self._arrived: dict[tuple[int, int], SourceMessage] = {}
+        # Messages that seem to have been sent already. They get a safety copy, then are removed from the source.
+        self._redelivered: list[SourceMessage] = []
         self._began_at = clock.monotonic()
 
     def run(self) -> None:
@@ -176,7 +183,11 @@ class MessageMover:
 
     @property
     def _is_finished(self) -> bool:
-        return not self._arrived and not self._batches and self._is_done_sending
+        return not self._has_uncommitted_messages and self._is_done_sending
+
+    @property
+    def _has_uncommitted_messages(self) -> bool:
+        return bool(self._batches or self._arrived or self._redelivered)
 
     @property
     def _is_done_sending(self) -> bool:
@@ -257,8 +268,8 @@ class MessageMover:
                 )
             return
         if outcome is MessageOutcome.SENT:
-            # Already sent. Only the ack was lost.
-            self.source.remove_messages((incoming,))
+            # Probably only the ack was lost, but so may be the dead letter of a repeated failure.
+            self._redelivered.append(incoming)
             return
         if verdict.repeat is Repeat.REDELIVERED:
             self.came_again += 1
@@ -352,8 +363,10 @@ class MessageMover:
 
         Both steps are first recorded in the replay's log, in a single transaction.
         """
-        done, arrived = [batch for batch in self._batches if not self.flight.is_awaiting_confirms(batch)], self._arrived
-        if not done and not coming and not arrived:
+        done = [batch for batch in self._batches if not self.flight.is_awaiting_confirms(batch)]
+        arrived = self._arrived
+        unconfirmed = [*arrived.values(), *self._redelivered]
+        if not done and not coming and not unconfirmed:
             return
         self._monitor.add_targets(coming)
         with self.running.transaction():
@@ -368,11 +381,15 @@ class MessageMover:
                 ledger.save_batch_outcomes(self._job_id, batch.number, batch.outcomes)
             if arrived:
                 ledger.update_message_outcomes(self._job_id, dict.fromkeys(arrived, MessageOutcome.SENT))
-        self._batches, self._arrived = deque(batch for batch in self._batches if batch not in done), {}
+            if copies := list(self._iter_safety_copies(done)):
+                self._store_copies(copies)
+        self._batches = deque(batch for batch in self._batches if batch not in done)
+        self._arrived = {}
+        self._redelivered = []
         if coming:
             self._batches.append(following)
             self._number += 1
-        self.source.remove_messages(tuple(arrived.values()))
+        self.source.remove_messages(unconfirmed)
         for batch in done:
             self._remove_or_keep_source_messages(batch)
         if coming:
@@ -380,6 +397,19 @@ class MessageMover:
             # Flush now, so that the batch is confirmed while the next one is prepared.
             wait_for_io(self._connections, 0)
         self._saved()
+
+    def _iter_safety_copies(self, done: list[Batch]) -> Iterator[tuple[Delivery, str]]:
+        """Yield the messages that are about to be removed, although no confirm shows that their queue has them."""
+        for incoming in self._arrived.values():
+            yield incoming.raw, safety_copies.FOUND_AT_TARGET
+        for incoming in self._redelivered:
+            yield incoming.raw, safety_copies.REDELIVERED
+        for batch in done:
+            for message in batch.messages:
+                if message.outcome is MessageOutcome.SENT_BEFORE:
+                    yield message.source.raw, safety_copies.REDELIVERED
+                elif message.outgoing.misses_source_queue and message.outcome is MessageOutcome.SENT:
+                    yield message.source.raw, safety_copies.MISSED_SOURCE_QUEUE
 
     def _remove_or_keep_source_messages(self, batch: Batch) -> None:
         self.counts.update([message.outcome for message in batch.messages])
@@ -403,7 +433,7 @@ class MessageMover:
         self.flight.stop_waiting_for_confirms()
         if self._batches and not self._batches[-1].published:
             self._discard_unpublished_batch(self._batches.pop())
-        if self._batches:
+        if self._has_uncommitted_messages:
             self._commit_progress_and_publish_batch([])
         self.source.keep_messages([message.source for message in self._ready], NOT_SENT)
         self._ready.clear()

@@ -13,7 +13,7 @@ Everything else is kept byte for byte.
 
 from __future__ import annotations
 
-from collections.abc import Container
+from collections.abc import Container, Mapping
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Final
@@ -24,8 +24,9 @@ from brokers.libraries.catalog import LIBRARY_BODY, REPLAY_HEADERS, has_marker
 from brokers.libraries.failures import ResetHeaders, exclude_received_reports
 from brokers.messages.content import ContentReader
 from brokers.messages.death_history import DEATH, DEATHS
+from brokers.messages.replay.header_edits import apply_header_edits
 from brokers.messages.replay.sources import SourceFinder
-from brokers.messages.replay.spec import Edit, Target
+from brokers.messages.replay.spec import Edit, HeaderAction, Target
 from brokers.rabbitmq.amqp import entries
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError, Field, decode_value, encode_header_name, encode_value
@@ -91,6 +92,7 @@ class Outgoing:
     # Replaces the message's body.
     edited_body: bytes | None = None
     publish_id: bytes = b""
+    misses_source_queue: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,7 +128,9 @@ class MessagePreparer:
         edit: Edit | None = None,
         sources: SourceFinder | None = None,
         reader: ContentReader | None = None,
+        header_edits: Mapping[str, HeaderAction] | None = None,
     ) -> None:
+        self._header_edits = header_edits
         self._sources = sources or SourceFinder("", Topology({}, {}, ()))
         self._reader = reader or ContentReader()
         mapping = self._reader.failure_mapping
@@ -174,6 +178,8 @@ class MessagePreparer:
             own = _encode_text(key) if key else plan.own_key or publish_id
             table = b"".join((table, _KEY_NAME, own, _PUBLISH_NAME, publish_id, plan.headers))
             properties = replace_headers(properties, table, plan.drop)
+            if self._header_edits:
+                properties = apply_header_edits(properties, self._header_edits)
             message_id = get_text_property(message.properties, "message_id") or b""
         except CodecError as error:
             return Outgoing(b"", b"", message.properties, b"", 0, None, f"The headers can't be read: {error}")

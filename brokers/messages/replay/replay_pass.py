@@ -9,7 +9,7 @@ from brokers.jobs.running_job import RunningJob
 from brokers.messages.content import load_content_reader
 from brokers.messages.errors import ReplayError
 from brokers.messages.facts import get_api_as_management_user
-from brokers.messages.models import ArchivedMessage
+from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay import attachment, doubt_log, ledger
 from brokers.messages.replay.batch import MessageSource
 from brokers.messages.replay.batch_publisher import BatchPublisher
@@ -28,7 +28,8 @@ from brokers.messages.replay.state import edit_state
 from brokers.messages.replay.target_gate import TargetAvailabilityGuard, fetch_routes
 from brokers.messages.replay.target_probe import TargetQueueInspector
 from brokers.messages.replay.watch.monitor import ReplayMonitor
-from brokers.rabbitmq.amqp.channel import Channel
+from brokers.messages.safety_copies import get_safety_copies, store_safety_copies
+from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.properties import get_text_property
 from brokers.rabbitmq.errors import BrokerError, ErrorKind, ForbiddenError, UnreachableError
@@ -64,6 +65,7 @@ class ReplayAttempt:
         self._routes = Routes(Topology({}, {}, ()))
         self._sources: SourceFinder | None = None
         self._attachment = attachment.load_attachment(running.job, spec)
+        self._safety_copy_count = get_safety_copies().filter(job=running.job).count()
 
     def reload_brokers(self) -> None:
         """Reload the source and target brokers from the database, in case polling has switched nodes.
@@ -92,7 +94,7 @@ class ReplayAttempt:
     def count_messages_archived_since_start(self) -> int:
         """Count the messages that have been archived from the source queue since the replay began."""
         since = ArchivedMessage.objects.filter(broker=self.source, archived_ms__gte=self.running.job.started_ms or 0)
-        return since.filter(vhost=self.spec.vhost, queue=self.spec.queue).count()
+        return since.filter(vhost=self.spec.vhost, queue=self.spec.queue).exclude(place=Place.COPY).count()
 
     def _move_messages(
         self,
@@ -131,6 +133,7 @@ class ReplayAttempt:
             self._throttle,
             ExchangeChecker(publishing).exists,
             save_counts,
+            self._store_safety_copies,
         )
         doubts_before = mover.counts[MessageOutcome.DOUBT]
         try:
@@ -150,6 +153,11 @@ class ReplayAttempt:
                 state.was_target_unavailable |= gate.has_held_back
         return mover
 
+    def _store_safety_copies(self, copies: list[tuple[Delivery, str]]) -> None:
+        job = self.running.job
+        store_safety_copies(self.source, self.spec.vhost, self.spec.queue, copies, job.by_whom, job)
+        self._safety_copy_count += len(copies)
+
     def _build_message_preparer(self) -> MessagePreparer:
         spec, edit = self.spec, self._attachment.edit
         keeps_user = _has_impersonator_tag(self.target)
@@ -164,6 +172,7 @@ class ReplayAttempt:
             edit=edit,
             sources=self._sources,
             reader=load_content_reader(spec.queue),
+            header_edits=spec.header_edits,
         )
 
     def _restore_state_from_log(self) -> tuple[ReplayFilter, PreviousReplayKeys, int]:
@@ -190,6 +199,8 @@ class ReplayAttempt:
         counts = {"deleted": by[MessageOutcome.DELETED]} if self.spec.target.kind == "nowhere" else {}
         if by[MessageOutcome.SENT_BEFORE]:
             counts["sent_before"] = by[MessageOutcome.SENT_BEFORE]
+        if self._safety_copy_count:
+            counts["safety_copies"] = self._safety_copy_count
         return counts | {
             "total": total + mover.came_again,
             "sent": sum(by[outcome] for outcome in ledger.ARRIVED),

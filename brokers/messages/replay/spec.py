@@ -17,6 +17,8 @@ FAILURE_PERCENT = 20
 # The `max_backlog` of replays that are started on a page.
 DEFAULT_BACKLOG = 500
 
+HeaderAction = Literal["reset", "remove"]
+
 
 class Target(msgspec.Struct, frozen=True, omit_defaults=True):
     """A replay's destination.
@@ -40,6 +42,8 @@ class Target(msgspec.Struct, frozen=True, omit_defaults=True):
     vhost: str | None = None
     broker_id: int | None = None
     masked_key: str | None = None
+    # For `own_queue` and `queue`: deliver the original routing key instead of the queue's name.
+    keep_routing_key: bool = False
 
     @property
     def routing_key_for_display(self) -> str | None:
@@ -153,6 +157,8 @@ class Spec(msgspec.Struct, frozen=True, omit_defaults=True):
     pause_on_failures: bool = False
     # The most replayed messages that may be waiting in a target queue.
     max_backlog: int | None = None
+    # Keyed by path. See `header_edits`.
+    header_edits: Mapping[str, HeaderAction] = {}
 
     @property
     def target_vhost(self) -> str:

@@ -57,8 +57,8 @@ def test_already_replayed_message_is_recognized_by_its_id(source):
     job = record_replay(source, [MessageOutcome.SENT])
     known = load_redelivery_tracker(source, "/", "dead", job.pk)
     assert known.classify(build_message(), b"a").outcome is MessageOutcome.SENT
-    # The queue may have lost several acknowledgments of the same message.
-    assert known.classify(build_message(), b"a").outcome is MessageOutcome.SENT
+    # A second message with the same ID and content was never sent.
+    assert known.classify(build_message(), b"a") == RedeliveryCheckResult()
     assert known.classify(build_message(), b"another") == RedeliveryCheckResult()
 
 
