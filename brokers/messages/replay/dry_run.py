@@ -22,8 +22,9 @@ from brokers.messages.queue_limits import (
     get_limits_that_drop_messages,
     get_limits_that_reject_messages,
 )
+from brokers.messages.replay.changes import Change, ChangeCounter, KeptHeader
 from brokers.messages.replay.departures import RedeliveryTracker, load_possibly_sent_messages, load_redelivery_tracker
-from brokers.messages.replay.outgoing import DROPPED_HEADERS, MessagePreparer, Outgoing, resolve_destination
+from brokers.messages.replay.outgoing import MessagePreparer, Outgoing, resolve_destination
 from brokers.messages.replay.queue_source import describe_replay_refusal
 from brokers.messages.replay.routes import Routes
 from brokers.messages.replay.selection_filter import ReplayFilter
@@ -35,6 +36,7 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import CodecError, Table
 from brokers.rabbitmq.amqp.properties import decode_headers
+from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.deaths import Origin
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
 from brokers.rabbitmq.routing_keys import StepBudget, build_literal_routing_key
@@ -118,6 +120,13 @@ class DryRun:
     # Why fewer messages were read than a dry run normally reads.
     stopped_early: str = ""
     last_name_rule: int = 0
+    # These two have message content, masked by the current rules.
+    changes: tuple[Change, ...] = ()
+    kept_headers: tuple[KeptHeader, ...] = ()
+    # Warren's exchanges that the replay would publish through, declaring them if necessary.
+    replay_exchanges: tuple[str, ...] = ()
+    # How many messages would be sent without reaching their source queue, and so get a safety copy.
+    safety_copies: int = 0
 
 
 def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_whom: str = "") -> DryRun:
@@ -252,11 +261,12 @@ class _Forecast:
             impersonates=True,
             sources=self._sources,
             reader=self._reader,
+            header_edits=spec.header_edits,
         )
         self._filter = ReplayFilter(spec.select, self._reader)
         self._ways: Counter[_WayKey] = Counter()
         self._stays: Counter[str] = Counter()
-        self._left_off: Counter[str] = Counter()
+        self._changes = ChangeCounter(self._reader)
         # Keyed by (route, queue).
         self._duplicates: Counter[tuple[_WayKey, str]] = Counter()
         self._shown_keys: dict[bytes, str] = {}
@@ -307,13 +317,16 @@ class _Forecast:
         duplicates: Counter[str] = Counter()
         for (way, queue), count in self._duplicates.items():
             duplicates[queue] += min(count, ways[way])
+        changes = self._changes.changes
         report = DryRun(
             max(total, self._examined),
             self._examined,
             self._chosen,
             go=tuple(Way(*way, count) for way, count in ways.most_common(50)),
             stay=tuple(HeldBackCount(reason, count) for reason, count in self._stays.most_common(50)),
-            left_off=tuple(sorted(self._left_off)),
+            left_off=tuple(sorted(one.name for one in changes if (one.part, one.action) == ("header", "removed"))),
+            changes=changes,
+            kept_headers=self._changes.kept_headers,
             lost_if_rejected=_describe_first_rejection_risk(ways, topology)
             if spec.target.kind in {"queue", "own_queue"}
             else "",
@@ -341,11 +354,14 @@ class _Forecast:
 
     def _route_message(self, message: Delivery, outgoing: Outgoing) -> None:
         try:
-            headers = decode_headers(message.properties) or ()
+            body = message.body if outgoing.edited_body is None else outgoing.edited_body
+            self._changes.add(
+                RawMessage(message.exchange, message.routing_key, message.properties, message.body),
+                RawMessage(outgoing.exchange, outgoing.routing_key, outgoing.properties, body),
+            )
             sent = decode_headers(outgoing.properties) or ()
         except CodecError:
-            headers = sent = ()
-        self._left_off.update(name.decode(errors="replace") for name, _ in headers if name in DROPPED_HEADERS)
+            sent = ()
         if self._reader.has_masking_rules and (outgoing.exchange or outgoing.died_in not in self._topology.queues):
             self._remember_masked_routing_key(message, outgoing.routing_key)
         self._add_route(outgoing.exchange, outgoing.routing_key, sent, outgoing.died_in, 1)
