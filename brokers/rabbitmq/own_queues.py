@@ -7,3 +7,7 @@ REPLAY_EXCHANGE_PREFIX = "warren.replay."
 
 def is_own_queue(name: str) -> bool:
     return name.startswith(OWN_QUEUE_PREFIXES)
+
+
+def is_replay_exchange(name: str) -> bool:
+    return name.startswith(REPLAY_EXCHANGE_PREFIX)

@@ -12,6 +12,7 @@ from typing import Any
 
 from brokers.rabbitmq.amqp.fields import Table
 from brokers.rabbitmq.header_bindings import does_binding_match_headers, headers_to_api_json
+from brokers.rabbitmq.own_queues import is_replay_exchange
 from brokers.rabbitmq.policy import parse_version_numbers
 from brokers.rabbitmq.routing_keys import (
     ANY_KEY,
@@ -105,14 +106,15 @@ class Router:
 
     @property
     def exchanges(self) -> Iterable[str]:
-        """The exchange names, excluding the default exchange."""
-        return (name for name in self._bound if name != DEFAULT_EXCHANGE)
+        """The exchange names, excluding the default exchange and Warren's replay exchanges."""
+        return (name for name in self._bound if name != DEFAULT_EXCHANGE and not is_replay_exchange(name))
 
     def get_binding_keys_by_queue(self, budget: StepBudget | None = None) -> dict[str, list[Key]]:
         """Return the routing keys and key patterns that each queue's bindings accept."""
         budget = budget or StepBudget()
         by_queue: dict[str, list[Key]] = {}
-        for bound in self._bound.values():
+        for exchange in self.exchanges:
+            bound = self._bound[exchange]
             for key, places in bound.by_key.items():
                 budget.spend(len(places))
                 outline = _get_key_pattern_for_binding(bound.type, key)

@@ -65,7 +65,7 @@ def _detect_retry_setups_from_routing(topology: Topology, waiting: Set[str]) -> 
     parts: dict[object, tuple[list[str], list[str]]] = {way: ([], []) for way in way_back.values()}
     for name, way in way_back.items():
         parts[way][1].append(name)
-    for name in topology.exchanges:
+    for name in topology.router.exchanges:
         ways = {
             way_back.get(place.name) if place.is_queue else None for place in topology.router.get_destinations(name)
         }

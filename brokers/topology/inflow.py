@@ -48,7 +48,7 @@ def find_inbound_routes(topology: Topology, queue: str) -> QueueSources:
     """Return all routes into a queue."""
     into: dict[tuple[str, bool], list[tuple[str, Destination, bool]]] = {}
     router = topology.router
-    for exchange in topology.exchanges:
+    for exchange in router.exchanges:
         for place in router.get_destinations(exchange):
             into.setdefault((place.name, place.is_queue), []).append((exchange, place, False))
         beside = router.get_alternate_exchange(exchange)
