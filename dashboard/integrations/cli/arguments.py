@@ -121,6 +121,17 @@ def _add_replay_arguments(parser: ArgumentParser) -> None:
     target.add_argument("--to-queue", metavar="NAME", help="send all messages to this queue")
     target.add_argument("--to-exchange", metavar="NAME", help="send all messages to this exchange")
     parser.add_argument("--key", help="the routing key for --to-exchange (default: each message's own key)")
+    parser.add_argument(
+        "--keep-routing-key",
+        action="store_true",
+        help="with --to-own-queue or --to-queue, deliver the original routing key instead of the queue's name",
+    )
+    for flag, description in (
+        ("--reset-header", "set this numeric header to 0; a.b is a field of a table header"),
+        ("--remove-header", "remove this header"),
+        ("--keep-header", "ignore the queue's saved edit of this header"),
+    ):
+        parser.add_argument(flag, action="append", default=[], metavar="NAME", help=f"{description} (repeatable)")
     parser.add_argument("--to-vhost", metavar="VHOST", help="the target vhost (default: the source vhost)")
     parser.add_argument("--to-broker", metavar="BROKER", help="the target broker (default: the source broker)")
     parser.add_argument("--first", type=build_int_type(), metavar="N", help="only the first N messages")

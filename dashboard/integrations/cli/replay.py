@@ -76,6 +76,10 @@ def run_replay(transport: ReplayTransport, options: Namespace, *, compact_dry_ru
     # Older servers reject these fields.
     if options.pause_on_failures or options.max_backlog is not None:
         fields |= {"pause_on_failures": options.pause_on_failures, "max_backlog": options.max_backlog}
+    if options.keep_routing_key:
+        fields["keep_routing_key"] = True
+    if header_edits := _collect_header_edits(options):
+        fields["header_edits"] = header_edits
     if options.dry_run:
         report = transport.dry_run(options, fields)
         print_json(report, indent=None, compact=compact_dry_run)
@@ -97,6 +101,16 @@ def run_replay(transport: ReplayTransport, options: Namespace, *, compact_dry_ru
     for line in lines:
         print_to_stderr(line)
     return int(bool(lines) or (options.wait is not None and outcome not in {"succeeded", "empty"}))
+
+
+def _collect_header_edits(options: Namespace) -> dict[str, str]:
+    paths_by_action = {"reset": options.reset_header, "remove": options.remove_header, "keep": options.keep_header}
+    edits: dict[str, str] = {}
+    for action, paths in paths_by_action.items():
+        for path in paths:
+            if edits.setdefault(path, action) != action:
+                raise CliError(f"Use --{edits[path]}-header or --{action}-header for {path}, not both.")
+    return edits
 
 
 def _wait_for_outcome(statuses: Iterator[Json], wait: int | None) -> Json:

@@ -27,7 +27,7 @@ from dashboard.common.failures import explain_broker_error
 from dashboard.integrations.mcp.caller import CALLER, Caller, ToolCallError, mark_as_untrusted
 from dashboard.messages.actions import replays
 from dashboard.messages.actions.replay_confirmation import preview_replay
-from dashboard.messages.actions.replay_request import ReplayRequest
+from dashboard.messages.actions.replay_request import HeaderChoice, ReplayRequest
 from dashboard.operations.actions import operations
 
 _SWITCHED_OFF = (
@@ -56,17 +56,36 @@ def purge_queue(broker: str, vhost: str, queue: str, confirm: str = "") -> str:
     return mark_as_untrusted([done.detail])
 
 
-def replay_messages(broker: str, vhost: str, queue: str, group: str = "", confirm: str = "") -> str:
+def replay_messages(
+    broker: str,
+    vhost: str,
+    queue: str,
+    group: str = "",
+    confirm: str = "",
+    *,
+    keep_routing_key: bool = False,
+    header_edits: dict[str, HeaderChoice] | None = None,
+) -> str:
     """Replay a dead-letter queue's messages to the queues that dead-lettered them.
 
     To replay only one failure group, set `group` to a group key returned by the `failed_messages` tool.
+
+    Set `keep_routing_key` (recommended) to deliver the original routing key instead of the queue's name.
+    `header_edits` maps header names to "reset" (to 0), "remove", or "keep" (ignore the queue's saved edit).
 
     Call this tool without `confirm` first: it sends nothing and returns a preview and a code. Ask the user, and repeat
     the call with that code only if they agree.
     """
     asker, row = _authorize_write(broker, vhost)
     chosen = MessageSelection(groups=(group,)) if group else MessageSelection()
-    request = ReplayRequest(vhost, queue, to_own_queue=True, select=chosen)
+    request = ReplayRequest(
+        vhost,
+        queue,
+        to_own_queue=True,
+        select=chosen,
+        keep_routing_key=keep_routing_key,
+        header_edits=header_edits or {},
+    )
     with _convert_to_tool_call_error(asker, row):
         if not confirm:
             trial = replays.simulate_replay(asker.actor, row, request)

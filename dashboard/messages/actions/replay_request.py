@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Literal
@@ -11,6 +11,7 @@ from brokers.auto_scans.give_way import suspend_auto_scans
 from brokers.messages.archiving import get_archived_messages
 from brokers.messages.replay.attachment import Attachment
 from brokers.messages.replay.dry_run import ScanSelectionSummary
+from brokers.messages.replay.header_edits import REQUIRED_HEADERS
 from brokers.messages.replay.spec import HOLD_AFTER, HOLD_NONE, Edit, MessageSelection, Spec, Target
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError
@@ -21,6 +22,9 @@ from dashboard.accounts.rights import Rights
 from dashboard.common.failures import explain_broker_error
 
 Away = Literal["", "inbox", "nowhere"]
+HeaderChoice = Literal["reset", "remove", "keep"]
+MAX_HEADER_EDITS = 200
+MAX_HEADER_PATH = 1000
 MOST_A_SECOND = 1_000_000
 INVALID_RATE_DETAIL = "The rate must be more than 0 and at most 1,000,000 messages per second."
 LONGEST_NAME = 255
@@ -54,6 +58,7 @@ class ReplayRequest:
     - `away` removes the messages without republishing them. "inbox" archives them, and "nowhere" deletes them.
     - If `from_archive` is True, the messages are read from Warren's archive instead of from the queue.
     - If `often` is True, messages are replayed even if they have reached the limit on repeated replays.
+    - `header_edits` is keyed by header path. "keep" overrides an edit that is saved for the queue.
     """
 
     vhost: str
@@ -74,6 +79,8 @@ class ReplayRequest:
     often: bool = False
     pause_on_failures: bool = False
     max_backlog: int | None = None
+    keep_routing_key: bool = False
+    header_edits: Mapping[str, HeaderChoice] = field(default_factory=dict)
     # The messages that `select.from_scan` stands for.
     scanned: ScanSelectionSummary | None = None
     # Published in place of the one selected message.
@@ -101,7 +108,7 @@ class ReplayRequest:
 
     def validate(self) -> None:
         """Raise InvalidReplayError for the first invalid option. The target must be normalized."""
-        if detail := self._find_target_error() or self._find_error_in_counts_or_rate():
+        if detail := self._find_target_error() or self._find_error_in_counts_or_rate() or self._find_header_error():
             raise InvalidReplayError(detail)
 
     def _find_target_error(self) -> str:
@@ -111,6 +118,8 @@ class ReplayRequest:
             return "These messages are already in the archive."
         if self.key is not None and self.to_exchange is None:
             return "A routing key requires a target exchange."
+        if self.key is not None and self.keep_routing_key:
+            return "Set a routing key or keep the original one, not both."
         if self.to_queue == "":
             return "The target queue name is empty."
         names = (self.vhost, self.queue, self.to_queue, self.to_exchange, self.key, self.to_vhost)
@@ -134,13 +143,29 @@ class ReplayRequest:
             return "The test batch size must be 0 or more, and the failure limit must be at least 1."
         return ""
 
+    def _find_header_error(self) -> str:
+        if len(self.header_edits) > MAX_HEADER_EDITS:
+            return f"A replay can edit at most {MAX_HEADER_EDITS} headers."
+        for path in self.header_edits:
+            if path in REQUIRED_HEADERS:
+                return f"The header {path} can't be edited, because Warren uses it to track the replay."
+            if not 0 < len(path) <= MAX_HEADER_PATH or "\0" in path:
+                return f"A header name must have 1 to {MAX_HEADER_PATH:,} characters, and no NUL character."
+        return ""
+
     @property
     def target(self) -> Target:
         if self.away:
             return Target(self.away)
         broker_id = self.to_broker.pk if self.to_broker else None
         if self.to_queue is not None:
-            return Target("queue", queue=self.to_queue, vhost=self.to_vhost, broker_id=broker_id)
+            return Target(
+                "queue",
+                queue=self.to_queue,
+                vhost=self.to_vhost,
+                broker_id=broker_id,
+                keep_routing_key=self.keep_routing_key,
+            )
         if self.to_exchange is not None:
             return Target(
                 "exchange",
@@ -150,8 +175,9 @@ class ReplayRequest:
                 broker_id=broker_id,
                 masked_key=self.masked_key,
             )
-        kind: Literal["own_queue", "origin"] = "own_queue" if self.to_own_queue else "origin"
-        return Target(kind, vhost=self.to_vhost, broker_id=broker_id)
+        if self.to_own_queue:
+            return Target("own_queue", vhost=self.to_vhost, broker_id=broker_id, keep_routing_key=self.keep_routing_key)
+        return Target("origin", vhost=self.to_vhost, broker_id=broker_id)
 
     @property
     def target_vhost(self) -> str:
@@ -174,6 +200,7 @@ class ReplayRequest:
             is_edited=self.edit is not None,
             pause_on_failures=self.pause_on_failures,
             max_backlog=self.max_backlog,
+            header_edits={path: action for path, action in sorted(self.header_edits.items()) if action != "keep"},
         )
 
     def normalize_target(self, broker: Broker) -> ReplayRequest:

@@ -15,7 +15,7 @@ from dashboard.common.confirmations.api import Confirmable
 from dashboard.core.api.quantities import Count, accept_text
 from dashboard.core.api.schemas import Moment, Number, PageQuery, SentId, StrictSchema, Text, format_timestamp
 from dashboard.core.api.timestamps import FORMATS, SentTime
-from dashboard.messages.actions.replay_request import LONGEST_TEXT
+from dashboard.messages.actions.replay_request import LONGEST_TEXT, HeaderChoice
 from dashboard.messages.queries.replay_outcome import Outcome
 from dashboard.messages.queries.replays.ledger import BY_NAME, NAMES, LedgerMessage
 from dashboard.messages.queries.replays.visible_replays import Replay
@@ -102,6 +102,17 @@ class NewReplay(Confirmable):
     to_queue: Text | None = Field(None, description="Send all messages to this queue.")
     to_exchange: Text | None = Field(None, description="Send all messages to this exchange.")
     key: Text | None = Field(None, description="The routing key for `to_exchange`. Null uses each message's own key.")
+    keep_routing_key: bool = Field(
+        False,
+        strict=True,
+        description="With `to_own_queue` or `to_queue`, deliver the original routing key instead of the queue's name. "
+        "Warren may declare the exchange `warren.replay.<queue>` for this.",
+    )
+    header_edits: dict[Text, HeaderChoice] = Field(
+        default_factory=dict,
+        description="Headers to `reset` to 0 or `remove`, by name. `a.b` is the field `b` of the table header `a`. "
+        "`keep` overrides an edit that is saved for the queue.",
+    )
     to_vhost: Text | None = Field(None, description="The target vhost. Defaults to the source vhost.")
     to_broker_id: SentBrokerId | None = Field(None, description="The target broker. Defaults to the source broker.")
     first: Positive | None = Field(None, description="Replay only this many messages from the head of the queue.")
@@ -225,6 +236,7 @@ class Counts(Schema):
     deleted: int = Field(description="Deleted on request.")
     to_inbox: int = Field(description="Archived instead of sent, because requeuing would have destroyed them.")
     sent_before: int = Field(description="Already replayed or archived earlier, but redelivered by the broker.")
+    safety_copies: int = Field(description="Copies kept in the archive, because their delivery is not certain.")
     missing: int = Field(description="In the queue at the start, but gone when the replay reached them.")
     in_doubt_gone: int = Field(
         description="The minimum number of messages in doubt that had left the queue by the end."

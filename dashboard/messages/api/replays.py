@@ -280,6 +280,8 @@ def _build_replay_request(person: Rights, body: NewReplay) -> ReplayRequest:
         often=body.often,
         pause_on_failures=body.pause_on_failures,
         max_backlog=body.max_backlog,
+        keep_routing_key=body.keep_routing_key,
+        header_edits=body.header_edits,
     )
 
 

@@ -25,6 +25,7 @@ COUNTS = {"total": None, "left": None} | dict.fromkeys(
         "deleted",
         "to_inbox",
         "sent_before",
+        "safety_copies",
         "missing",
         "in_doubt_gone",
     ],
