@@ -10,6 +10,9 @@ from django.db.models import QuerySet
 from brokers import clock
 from brokers.content.decoding.values import MAX_BYTES
 from brokers.jobs.models import Job
+from brokers.messages.archive_notes import (
+    ArchiveNote,
+)
 from brokers.messages.content import load_content_reader
 from brokers.messages.durable_commits import durable_commits
 from brokers.messages.identity import compute_digest_ignoring_dead_lettering, hash_message
@@ -25,13 +28,7 @@ from brokers.registry.models import Broker
 _BATCH_BYTES = 32 << 20
 # A message that was dead-lettered into a safety queue has that queue's name as its routing key.
 _SAFETY_QUEUE = b"warren.safety."
-# These notes are stored and later matched by their text. See `replay.archive_source.extract_duplicate_warning`.
 IN_DOUBT = "This message may already be back in its queue: Warren stopped before the broker confirmed it."
-MAY_BE_DOUBLE = (
-    "Possible duplicate: an identical message was archived earlier, and Warren stopped before the broker confirmed "
-    "its removal from the queue."
-)
-RESTORED = "Possibly already sent: a restored backup doesn't show what happened to this message afterward."
 
 
 def get_stored_messages() -> QuerySet[ArchivedMessage]:
@@ -40,7 +37,12 @@ def get_stored_messages() -> QuerySet[ArchivedMessage]:
 
 
 def store_messages(
-    broker: Broker, vhost: str, queue: str, messages: Sequence[Delivery], by_whom: str, notes: Sequence[str] = ()
+    broker: Broker,
+    vhost: str,
+    queue: str,
+    messages: Sequence[Delivery],
+    by_whom: str,
+    notes: Sequence[ArchiveNote] = (),
 ) -> list[ArchivedMessage]:
     """Store messages in the archive, and return only after they have been written to disk.
 
@@ -66,9 +68,10 @@ def store_messages(
             else None,
             redelivered=message.redelivered,
             delivery_count=read_delivery_count(message),
-            note=notes[place] if notes else "",
+            note=note.text,
+            doubt=note.doubt,
         )
-        for place, message in enumerate(messages)
+        for message, note in zip(messages, notes or [ArchiveNote()] * len(messages), strict=True)
     ]
     with durable_commits(), transaction.atomic():
         return ArchivedMessage.objects.bulk_create(rows, batch_size=200)

@@ -20,6 +20,10 @@ from brokers import clock
 from brokers.disk_full import is_disk_full
 from brokers.libraries import records_origin
 from brokers.messages import archive_storage, facts, peeking, queue_lock
+from brokers.messages.archive_notes import (
+    ArchiveNote,
+    Doubt,
+)
 from brokers.messages.content import load_content_reader
 from brokers.messages.durable_commits import durable_commits
 from brokers.messages.errors import DiskFullError
@@ -35,7 +39,6 @@ from brokers.messages.queue_limits import QueueFullError, fetch_queue_capacity
 from brokers.messages.reader import ConsumerChannel, Reader
 from brokers.messages.replay.departures import load_redelivery_tracker
 from brokers.messages.replay.ledger import MessageOutcome
-from brokers.messages.replay.rescued_messages import MAY_BE_SENT
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.fields import Field
@@ -262,7 +265,7 @@ class _Archiver:
         self._hold = hold
         self._departures = load_redelivery_tracker(broker, vhost, queue)
         # Messages waiting to be stored, each with its note.
-        self._ready: deque[tuple[ConsumerChannel, Delivery, str]] = deque()
+        self._ready: deque[tuple[ConsumerChannel, Delivery, ArchiveNote]] = deque()
 
     def run(self, connection: Connection, at_most_s: float | None) -> None:
         """Archive messages until the requested number is reached. Raises BrokerError or QueueBusyError."""
@@ -309,14 +312,16 @@ class _Archiver:
             reader.request_more_messages(1)
             reader.acknowledge(consumer, [message.tag])
             return
-        note = MAY_BE_SENT if verdict.outcome is MessageOutcome.HELD else archive_storage.MAY_BE_DOUBLE
-        self.result.doubtful += verdict.outcome is not None
-        self._ready.append((consumer, message, "" if verdict.outcome is None else note))
+        doubt = Doubt.NONE
+        if verdict.outcome is not None:
+            self.result.doubtful += 1
+            doubt = Doubt.SENT if verdict.outcome is MessageOutcome.HELD else Doubt.ARCHIVED_BEFORE
+        self._ready.append((consumer, message, ArchiveNote(doubt=doubt)))
 
     def _store_and_ack_messages(self, reader: Reader) -> None:
         while self._ready:
             consumer, size = self._ready[0][0], 0
-            batch: list[tuple[ConsumerChannel, Delivery, str]] = []
+            batch: list[tuple[ConsumerChannel, Delivery, ArchiveNote]] = []
             while self._ready and self._ready[0][0] is consumer and len(batch) < _BATCH and size < _BATCH_BYTES:
                 batch.append(self._ready.popleft())
                 size += batch[-1][1].size

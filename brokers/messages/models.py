@@ -51,7 +51,7 @@ class ArchivedMessage(models.Model):
     """A message that Warren removed from its queue and stored in the archive.
 
     The exchange, routing key, properties and body are stored exactly as received. Once the message is republished or
-    discarded, its body is erased. The row itself is deleted later.
+    discarded, its body is erased.
     """
 
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="archived_messages")
@@ -85,6 +85,8 @@ class ArchivedMessage(models.Model):
     left_by = models.CharField(max_length=150, null=True)  # noqa: DJ001 - adding a nullable column rewrites no rows
     # Tells users why the message was archived or could not be sent.
     note = models.TextField(blank=True, default="")
+    # Why the message may already be at its target. Read it with `archive_notes.read_doubt`.
+    doubt = models.CharField(max_length=20, null=True)  # noqa: DJ001 - null in the rows that releases up to 1.1 write
 
     class Meta:
         db_table = "letters_inboxletter"

@@ -21,6 +21,10 @@ from brokers.auto_scans.give_way import suspend_auto_scans
 from brokers.jobs.models import Job, JobState
 from brokers.leases import Lease
 from brokers.messages import archive_storage, safety_net
+from brokers.messages.archive_notes import (
+    ArchiveNote,
+    Doubt,
+)
 from brokers.messages.errors import MessagesError
 from brokers.messages.facts import QueueInfo
 from brokers.messages.identity import hash_message
@@ -92,10 +96,11 @@ class QueueLock:
         self._budget = self._budget or SharedMemoryBudget(self.broker, info, share)
         return self._budget
 
-    def build_archive_note(self, message: Delivery, why: str) -> str:
+    def build_archive_note(self, message: Delivery, why: str) -> ArchiveNote:
         """Return a note that explains why a message was archived, with a warning if it may be a duplicate."""
-        is_double = message.redelivered and hash_message(message) in self.in_doubt
-        return f"{why} {archive_storage.MAY_BE_DOUBLE}" if is_double else why
+        if message.redelivered and hash_message(message) in self.in_doubt:
+            return ArchiveNote(why, Doubt.ARCHIVED_BEFORE)
+        return ArchiveNote(why)
 
     def try_renew(self, **changes: object) -> bool:
         """Renew the lock and save `changes` to its database row. Return False if another process has taken it."""

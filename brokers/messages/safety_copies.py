@@ -12,6 +12,9 @@ from django.db import transaction
 from django.db.models import QuerySet
 
 from brokers.jobs.models import Job
+from brokers.messages.archive_notes import (
+    ArchiveNote,
+)
 from brokers.messages.archive_storage import store_messages
 from brokers.messages.durable_commits import durable_commits
 from brokers.messages.models import ArchivedMessage, Place
@@ -37,6 +40,6 @@ def store_safety_copies(
     for start in range(0, len(copies), _BATCH):
         messages, notes = zip(*copies[start : start + _BATCH], strict=True)
         with durable_commits(), transaction.atomic():
-            rows = store_messages(broker, vhost, queue, messages, by_whom, notes)
+            rows = store_messages(broker, vhost, queue, messages, by_whom, [ArchiveNote(note) for note in notes])
             stored = ArchivedMessage.objects.filter(pk__in=[row.pk for row in rows])
             stored.update(place=Place.COPY, job=job, acknowledged=True)

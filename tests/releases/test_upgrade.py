@@ -39,6 +39,7 @@ CHANGED_BY_RESTORE = frozenset(
         "/tables/alerts_notification/outcome",
         "/tables/alerts_notification/next_try_ms",
         "/tables/letters_inboxletter/note",
+        "/tables/letters_inboxletter/doubt",
     }
 )
 WITH_BACKUPS = [release for release in RELEASES if release != "d5c33e8"]  # which has no backup command

@@ -7,10 +7,14 @@ from collections.abc import Collection, Sequence
 from brokers import clock
 from brokers.jobs.running_job import RunningJob
 from brokers.messages import archive_storage
+from brokers.messages.archive_notes import (
+    Doubt,
+    get_duplicate_warning,
+    read_doubt,
+)
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay.batch import Batch, ReplayMessage, SourceMessage
 from brokers.messages.replay.ledger import MessageOutcome
-from brokers.messages.replay.rescued_messages import MAY_BE_SENT
 from brokers.rabbitmq.amqp.channel import Delivery
 
 _BATCH = 400
@@ -20,8 +24,6 @@ _PLACES = {
     MessageOutcome.DELETED: Place.DISCARDED,
     MessageOutcome.SENT_BEFORE: Place.REPLAYED,
 }
-# A message with one of these in its note may already be at its target. Earlier releases stored the last wording.
-_DOUBTS = (archive_storage.MAY_BE_DOUBLE, MAY_BE_SENT, archive_storage.RESTORED, "Perhaps a double:")
 IN_DOUBT = "A replay was interrupted and may have sent this message."
 
 
@@ -99,10 +101,11 @@ class ArchiveSource:
             if message.outcome is MessageOutcome.INTENT:
                 row.job = None  # never published, so it can be sent later
             else:
+                row.doubt = Doubt.NONE if self._settles else read_doubt(row.doubt, row.note)
                 row.note = "" if left else message.entry.note or message.outcome.description
             row.body = b"" if left else row.body
             rows.append(row)
-        ArchivedMessage.objects.bulk_update(rows, ["place", "job", "note", "body"], batch_size=200)
+        ArchivedMessage.objects.bulk_update(rows, ["place", "job", "note", "doubt", "body"], batch_size=200)
         departed = ArchivedMessage.objects.filter(pk__in=[row.pk for row in rows if row.place != Place.HERE])
         departed.update(left_ms=clock.now_ms(), left_by=self._job.by_whom)
 
@@ -125,12 +128,7 @@ class ArchiveSource:
         """Do nothing. Archived messages don't need to be requeued."""
 
     def _get_duplicate_warning(self, row: ArchivedMessage) -> str:
-        return "" if self._settles else extract_duplicate_warning(row.note)
-
-
-def extract_duplicate_warning(note: str) -> str:
-    """Return `note` if it warns that the message may already have been sent, or else an empty string."""
-    return note if any(doubt in note for doubt in _DOUBTS) else ""
+        return "" if self._settles else get_duplicate_warning(row)
 
 
 def row_to_delivery(row: ArchivedMessage) -> Delivery:

@@ -12,6 +12,9 @@ from collections.abc import Sequence
 from django.db import transaction
 
 from brokers.jobs.models import Job
+from brokers.messages.archive_notes import (
+    Doubt,
+)
 from brokers.messages.identity import compute_digest_ignoring_dead_lettering
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay import ledger
@@ -19,7 +22,6 @@ from brokers.messages.replay.ledger import LoggedMessage, MessageOutcome
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY
 
-MAY_BE_SENT = "Possible duplicate: a replay was interrupted after sending this message or an identical one."
 # A ledger line's new outcome once its message is archived, in order of matching priority.
 _BECOMES = {
     MessageOutcome.FOUND: MessageOutcome.ARRIVED,
@@ -59,6 +61,7 @@ def mark_already_replayed_messages(broker_id: int, vhost: str, queue: str, rows:
                 row.place, row.job, row.body = Place.REPLAYED, job, b""
                 row.note = ""
             elif line.outcome in {MessageOutcome.DOUBT, MessageOutcome.SENT}:
-                row.note = MAY_BE_SENT
-        ArchivedMessage.objects.bulk_update(rows, ["place", "job", "body", "note"], batch_size=200)
+                row.doubt = Doubt.SENT
+                row.note = Doubt.SENT.label
+        ArchivedMessage.objects.bulk_update(rows, ["place", "job", "body", "note", "doubt"], batch_size=200)
         ledger.update_message_outcomes(job.pk, outcomes)

@@ -18,7 +18,12 @@ from django.db.models import QuerySet, TextField, Value
 from django.db.models.functions import Concat, Trim
 
 from brokers.collect.models import PollState
-from brokers.messages.archive_storage import RESTORED, get_stored_messages
+from brokers.messages.archive_notes import (
+    ArchiveNote,
+    Doubt,
+    read_doubt,
+)
+from brokers.messages.archive_storage import get_stored_messages
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.registry.models import Broker, ObjectRevision
 
@@ -74,7 +79,7 @@ class ArchiveMerge:
         known = {identity for _, identity, _, _ in _iter_message_rows(ArchivedMessage.objects.using(source))}
         self._kept: list[int] = []
         self._kept_brokers: set[int] = set()
-        self._still_waiting: Counter[tuple[_MessageIdentity, str]] = Counter()
+        self._still_waiting: Counter[tuple[_MessageIdentity, ArchiveNote]] = Counter()
         for pk, identity, place, note in _iter_message_rows(get_stored_messages().using(target)):
             incoming = identity._replace(broker_id=self._incoming_ids.get(identity.broker_id or 0))
             if incoming not in known:
@@ -98,16 +103,16 @@ class ArchiveMerge:
         Messages that were still in the archive, unchanged, just before the restore are skipped, because they can't have
         been sent. Return the number of flagged messages.
         """
-        unconfirmed = []
+        unconfirmed: dict[int, Doubt] = {}
         for pk, identity, _, note in _iter_message_rows(get_stored_messages().using(self._target)):
             if self._still_waiting[identity, note]:
                 self._still_waiting[identity, note] -= 1
             else:
-                unconfirmed.append(pk)
-        marked = Trim(Concat("note", Value(f" {RESTORED}"), output_field=TextField()))
-        for ids in _split_into_batches(unconfirmed):
+                unconfirmed[pk] = note.doubt
+        marked = Trim(Concat("note", Value(f" {Doubt.RESTORED.label}"), output_field=TextField()))
+        for ids in _split_into_batches([pk for pk, doubt in unconfirmed.items() if doubt is not Doubt.RESTORED]):
             rows = ArchivedMessage.objects.using(self._target).filter(pk__in=ids)
-            rows.exclude(note__contains=RESTORED).update(note=marked)
+            rows.update(note=marked, doubt=Doubt.RESTORED)
         return len(unconfirmed)
 
     def restore_messages_from_temp_table(self) -> KeptMessages:
@@ -125,7 +130,10 @@ class ArchiveMerge:
         )
         with connection.cursor() as cursor:
             # The outcome of a message that was being sent will never be known.
-            cursor.execute(f"UPDATE {_SET_ASIDE} SET note = %s WHERE place = %s", [RESTORED, Place.LEAVING.value])  # noqa: S608
+            cursor.execute(
+                f"UPDATE {_SET_ASIDE} SET note = %s, doubt = %s WHERE place = %s",  # noqa: S608
+                [Doubt.RESTORED.label, Doubt.RESTORED.value, Place.LEAVING.value],
+            )
             for pk in sorted(self._kept_brokers):
                 cursor.execute(
                     f"INSERT INTO {ArchivedMessage._meta.db_table} (broker_id, place, {columns}) "  # noqa: S608
@@ -165,12 +173,13 @@ def _map_current_to_restored_broker_ids(current: Sequence[Broker], incoming: Seq
     return {pk: match for pk, match in matches.items() if match is not None}
 
 
-def _iter_message_rows(messages: QuerySet[ArchivedMessage]) -> Iterator[tuple[int, _MessageIdentity, str, str]]:
+def _iter_message_rows(messages: QuerySet[ArchivedMessage]) -> Iterator[tuple[int, _MessageIdentity, str, ArchiveNote]]:
     rows = messages.order_by("pk").values_list(
-        "pk", "broker_id", "vhost", "queue", "digest", "archived_ms", "place", "note"
+        "pk", "broker_id", "vhost", "queue", "digest", "archived_ms", "place", "note", "doubt"
     )
-    for pk, broker_id, vhost, queue, digest, archived_ms, place, note in rows.iterator():
-        yield pk, _MessageIdentity(broker_id, vhost, queue, bytes(digest), archived_ms), place, note
+    for pk, broker_id, vhost, queue, digest, archived_ms, place, note, doubt in rows.iterator():
+        identity = _MessageIdentity(broker_id, vhost, queue, bytes(digest), archived_ms)
+        yield pk, identity, place, ArchiveNote(note, read_doubt(doubt, note))
 
 
 def _split_into_batches(ids: list[int]) -> Iterator[list[int]]:

@@ -13,11 +13,14 @@ from django.db import transaction
 from brokers import clock
 from brokers.jobs import services as jobs
 from brokers.jobs.models import LIVE, Job, JobState
+from brokers.messages.archive_notes import (
+    get_duplicate_warning,
+)
 from brokers.messages.archiving import get_archived_messages
 from brokers.messages.errors import ReplayError
 from brokers.messages.peeking import PeekRefusedError
 from brokers.messages.queue_lock import QueueBusyError
-from brokers.messages.replay.archive_source import extract_duplicate_warning, row_to_delivery
+from brokers.messages.replay.archive_source import row_to_delivery
 from brokers.messages.replay.doubt_decisions import start_job_for_unconfirmed_messages
 from brokers.messages.replay.dry_run import (
     EXAMINED_AT_MOST,
@@ -110,9 +113,7 @@ def _perform_dry_run(actor: Actor, broker: Broker, request: ReplayRequest, ready
 def _simulate_replay_from_archive(broker: Broker, request: ReplayRequest) -> DryRun:
     rows = get_archived_messages(broker, request.vhost, request.queue)
     most = EXAMINED_AT_MOST if request.select.selects_all else SEARCHED_AT_MOST
-    messages = (
-        (row_to_delivery(row), extract_duplicate_warning(row.note), row.group_key) for row in rows[:most].iterator()
-    )
+    messages = ((row_to_delivery(row), get_duplicate_warning(row), row.group_key) for row in rows[:most].iterator())
     return forecast_replay_of_messages(
         messages, request.job_spec, broker, (request.to_broker or broker, request.target_vhost), rows.count()
     )

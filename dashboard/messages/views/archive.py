@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 
 from django.contrib import messages
-from django.db.models import Count, Q
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 from django.urls import path, reverse
@@ -13,7 +12,9 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers.jobs.services import JobError
-from brokers.messages.archive_storage import RESTORED
+from brokers.messages.archive_notes import (
+    count_restored_messages,
+)
 from brokers.messages.content import load_content_reader
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.scans.store import ScanUnavailableError
@@ -124,7 +125,7 @@ def _put_messages_back(request: HttpRequest, found: ScanSelection, listed: archi
     broker = found.scan.broker
     rows = listed.find_messages(broker)
     if request.method == "GET":
-        totals = rows.aggregate(count=Count("pk"), restored=Count("pk", filter=Q(note__contains=RESTORED)))
+        totals = {"count": rows.count(), "restored": count_restored_messages(rows)}
         return render(request, "messages/put_back.html", {"broker": broker, "found": found, **totals})
     # Messages that were being replayed may have returned to the archive since the dialog was opened.
     if rows.count() > (parse_whole_number(request.POST.get("shown")) or 0):

@@ -18,7 +18,9 @@ from django_htmx.http import HttpResponseClientRefresh
 
 from brokers import clock
 from brokers.messages import archiving
-from brokers.messages.archive_storage import RESTORED
+from brokers.messages.archive_notes import (
+    count_restored_messages,
+)
 from brokers.messages.content import load_content_reader
 from brokers.messages.models import Scan
 from brokers.messages.queue_lock import find_leftover_temporary_policy, get_read_progress
@@ -118,7 +120,7 @@ def render_archived_groups_page(request: HttpRequest, broker: Broker, vhost: str
     context = build_scan_context(broker, vhost, name, status) | {
         "queue_url": build_queue_url(broker.pk, vhost, name),
         "unscanned": max(0, rows.count() - status.remaining_count),
-        "restored": rows.filter(note__contains=RESTORED).count(),
+        "restored": count_restored_messages(rows),
         "may_replay": get_request_rights(request).has_permission(Permission.REPLAY, broker.pk, vhost),
         "polled_depth": None,
     }

@@ -9,6 +9,9 @@ import pytest
 
 from brokers.clock import now_ms
 from brokers.messages import archive_storage, archiving, peeking, queue_lock
+from brokers.messages.archive_notes import (
+    Doubt,
+)
 from brokers.messages.models import ArchivedMessage, Place, QueueHold
 from brokers.messages.peek_planning import CrashProtection, PeekMethod
 from brokers.messages.publish import PublishOutcome, PublishStatus
@@ -119,7 +122,7 @@ def test_message_archived_twice_is_flagged_as_a_possible_duplicate(
     peeking.peek_queue(here, vhost, "dlq", 1)
     first, second = ArchivedMessage.objects.order_by("id")
     assert (bytes(first.body), bytes(second.body)) == (b"0", b"0")
-    assert second.note.endswith(archive_storage.MAY_BE_DOUBLE)
+    assert second.doubt == Doubt.ARCHIVED_BEFORE
 
 
 def _crash(*_: object) -> None:

@@ -6,8 +6,11 @@ import pytest
 
 from brokers.jobs import services as jobs
 from brokers.messages import archiving
+from brokers.messages.archive_notes import (
+    Doubt,
+    read_doubt,
+)
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.replay.archive_source import extract_duplicate_warning
 from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.rabbitmq.amqp.errors import build_connection_lost_error
 from brokers.rabbitmq.errors import BrokerError
@@ -105,4 +108,11 @@ def test_selected_messages_can_be_archived(broker, vhost):
 
 def test_warnings_stored_by_earlier_releases_are_recognized():
     note = "Perhaps a double: a replay was cut off after it had sent this letter, or one like it."
-    assert extract_duplicate_warning(note) == note
+    assert read_doubt(None, note) is Doubt.SENT
+    assert [read_doubt(None, f"At its limit. {doubt.label}") for doubt in Doubt] == list(Doubt)
+    assert read_doubt(None, f"{note} {Doubt.RESTORED.label}") is Doubt.RESTORED
+
+
+def test_reason_code_decides_whatever_the_note_says():
+    assert read_doubt("", Doubt.SENT.label) is Doubt.NONE
+    assert read_doubt("sent", "The exchange does not exist.") is Doubt.SENT

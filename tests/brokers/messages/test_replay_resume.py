@@ -10,9 +10,12 @@ from django.db import connections
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
 from brokers.messages import archiving, peeking
+from brokers.messages.archive_notes import (
+    Doubt,
+)
 from brokers.messages.models import ArchivedMessage, LedgerBatch, Place
 from brokers.messages.queue_lock import QueueLock
-from brokers.messages.replay import doubt_decisions, ledger, rescued_messages
+from brokers.messages.replay import doubt_decisions, ledger
 from brokers.messages.replay.batch_publisher import BatchPublisher
 from brokers.messages.replay.departures import load_redelivery_tracker
 from brokers.messages.replay.ledger import MessageOutcome
@@ -251,7 +254,7 @@ def test_archived_messages_are_flagged_if_they_may_have_been_sent(broker, vhost)
     doubles = [one for one in archived_messages if bytes(one.body) in arrived]
     # Duplicates remain only if Warren can't peek at the target.
     assert len(doubles) == (0 if broker.release < (4, 0) else under_way)
-    assert {one.note for one in doubles} <= {rescued_messages.MAY_BE_SENT}
+    assert {one.doubt for one in doubles} <= {Doubt.SENT}
     assert {*arrived, *(bytes(one.body) for one in archived_messages), *shop.bodies("dead")} == set(bodies)
     shop.close()
 

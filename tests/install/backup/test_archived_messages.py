@@ -9,7 +9,10 @@ from typing import Any
 import pytest
 from django.core.management import call_command
 
-from brokers.messages.archive_storage import RESTORED, get_stored_messages
+from brokers.messages.archive_notes import (
+    Doubt,
+)
+from brokers.messages.archive_storage import get_stored_messages
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.registry.models import Broker
 from dashboard.install.backup.backup_writer import write_backup_file
@@ -42,7 +45,7 @@ def archive(broker: Broker, *bodies: str) -> None:
 def list_archived() -> list[tuple[Any, ...]]:
     """Return each waiting message's broker, body, and whether it is marked."""
     return [
-        (row.broker.name, bytes(row.body).decode(), RESTORED in row.note)
+        (row.broker.name, bytes(row.body).decode(), row.doubt == Doubt.RESTORED)
         for row in get_stored_messages().order_by("pk")
     ]
 
@@ -82,7 +85,7 @@ def test_restoring_keeps_newer_archived_messages(empty: str, tmp_path: Path) -> 
 
 
 def test_restored_messages_are_marked_as_possibly_sent(filled: str, empty: str, tmp_path: Path) -> None:
-    columns = [field.attname for field in ArchivedMessage._meta.concrete_fields if field.name != "note"]
+    columns = [field.attname for field in ArchivedMessage._meta.concrete_fields if field.name not in {"note", "doubt"}]
     with use_database(filled):
         before = list(ArchivedMessage.objects.order_by("pk").values_list(*columns))
         notes = list(ArchivedMessage.objects.order_by("pk").values_list("note", flat=True))
@@ -91,7 +94,7 @@ def test_restored_messages_are_marked_as_possibly_sent(filled: str, empty: str, 
         assert restore_backup_from_file(tmp_path / "backup", replace=False).replacement.possibly_sent == 3
         assert list(ArchivedMessage.objects.order_by("pk").values_list(*columns)) == before
         assert [row.note for row in get_stored_messages().order_by("pk")] == [
-            f"{note} {RESTORED}".strip() for note in notes
+            f"{note} {Doubt.RESTORED.label}".strip() for note in notes
         ]
 
 

@@ -7,7 +7,9 @@ import pytest
 
 from brokers.jobs.models import Job
 from brokers.messages import archiving
-from brokers.messages.archive_storage import RESTORED
+from brokers.messages.archive_notes import (
+    Doubt,
+)
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay.queue_source import QueueSource
 from dashboard.accounts.models import Role
@@ -63,10 +65,10 @@ def test_replaying_into_a_full_queue_requires_confirmation(any_broker, vhost, sh
 def test_messages_restored_from_a_backup_are_not_replayed_automatically(watched_broker, vhost, shop, admin, post):
     shop.dead_letter([b"restored", b"new"])
     first, _ = archiving.archive_messages(watched_broker, vhost, "dead", 2, "root").ids
-    ArchivedMessage.objects.filter(pk=first).update(note=RESTORED)
+    ArchivedMessage.objects.filter(pk=first).update(doubt=Doubt.RESTORED)
     page = Page.open(signed_in(admin), f"/brokers/{watched_broker.pk}/archive", vhost=vhost, name="dead")
     assert "1 restored message may have been sent already." in page.text
-    assert post(inbox=True, dry_run=True)[1]["stay"] == [{"reason": RESTORED, "count": 1}]
+    assert post(inbox=True, dry_run=True)[1]["stay"] == [{"reason": Doubt.RESTORED.label, "count": 1}]
 
     post(inbox=True)
     job = run_job_inline(Job.objects.get(kind="replay"))
