@@ -35,7 +35,7 @@ from brokers.rabbitmq.amqp.properties import (
     NONE,
     get_raw_headers,
 )
-from brokers.rabbitmq.deaths import DEATHS, FAILED_IN, ORIGIN_HEADERS
+from brokers.rabbitmq.deaths import DEATHS, FAILED_IN, ORIGIN_HEADERS, REPLAYS, SENT_BY, SENT_TO
 
 # If a message has the headers of several libraries, the first one counts.
 LIBRARIES: Final = (
@@ -68,7 +68,7 @@ MARKER_HEADERS: Final = frozenset(name for library in LIBRARIES for name in libr
 REPLAY_HEADERS: Final = MARKER_HEADERS.union(*(library.other_headers for library in LIBRARIES))
 _HEADERS: Final = REPLAY_HEADERS.union(
     *(EXCEPTION_HEADERS, MESSAGE_HEADERS, TRACE_HEADERS, TYPE_HEADERS, FAILURE_TIME_HEADERS, SEND_TIME_HEADERS),
-    ORIGIN_HEADERS | {DEATHS, FAILED_IN},
+    ORIGIN_HEADERS | {DEATHS, FAILED_IN, REPLAYS, SENT_BY, SENT_TO},
 )
 _ZERO: Final = re.compile(rb"[bBsuIilL]\0+")
 _FIRST_FIELDS: Final = frozenset(name for library in LIBRARIES for name in library.first_fields)

@@ -17,14 +17,25 @@ from brokers.libraries.base import (
     UnreplayableError,
 )
 from brokers.libraries.traces import complete_failure
-from brokers.rabbitmq.amqp.fields import CodecError, decode_value
+from brokers.rabbitmq.amqp.fields import CodecError, Table, decode_value, find_field
 from brokers.rabbitmq.amqp.properties import (
     get_text_property,
     replace_headers,
     split_headers,
 )
 from brokers.rabbitmq.dead_letters import is_named_like_dead_letter_queue, is_named_like_delay_queue
-from brokers.rabbitmq.deaths import DEATH, DEATHS, ORIGIN_HEADERS, Origin, find_message_origin, parse_deaths
+from brokers.rabbitmq.deaths import (
+    DEATH,
+    DEATHS,
+    FIRST_EXCHANGE,
+    FIRST_KEY,
+    ORIGIN_HEADERS,
+    Origin,
+    find_message_origin,
+    parse_deaths,
+    parse_deaths_newest_first,
+)
+from brokers.rabbitmq.own_queues import REPLAY_EXCHANGE_PREFIX
 
 _NO_FAILURE: Final = Failure()
 _ERROR_HEADERS: Final = (catalog.EXCEPTION_HEADERS, catalog.MESSAGE_HEADERS, catalog.TRACE_HEADERS)
@@ -61,26 +72,70 @@ def find_origin(message: Message, *, with_history: bool = True) -> Origin | None
 
     A consumer's rejection counts first, then the library's record, then any other dead-lettering. `with_history`
     includes the dead-letterings from before Warren last published the message.
+
+    This is a guess for display. A replay also checks the headers against the topology.
     """
+    origin = _choose_origin(message, with_history=with_history)
+    return origin and restore_original_exchange(origin, message)
+
+
+def find_library_record(message: Message) -> Origin | None:
+    """Return the origin that the message's libraries recorded."""
+    records = [
+        found for library in message.libraries if library.read_origin and (found := library.read_origin(message))
+    ]
+    if not records:
+        return None
+    return replace(records[0], queue=next((record.queue for record in records if record.queue), ""))
+
+
+def restore_original_exchange(origin: Origin, message: Message) -> Origin:
+    """Replace the name of a replay exchange with the exchange that it stood in for."""
+    if not origin.exchange.startswith(REPLAY_EXCHANGE_PREFIX.encode()):
+        return origin
+    exchange = message.get_bytes(FIRST_EXCHANGE)
+    if 0 < len(exchange) < 256 and message.get_bytes(FIRST_KEY) == origin.routing_key:
+        return replace(origin, exchange=exchange)
+    return origin
+
+
+def _choose_origin(message: Message, *, with_history: bool) -> Origin | None:
     headers = {name: value for name, value in message.headers.items() if name in ORIGIN_HEADERS}
     is_history = with_history and DEATH not in headers and DEATHS in message.headers
     if is_history:
         headers[DEATH] = message.headers[DEATHS]
     by_broker = _find_dead_letter_origin(tuple(headers.items())) if headers else None
-    records = [
-        found for library in message.libraries if library.read_origin and (found := library.read_origin(message))
-    ]
-    if not records:
+    own = find_library_record(message)
+    if own is None:
         return by_broker
-    own = next((record for record in records if record.queue), records[0])
-    if own is not records[0]:
-        own = replace(records[0], queue=own.queue)
     if by_broker is None or not by_broker.queue:
         return own
     if by_broker.queue == own.queue:
         return by_broker
     # A replay removes the library's record, so that record is newer than the history.
-    return by_broker if _is_rejection(by_broker.queue, by_broker.reason) and not is_history else own
+    if is_history or not is_rejection(by_broker.queue, by_broker.reason):
+        return own
+    return own if DEATH in headers and _is_from_upstream(headers[DEATH], own) else by_broker
+
+
+@lru_cache(maxsize=1024)
+def _is_from_upstream(raw_deaths: bytes, record: Origin) -> bool:
+    """Return whether x-death ends with a retry, and has nothing in common with the library's record."""
+    deaths = parse_deaths_newest_first(((DEATH, decode_value(raw_deaths)),))
+    names = {name for death in deaths for name in (death.queue.encode(), *death.routing_keys)}
+    return deaths[0].reason == "expired" and names.isdisjoint({record.routing_key, record.queue.encode()})
+
+
+def _find_downstream_rejection(headers: Table, first: Origin) -> Origin | None:
+    """Before 3.13, RabbitMQ adds to an inherited x-death. Return its last rejection, if that seems unrelated."""
+    if find_field(headers, b"x-last-death-queue") or not is_rejection(first.queue, first.reason):
+        return None
+    last, *earlier = parse_deaths_newest_first(headers)
+    was_retried = any(death.reason == "expired" for death in earlier)
+    is_unrelated = last.queue != first.queue and last.routing_keys not in {(), first.routing_keys}
+    if was_retried and is_unrelated and last.reason == "rejected" and is_rejection(last.queue, last.reason):
+        return last.origin
+    return None
 
 
 @lru_cache(maxsize=1024)
@@ -91,22 +146,24 @@ def _find_dead_letter_origin(raw: tuple[tuple[bytes, bytes], ...]) -> Origin | N
     except CodecError:
         return None
     origin = find_message_origin(headers)
-    if origin is None or origin.reason != "expired":
-        return origin
+    if origin is None:
+        return None
+    if origin.reason != "expired":
+        return _find_downstream_rejection(headers, origin) or origin
     deaths = [death for death in parse_deaths(headers) if death.routing_keys]
     if catalog.is_delay_queue(origin.queue):
         failed = next((one for one in deaths if one.reason != "expired" or not catalog.is_delay_queue(one.queue)), None)
         return Origin(failed.exchange, failed.routing_keys, failed.queue, failed.reason) if failed else None
     for death in deaths:
         # Reading a dead-letter queue can also exceed a delivery limit.
-        if _is_rejection(death.queue, death.reason) and (
+        if is_rejection(death.queue, death.reason) and (
             death.reason == "rejected" or is_named_like_delay_queue(origin.queue)
         ):
             return replace(origin, queue=death.queue, reason=death.reason)
     return origin
 
 
-def _is_rejection(queue: str, reason: str) -> bool:
+def is_rejection(queue: str, reason: str) -> bool:
     return reason in {"rejected", "delivery_limit"} and not is_named_like_dead_letter_queue(queue)
 
 
@@ -125,7 +182,7 @@ def may_drop_headers(properties: bytes, body: bytes) -> bool:
 
 def exclude_received_reports(message: Message, origin: Origin | None) -> Message:
     """Leave out the libraries whose failure report was itself consumed and rejected, for example by an alerter."""
-    if origin is None or not _is_rejection(origin.queue, origin.reason):
+    if origin is None or not is_rejection(origin.queue, origin.reason):
         return message
 
     def is_from_elsewhere(library: Library) -> bool:

@@ -12,7 +12,7 @@ from enum import StrEnum
 from brokers import clock
 from brokers.messages.facts import fetch_broker_version, fetch_management_user_tags
 from brokers.messages.publish_checks import PublishRules, check_message
-from brokers.messages.replay.exchanges import ExchangeChecker
+from brokers.messages.replay.exchanges import TargetExchanges
 from brokers.rabbitmq.amqp.channel import Channel, ReturnedMessage
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.errors import build_reply_timeout_error
@@ -89,7 +89,7 @@ def check_publish_target(broker: Broker, vhost: str, exchange: str) -> tuple[Pub
 
 
 def _require_exchange(connection: Connection, broker: Broker, vhost: str, exchange: str) -> None:
-    if not ExchangeChecker(connection).exists(exchange.encode()):
+    if not TargetExchanges(connection).exists(exchange.encode()):
         raise NotFoundError(
             ErrorKind.NOT_FOUND,
             f"There is no exchange {quote_name(exchange)} in vhost {quote_name(vhost)} on {broker.name}.",

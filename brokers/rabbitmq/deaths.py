@@ -33,14 +33,20 @@ DEATH: Final = b"x-death"
 DEATHS: Final = b"x-warren-deaths"
 # `reason:queue`. It keeps a message in its failure group after it is put back, which removes x-death.
 FAILED_IN: Final = b"x-warren-failed-in"
-# The original exchange and routing key of a message that Warren moved before it was ever dead-lettered.
+# The original exchange and routing key of a message whose next x-death header will show other ones.
 FIRST_EXCHANGE: Final = b"x-warren-exchange"
 FIRST_KEY: Final = b"x-warren-routing-key"
+# The token of the last replay that sent the message, used to detect messages that fail again.
+SENT_BY: Final = b"x-warren-replay"
+# The queue that this replay was meant for, used to detect messages that only inherited Warren's headers.
+SENT_TO: Final = b"x-warren-queue"
+# The number of replays, including that one.
+REPLAYS: Final = b"x-warren-replays"
 # The headers that are needed to find a message's origin.
 ORIGIN_HEADERS: Final = frozenset(
     {
         *(FIRST_EXCHANGE, FIRST_KEY),
-        *(b"x-death", b"x-opt-deaths", b"x-first-death-queue", b"x-first-death-reason"),
+        *(b"x-death", b"x-opt-deaths", b"x-first-death-queue", b"x-first-death-reason", b"x-last-death-queue"),
     }
 )
 _INTEGERS: Final = frozenset("bBsuIilLT")
@@ -65,6 +71,10 @@ class Death:
     exchange: bytes = b""
     routing_keys: tuple[bytes, ...] = ()
     expiration: str | None = None
+
+    @property
+    def origin(self) -> Origin:
+        return Origin(self.exchange, self.routing_keys, self.queue, self.reason)
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,6 +113,12 @@ def parse_deaths(headers: Table | None) -> tuple[Death, ...]:
     entries = list(_iter_death_entries(headers))
     entries.reverse()
     return tuple(sorted(entries, key=lambda death: (death.time or 0, (death.queue, death.reason) != first)))
+
+
+def parse_deaths_newest_first(headers: Table | None) -> tuple[Death, ...]:
+    """Return the message's `x-death` entries. Only the first one's position is certain, on every version."""
+    entries = list(_iter_death_entries(headers))
+    return (*entries[:1], *sorted(entries[1:], key=lambda death: -(death.time or 0)))
 
 
 def find_message_origin(headers: Table | None) -> Origin | None:

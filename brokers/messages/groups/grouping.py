@@ -75,7 +75,8 @@ def compute_group(properties: bytes, body: bytes, decoded: object = None, mapped
     queue, reason = message.get_text(_QUEUE), message.get_text(_REASON)
     if FAILED_IN in message.headers and DEATH not in message.headers:
         reason, _, queue = message.get_text(FAILED_IN).partition(":")
-    elif reason != "rejected":
+    elif reason != "rejected" or b"expired" in message.headers.get(DEATH, b""):
+        # After a retry, the first rejection can be an upstream message's.
         origin = find_origin(message, with_history=False)
         if origin is not None or is_delay_queue(queue):
             queue, reason = (origin.queue, origin.reason) if origin else ("", "")

@@ -8,11 +8,11 @@ from collections.abc import Mapping
 from django.db import transaction
 
 from brokers.jobs.models import Job, JobState
-from brokers.messages.replay.outgoing import SENT_BY
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import get_raw_headers
+from brokers.rabbitmq.deaths import SENT_BY
 
 
 def describe_test_batch(counts: Mapping[str, int]) -> str:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Protocol
 
@@ -24,9 +25,14 @@ from brokers.messages.queue_limits import (
 )
 from brokers.messages.replay.changes import Change, ChangeCounter, KeptHeader
 from brokers.messages.replay.departures import RedeliveryTracker, load_possibly_sent_messages, load_redelivery_tracker
-from brokers.messages.replay.outgoing import MessagePreparer, Outgoing, resolve_destination
+from brokers.messages.replay.exchanges import TargetExchanges
+from brokers.messages.replay.outgoing import MessagePreparer, Outgoing
+from brokers.messages.replay.paths import MessagePaths
+from brokers.messages.replay.preparation import build_message_preparer
 from brokers.messages.replay.queue_source import describe_replay_refusal
+from brokers.messages.replay.replay_pass import require_no_resource_alarm
 from brokers.messages.replay.routes import Routes
+from brokers.messages.replay.scan_sample import ScanSelectionSummary
 from brokers.messages.replay.selection_filter import ReplayFilter
 from brokers.messages.replay.sources import load_source_finder
 from brokers.messages.replay.spec import MessageSelection, Spec
@@ -34,12 +40,10 @@ from brokers.messages.replay.target_forecast import forecast_unsendable_messages
 from brokers.messages.unacked import count_messages_held_by_consumers
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import connect
-from brokers.rabbitmq.amqp.fields import CodecError, Table
-from brokers.rabbitmq.amqp.properties import decode_headers
+from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.deaths import Origin
-from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
-from brokers.rabbitmq.routing_keys import StepBudget, build_literal_routing_key
+from brokers.rabbitmq.errors import ForbiddenError, NotFoundError, UnreachableError
 from brokers.rabbitmq.structs import Queue
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
@@ -53,6 +57,8 @@ _IN_ARCHIVE = "Archived: the message had reached its delivery limit, so requeuin
 
 # The maximum number of queues whose length limit is checked.
 ASKED_AT_MOST = 20
+_MAX_KEYS_LISTED = 50
+OTHER_KEYS = "(other keys)"
 
 # An exchange, a routing key and the queues that they route to.
 _WayKey = tuple[str, str, tuple[str, ...]]
@@ -152,7 +158,6 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
     if facts.queue_type == "classic" and not spec.select.selects_all:
         # Reading a classic queue is harmless at any length.
         max_count = SEARCHED_AT_MOST
-    forecast = _Forecast(spec, broker, where, load_redelivery_tracker(broker, spec.vhost, spec.queue))
     archived = 0
 
     def add_to_forecast(message: peeking.PeekedMessage) -> None:
@@ -165,7 +170,8 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
             Delivery(0, message.redelivered, raw.exchange, raw.routing_key, raw.properties, raw.body),
         )
 
-    peek = peeking.peek_queue(broker, spec.vhost, spec.queue, max_count, by_whom=by_whom, each=add_to_forecast)
+    with _open_forecast(spec, broker, where, load_redelivery_tracker(broker, spec.vhost, spec.queue)) as forecast:
+        peek = peeking.peek_queue(broker, spec.vhost, spec.queue, max_count, by_whom=by_whom, each=add_to_forecast)
     counted, why = peek.facts, peek.warning
     if peek.memory_limit and spec.select.selects_all:
         why = "The broker’s free memory limited the dry run. The job needs memory only for messages that stay."
@@ -188,11 +194,10 @@ def forecast_replay_of_messages(
 
     `messages` holds (message, duplicate warning, failure group key) tuples. `where` is the target broker and vhost.
     """
-    forecast = _Forecast(
-        spec, source, where, RedeliveryTracker(doubted=load_possibly_sent_messages(source, spec.vhost, spec.queue))
-    )
-    for message, doubt, group_key in messages:
-        forecast.add_message(message, doubt, group_key)
+    departed = RedeliveryTracker(doubted=load_possibly_sent_messages(source, spec.vhost, spec.queue))
+    with _open_forecast(spec, source, where, departed) as forecast:
+        for message, doubt, group_key in messages:
+            forecast.add_message(message, doubt, group_key)
     return forecast.build_report(total, *where)
 
 
@@ -217,59 +222,71 @@ def convert_route_to_origin(route: Route | None) -> Origin | None:
     return Origin(route.exchange, (route.routing_key,), route.queue, "", has_exchange=route.has_exchange)
 
 
-@dataclass(frozen=True, slots=True)
-class ScanSelectionSummary:
-    """A summary of the messages that a user selected in a queue scan.
-
-    `origins` counts the messages by original exchange and routing key. `size` is their total size in bytes.
-    """
-
-    digests: tuple[bytes, ...]
-    origins: tuple[tuple[Route | None, int], ...]
-    size: int
-
-
 def forecast_replay_from_scan(
     scanned: ScanSelectionSummary, spec: Spec, source: Broker, where: tuple[Broker, str]
 ) -> DryRun:
-    """Predict the result of replaying scanned messages, without reading the queue. Raises BrokerError."""
+    """Predict the result of replaying scanned messages, without reading the queue.
+
+    Raises BrokerError or ScanUnavailableError.
+    """
     count = len(scanned.digests)
     doubts = load_possibly_sent_messages(source, spec.vhost, spec.queue)
-    held = Counter(why for digest, n in Counter(scanned.digests).items() for why in list(doubts.get(digest, ()))[:n])
+    skipped = Counter({digest: len(notes) for digest, notes in doubts.items()}) & Counter(scanned.digests)
+    held = Counter(why for digest, number in skipped.items() for why in list(doubts[digest])[:number])
     if not spec.target.requires_publishing:
         return DryRun(count, count, count, stay=tuple(HeldBackCount(*pair) for pair in held.items()))
-    forecast = _Forecast(msgspec.structs.replace(spec, select=MessageSelection()), source, where, RedeliveryTracker())
-    forecast.add_scanned_messages(scanned, held)
+    unfiltered = msgspec.structs.replace(spec, select=MessageSelection())
+    with _open_forecast(unfiltered, source, where, RedeliveryTracker()) as forecast:
+        forecast.add_scanned_messages(scanned, skipped, held)
     return forecast.build_report(count, *where)
 
 
+@contextmanager
+def _open_forecast(
+    spec: Spec, source: Broker, where: tuple[Broker, str], departed: RedeliveryTracker
+) -> Iterator[_Forecast]:
+    """Yield a forecast that can check the management user's permissions. Raises BrokerError."""
+    target, vhost = where
+    topology = fetch_topology(target, vhost)
+    sources = load_source_finder(source, spec, topology)
+    with ExitStack() as stack:
+        exchanges = None
+        if spec.target.requires_publishing and _accepts_publishers(target):
+            connection = stack.enter_context(connect(get_amqp_address(target, vhost), "Warren: dry run"))
+            exchanges = TargetExchanges(connection, topology)
+        yield _Forecast(spec, sources.target_paths, build_message_preparer(spec, target, sources, exchanges), departed)
+
+
+def _accepts_publishers(broker: Broker) -> bool:
+    """A permission check would hang during a resource alarm. The job waits for the alarm to end, and checks then."""
+    try:
+        require_no_resource_alarm(broker)
+    except UnreachableError:
+        return False
+    return True
+
+
 class _Forecast:
-    """Builds a dry run's report by predicting where each message would be routed.
+    """Builds a dry run's report by predicting where each message would be routed."""
 
-    The constructor fetches the target vhost's topology and may raise BrokerError.
-    """
-
-    def __init__(self, spec: Spec, source: Broker, where: tuple[Broker, str], departed: RedeliveryTracker) -> None:
+    def __init__(self, spec: Spec, paths: MessagePaths, preparer: MessagePreparer, departed: RedeliveryTracker) -> None:
         # Tracks the messages that may have left the queue before.
         self._departed = departed
-        self._spec, self._topology = spec, fetch_topology(*where)
-        self._reader, self._sources = load_content_reader(spec.queue), load_source_finder(source, spec, self._topology)
-        self._preparer = MessagePreparer(
-            spec.target,
-            "dry",
-            hold_after=spec.hold_after,
-            impersonates=True,
-            sources=self._sources,
-            reader=self._reader,
-            header_edits=spec.header_edits,
-        )
+        self._spec = spec
+        self._paths = paths
+        self._topology = paths.topology
+        self._reader = load_content_reader(spec.queue)
+        self._preparer = preparer
+        self._routes = Routes(paths.topology)
+        self._replay_exchanges: set[str] = set()
+        self._safety_copies = 0
+        self._rejection_risk = ""
         self._filter = ReplayFilter(spec.select, self._reader)
         self._ways: Counter[_WayKey] = Counter()
         self._stays: Counter[str] = Counter()
         self._changes = ChangeCounter(self._reader)
         # Keyed by (route, queue).
         self._duplicates: Counter[tuple[_WayKey, str]] = Counter()
-        self._shown_keys: dict[bytes, str] = {}
         self._died_in: set[str] = set()
         self._gone: set[str] = set()
         self._examined = self._chosen = self._size = 0
@@ -281,34 +298,18 @@ class _Forecast:
             return
         self._chosen += 1
         self._size += len(message.body)
-        outgoing = self._preparer.prepare(message, "")
-        why_held = self._departed.classify(message, hash_message(message)).note or doubt or outgoing.held
-        if why_held:
+        if why_held := self._departed.classify(message, hash_message(message)).note or doubt:
             self._stays[why_held] += 1
-        elif not self._preparer.deletes:
-            self._route_message(message, outgoing)
+        else:
+            self._route_message(message, 1)
 
-    def add_scanned_messages(self, scanned: ScanSelectionSummary, held: Counter[str]) -> None:
-        """Predict the routes of the messages that a user selected in a queue scan.
-
-        `held` gives the number of selected messages that the replay would skip, keyed by reason.
-        """
+    def add_scanned_messages(self, scanned: ScanSelectionSummary, skipped: Counter[bytes], held: Counter[str]) -> None:
+        """Add a selection. The messages that the replay would skip are counted by digest and by reason."""
         self._examined = self._chosen = len(scanned.digests)
-        self._size = scanned.size
+        self._size = scanned.selected.size
         self._stays.update(held)
-        # A scan doesn't record which route a held message has, so the most common routes are assumed.
-        to_skip = held.total()
-        for route, total in sorted(scanned.origins, key=lambda pair: -pair[1]):
-            count, to_skip = max(0, total - to_skip), max(0, to_skip - total)
-            if route is not None and route.masked_key is not None:
-                self._shown_keys[route.routing_key] = route.masked_key.decode(errors="replace")
-            origin = convert_route_to_origin(route)
-            exchange, key, why_held = resolve_destination(self._spec.target, origin, None, self._sources)
-            if why_held:
-                self._stays[why_held] += count
-            else:
-                self._add_route(exchange, key, None, self._sources.find_source_queue(origin), count)
-        self._stays = +self._stays
+        for message, count in scanned.iter_sample(skipped):
+            self._route_message(message, count)
 
     def build_report(self, total: int, broker: Broker, vhost: str) -> DryRun:
         """Build the dry run's report for a source queue that holds `total` messages. Raises BrokerError."""
@@ -322,14 +323,14 @@ class _Forecast:
             max(total, self._examined),
             self._examined,
             self._chosen,
-            go=tuple(Way(*way, count) for way, count in ways.most_common(50)),
+            go=_list_ways(ways),
             stay=tuple(HeldBackCount(reason, count) for reason, count in self._stays.most_common(50)),
             left_off=tuple(sorted(one.name for one in changes if (one.part, one.action) == ("header", "removed"))),
             changes=changes,
             kept_headers=self._changes.kept_headers,
-            lost_if_rejected=_describe_first_rejection_risk(ways, topology)
-            if spec.target.kind in {"queue", "own_queue"}
-            else "",
+            lost_if_rejected=self._rejection_risk,
+            replay_exchanges=tuple(sorted(self._replay_exchanges)),
+            safety_copies=self._safety_copies,
             size=self._size / max(1, self._chosen),
             duplicates=tuple(Duplicates(*pair) for pair in (+duplicates).most_common(50)),
             died_in=tuple(sorted(self._died_in - {""})),
@@ -343,8 +344,7 @@ class _Forecast:
 
         Raises BrokerError.
         """
-        routes = Routes(self._topology)
-        groups = {way: (routes.get_route_to_queues(way[2]), count) for way, count in self._ways.items()}
+        groups = {way: (self._routes.get_route_to_queues(way[2]), count) for way, count in self._ways.items()}
         for (way, reason), count in forecast_unsendable_messages(
             broker, vhost, groups, self._size / max(1, self._chosen)
         ).items():
@@ -352,63 +352,69 @@ class _Forecast:
             self._stays[reason] += count
         self._ways = +self._ways
 
-    def _route_message(self, message: Delivery, outgoing: Outgoing) -> None:
-        try:
-            body = message.body if outgoing.edited_body is None else outgoing.edited_body
-            self._changes.add(
-                RawMessage(message.exchange, message.routing_key, message.properties, message.body),
-                RawMessage(outgoing.exchange, outgoing.routing_key, outgoing.properties, body),
-            )
-            sent = decode_headers(outgoing.properties) or ()
-        except CodecError:
-            sent = ()
-        if self._reader.has_masking_rules and (outgoing.exchange or outgoing.died_in not in self._topology.queues):
-            self._remember_masked_routing_key(message, outgoing.routing_key)
-        self._add_route(outgoing.exchange, outgoing.routing_key, sent, outgoing.died_in, 1)
-
-    def _remember_masked_routing_key(self, message: Delivery, key: bytes) -> None:
-        """Store the masked version of a routing key, since routing keys can contain personal data."""
-        shown = self._reader.read(replace(message, routing_key=key)).masked_message.routing_key
-        if shown != key:
-            self._shown_keys[key] = shown.decode(errors="replace")
-
-    def _add_route(self, to: bytes, routing_key: bytes, headers: Table | None, died_in: str, count: int) -> None:
-        exchange, key = to.decode(errors="replace"), routing_key.decode(errors="replace")
-        router = self._topology.router
-        if exchange not in router:
-            self._stays[f"There is no exchange {exchange}."] += count
+    def _route_message(self, message: Delivery, count: int) -> None:
+        if self._preparer.deletes:
             return
-        if headers is None:
-            queues = tuple(
-                sorted(
-                    {
-                        name
-                        for name, _ in router.find_possible_destinations(
-                            exchange, build_literal_routing_key(key), StepBudget()
-                        )
-                    }
-                )
-            )
-        else:
-            queues = tuple(sorted(router.find_destination_queues(exchange, key, headers)))
-        key = self._shown_keys.get(routing_key) or self._reader.mask_text(key)
-        if not queues and self._spec.target.kind == "own_queue" and not exchange:
-            self._stays[f"The source queue {key} no longer exists."] += count
-            self._gone.add(key)
+        outgoing = self._preparer.prepare(message, "1")
+        if outgoing.held:
+            self._stays[outgoing.held] += count
             return
+        exchange = outgoing.exchange.decode(errors="replace")
+        key = self._mask_routing_key(message, outgoing)
+        queues = tuple(queue.name for queue in self._routes.get_route(outgoing).queues)
         if not queues:
-            where = f"exchange {exchange}" if exchange else "the default exchange"
-            self._stays[f"No queue is bound to {where} with the routing key {key or '(empty)'}."] += count
+            self._stays[self._explain_unroutable_message(outgoing, exchange, key)] += count
             return
-        self._ways[exchange, key, queues] += count
-        self._died_in.add(died_in)
-        if self._spec.target.kind == "origin" and died_in:
-            self._duplicates.update({((exchange, key, queues), queue): count for queue in queues if queue != died_in})
+        way = exchange, key, queues
+        self._ways[way] += count
+        source_queue = outgoing.source.queue
+        self._died_in.add(source_queue)
+        if self._spec.target.kind == "origin" and source_queue:
+            self._duplicates.update({(way, queue): count for queue in queues if queue != source_queue})
+        if self._spec.target.kind in {"queue", "own_queue"} and not self._rejection_risk:
+            self._rejection_risk = _describe_dead_end(self._paths, queues[0], outgoing.routing_key, key)
+        if outgoing.destination.uses_replay_exchange:
+            self._replay_exchanges.add(exchange)
+        if outgoing.destination.misses_source_queue:
+            self._safety_copies += count
+        self._record_changes(message, outgoing, count)
+
+    def _record_changes(self, message: Delivery, outgoing: Outgoing, count: int) -> None:
+        received = outgoing.source.received or (message.exchange, message.routing_key)
+        body = message.body if outgoing.edited_body is None else outgoing.edited_body
+        # A malformed value inside a header is sent as it is, but can't be shown.
+        with suppress(CodecError):
+            self._changes.add(
+                RawMessage(*received, message.properties, message.body),
+                RawMessage(outgoing.exchange, outgoing.routing_key, outgoing.properties, body),
+                count,
+            )
+
+    def _mask_routing_key(self, message: Delivery, outgoing: Outgoing) -> str:
+        """Return the outgoing routing key for display, since routing keys can contain personal data."""
+        key = outgoing.routing_key
+        if outgoing.exchange or outgoing.destination.queue not in self._topology.queues:
+            key = self._filter.mask_routing_key(message, key) or key
+        return self._reader.mask_text(key.decode(errors="replace"))
+
+    def _explain_unroutable_message(self, outgoing: Outgoing, exchange: str, key: str) -> str:
+        if self._spec.target.kind == "own_queue":
+            queue = self._reader.mask_text(outgoing.destination.queue) if exchange else key
+            self._gone.add(queue)
+            return f"The source queue {queue} no longer exists."
+        if exchange not in self._topology.router:
+            return f"There is no exchange {exchange}."
+        where = f"exchange {exchange}" if exchange else "the default exchange"
+        return f"No queue is bound to {where} with the routing key {key or '(empty)'}."
 
 
-def _describe_first_rejection_risk(ways: Iterable[tuple[str, str, tuple[str, ...]]], topology: Topology) -> str:
-    queues = sorted({key for exchange, key, _ in ways if not exchange})
-    return next((why for why in (describe_rejection_risk(queue, topology) for queue in queues) if why), "")
+def _list_ways(ways: Counter[_WayKey]) -> tuple[Way, ...]:
+    """Return the most common ways, and then the sum of all other routing keys for each exchange and set of queues."""
+    ordered = ways.most_common()
+    listed = Counter(dict(ordered[:_MAX_KEYS_LISTED]))
+    for (exchange, key, queues), count in ordered[_MAX_KEYS_LISTED:]:
+        listed[exchange, OTHER_KEYS if exchange else key, queues] += count
+    return tuple(Way(*way, count) for way, count in listed.items())
 
 
 def _add_overflow_warnings(report: DryRun, spec: Spec, topology: Topology, broker: Broker, vhost: str) -> DryRun:
@@ -437,25 +443,18 @@ def _predict_overflow_from_message_count(spec: Spec, total: int, broker: Broker,
 
 
 def describe_rejection_risk(name: str, topology: Topology) -> str:
-    """Return a warning if a queue would lose replayed messages that its consumers reject.
+    """Return a warning if a queue would lose a rejected message whose routing key is the queue's name."""
+    return _describe_dead_end(MessagePaths(topology), name, name.encode(), name)
 
-    A message that is replayed directly to a queue gets the queue's name as its routing key. If it is then rejected and
-    the dead-letter exchange has no binding for that key, RabbitMQ drops it. Return an empty string if there is no such
-    risk.
-    """
-    queue = topology.queues.get(name)
-    if queue is None or queue.type == "stream":
+
+def _describe_dead_end(paths: MessagePaths, queue: str, routing_key: bytes, masked_key: str) -> str:
+    dead_end = paths.find_dead_end(queue, routing_key)
+    if dead_end is None:
         return ""
-    dead = topology.dead_letter_settings_by_queue[name]
-    if dead.exchange is None or dead.keeps:
-        return ""
-    key = name if dead.key is None else dead.key
-    if topology.router.find_possible_destinations(dead.exchange, build_literal_routing_key(key), StepBudget()):
-        return ""
-    where = f"exchange {dead.exchange}" if dead.exchange else "the default exchange"
-    remedy = (
-        "Bind a queue to the exchange with this key first." if dead.exchange else f"Declare a queue named {key} first."
-    )
+    name, (exchange, last_key) = dead_end
+    key = masked_key if last_key == routing_key else last_key.decode(errors="replace")
+    where = f"exchange {exchange.decode()}" if exchange else "the default exchange"
+    remedy = "Bind a queue to the exchange with this key first." if exchange else f"Declare a queue named {key} first."
     return f"{name} dead-letters to {where}, which has no binding for the routing key {key or '(empty)'}. {remedy}"
 
 

@@ -1,35 +1,82 @@
-"""Checks whether target exchanges exist."""
+"""Checks the exchanges that a replay publishes to, and declares Warren's own.
+
+A replay exchange is a fanout exchange that is bound to one queue, so that it delivers any routing key to that queue
+alone. It outlives the replay, because a consumer may retry through the exchange that it received a message from.
+RabbitMQ deletes it with the queue.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from contextlib import suppress
+from functools import cache
+from hashlib import blake2b
+from typing import Final
+
+from brokers.messages.replay.claims import Address
 from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.connection import Connection
-from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
+from brokers.rabbitmq.errors import BrokerError, ForbiddenError, NotFoundError
+from brokers.rabbitmq.own_queues import REPLAY_EXCHANGE_PREFIX
+from brokers.topology.reading import Topology
+
+_MAX_NAME_BYTES: Final = 240
+# Topic permissions depend on the routing key. Beyond this many keys, an exchange's earlier answers apply.
+_MAX_KEY_CHECKS: Final = 100
+# Nothing has this name or binding key, so deleting it only tests the permission.
+_UNUSED: Final = b".warren-check"
+_RESOURCE_LOCKED: Final = 405
 
 
-class ExchangeChecker:
-    """Checks whether exchanges exist, and caches the results.
+def name_replay_exchange(queue: str) -> bytes:
+    name = (REPLAY_EXCHANGE_PREFIX + queue).encode()
+    if len(name) <= _MAX_NAME_BYTES:
+        return name
+    start = name[: _MAX_NAME_BYTES - 20].decode(errors="ignore")
+    return f"{start}.{blake2b(name, digest_size=8).hexdigest()}".encode()
 
-    It uses its own channel, because RabbitMQ closes the channel if an exchange is missing.
+
+class TargetExchanges:
+    """A vhost's exchanges, as the management user can use them. The methods cache their answers and raise BrokerError.
+
+    It has its own channel, because RabbitMQ closes the channel after each refusal. `on_declare` is called before a
+    replay exchange is declared.
     """
 
-    def __init__(self, connection: Connection) -> None:
+    def __init__(
+        self, connection: Connection, topology: Topology | None = None, on_declare: Callable[[str], None] | None = None
+    ) -> None:
+        self.exists = cache(self._exists)
+        self.may_use_replay_exchange = cache(self._may_use_replay_exchange)
+        self.set_up_replay_exchange = cache(self._set_up_replay_exchange)
         self._connection = connection
-        self._answers: dict[bytes, bool] = {b"": True}
+        self._topology = topology or Topology({}, {}, ())
+        self._on_declare = on_declare
         self._channel: Channel | None = None
+        self._permitted_keys: dict[bytes, set[bytes]] = {}
+        self._refused: set[bytes] = set()
 
-    def exists(self, exchange: bytes) -> bool:
-        """Return whether the exchange exists. If the user lacks permission to check, return True."""
-        exists = self._answers.get(exchange)
-        if exists is None:
-            exists = self._answers[exchange] = self._exists_on_broker(exchange)
-        return exists
-
-    def _exists_on_broker(self, exchange: bytes) -> bool:
-        if self._channel is None or self._channel.error is not None:
-            self._channel = self._connection.channel()
+    def may_publish(self, address: Address) -> bool:
+        exchange, key = address
+        permitted = self._permitted_keys.setdefault(exchange, set())
+        if key in permitted or len(permitted) >= _MAX_KEY_CHECKS:
+            return True
+        # RabbitMQ logs each refusal, so one is enough.
+        if exchange in self._refused:
+            return False
         try:
-            self._channel.check_exchange_exists(exchange)
+            self._get_channel().publish_and_roll_back(exchange, key)
+        except (ForbiddenError, NotFoundError):
+            self._refused.add(exchange)
+            return False
+        permitted.add(key)
+        return True
+
+    def _exists(self, exchange: bytes) -> bool:
+        if not exchange:
+            return True
+        try:
+            self._get_channel().check_exchange_exists(exchange)
         except NotFoundError:
             return False
         except ForbiddenError:
@@ -37,3 +84,57 @@ class ExchangeChecker:
             # answer.
             return True
         return True
+
+    def _may_use_replay_exchange(self, queue: str) -> bool:
+        """Return whether the queue's replay exchange is usable, or could be declared. This changes nothing."""
+        exchange = name_replay_exchange(queue)
+        router = self._topology.router
+        if self._is_set_up(queue):
+            return self.may_publish((exchange, b""))
+        if router.get_destinations(exchange.decode()) or router.get_exchange_type(exchange.decode()) not in {
+            "",
+            "fanout",
+        }:
+            return False  # someone has changed it
+        try:
+            self._get_channel().delete_unused_exchange(exchange + _UNUSED)
+            with suppress(NotFoundError):
+                self._get_channel().unbind_exchange(exchange, exchange, _UNUSED)
+            with suppress(NotFoundError):
+                self._get_channel().unbind_queue(queue.encode(), exchange, _UNUSED)
+        except BrokerError as error:
+            if isinstance(error, ForbiddenError) or error.status == _RESOURCE_LOCKED:
+                return False
+            raise
+        return True
+
+    def _set_up_replay_exchange(self, queue: str) -> bool:
+        """Declare and bind the queue's replay exchange. Return False if the queue is missing or exclusive."""
+        exchange = name_replay_exchange(queue)
+        if self._is_set_up(queue):
+            return self.exists(exchange)
+        if self._topology.queues and queue not in self._topology.queues:
+            return False
+        if self._on_declare:
+            self._on_declare(exchange.decode())
+        self._get_channel().declare_auto_delete_fanout(exchange)
+        try:
+            self._get_channel().bind_queue(queue.encode(), exchange, b"")
+        except BrokerError as error:
+            if not isinstance(error, NotFoundError) and error.status != _RESOURCE_LOCKED:
+                raise
+            # RabbitMQ deletes only an exchange that has had a binding.
+            self._get_channel().delete_unused_exchange(exchange)
+            return False
+        return True
+
+    def _is_set_up(self, queue: str) -> bool:
+        name = name_replay_exchange(queue).decode()
+        router = self._topology.router
+        bound = {(place.name, place.is_queue) for place in router.get_destinations(name)}
+        return router.get_exchange_type(name) == "fanout" and bound == {(queue, True)}
+
+    def _get_channel(self) -> Channel:
+        if self._channel is None or self._channel.error is not None:
+            self._channel = self._connection.channel()
+        return self._channel

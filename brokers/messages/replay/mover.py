@@ -30,8 +30,9 @@ from brokers.messages.replay.batch import (
 )
 from brokers.messages.replay.batch_publisher import BatchPublisher
 from brokers.messages.replay.departures import RedeliveryCheckResult, RedeliveryTracker
+from brokers.messages.replay.exchanges import TargetExchanges
 from brokers.messages.replay.ledger import Entry, MessageOutcome, Repeat
-from brokers.messages.replay.outgoing import MessagePreparer
+from brokers.messages.replay.outgoing import MessagePreparer, Outgoing
 from brokers.messages.replay.pace import Throttle
 from brokers.messages.replay.selection_filter import PreviousReplayKeys, ReplayFilter
 from brokers.messages.replay.state import report_stall
@@ -72,7 +73,6 @@ class ReplayLimits:
 class MessageMover:
     """Moves messages to a replay's target until none are left or a limit is reached.
 
-    - `exists` is a callback that returns whether an exchange exists.
     - `saved` is a callback that runs after each update of the replay's log.
     - `store_copies` is a callback that stores (message, note) pairs as safety copies.
     - `counts` holds the number of messages per outcome since the replay job started.
@@ -90,7 +90,7 @@ class MessageMover:
         departures: RedeliveryTracker,
         limits: ReplayLimits,
         throttle: Throttle,
-        exists: Callable[[bytes], bool],
+        exchanges: TargetExchanges,
         saved: Callable[[], None],
         store_copies: Callable[[list[tuple[Delivery, str]]], None],
     ) -> None:
@@ -112,7 +112,7 @@ class MessageMover:
         self._departures = departures
         self._limits = limits
         self._throttle, self._monitor = throttle, throttle.monitor
-        self._exists = exists
+        self._exchanges = exchanges
         self._saved = saved
         self._store_copies = store_copies
         self._job_id = running.job.pk
@@ -301,7 +301,7 @@ class MessageMover:
         key = self._keys.pop_key(incoming.digest)
         outgoing = self._preparer.prepare(incoming.raw, f"{self._first}-{self._keys_made}", key)
         if outcome is None:
-            outcome, note = self._get_initial_outcome(outgoing.held, outgoing.exchange, outgoing.properties)
+            outcome, note = self._get_initial_outcome(outgoing)
         entry = Entry(
             incoming.digest,
             outgoing.exchange,
@@ -322,14 +322,17 @@ class MessageMover:
         body = incoming.raw.body if outgoing.edited_body is None else outgoing.edited_body
         return ReplayMessage(incoming, entry, outgoing, outcome, body, len(body) >= LARGE)
 
-    def _get_initial_outcome(self, why_held: str, exchange: bytes, properties: bytes) -> tuple[MessageOutcome, str]:
+    def _get_initial_outcome(self, outgoing: Outgoing) -> tuple[MessageOutcome, str]:
         if self._preparer.deletes:
             return MessageOutcome.DELETED, ""
-        if why_held:
-            return MessageOutcome.HELD, why_held
-        if not self.flight.channel.can_publish(properties):
+        if outgoing.held:
+            return MessageOutcome.HELD, outgoing.held
+        if not self.flight.channel.can_publish(outgoing.properties):
             return MessageOutcome.HELD, "The headers would exceed RabbitMQ's limit once the replay headers are added."
-        if not self._exists(exchange):
+        if outgoing.destination.uses_replay_exchange:
+            if not self._exchanges.set_up_replay_exchange(outgoing.destination.queue):
+                return MessageOutcome.UNROUTABLE, "The target queue does not exist, or is exclusive."
+        elif not self._exchanges.exists(outgoing.exchange):
             return MessageOutcome.UNROUTABLE, "The exchange does not exist."
         return MessageOutcome.INTENT, ""
 
@@ -408,7 +411,7 @@ class MessageMover:
             for message in batch.messages:
                 if message.outcome is MessageOutcome.SENT_BEFORE:
                     yield message.source.raw, safety_copies.REDELIVERED
-                elif message.outgoing.misses_source_queue and message.outcome is MessageOutcome.SENT:
+                elif message.outgoing.destination.misses_source_queue and message.outcome is MessageOutcome.SENT:
                     yield message.source.raw, safety_copies.MISSED_SOURCE_QUEUE
 
     def _remove_or_keep_source_messages(self, batch: Batch) -> None:

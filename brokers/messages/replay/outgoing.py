@@ -7,6 +7,8 @@
 - `user_id` is removed unless the publishing user has the impersonator tag.
 - What a client library changed when the message failed is undone, unless the target is another dead-letter queue.
   A work queue's backlog keeps its retry counters.
+- Warren's own headers start anew if the message only inherited them.
+- The user's header edits are applied last.
 
 Everything else is kept byte for byte.
 """
@@ -18,14 +20,17 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Final
 
-from brokers.libraries import UnreplayableError, find_origin, read_message, records_origin, restore_message
+from brokers.libraries import UnreplayableError, read_message, records_origin, restore_message
 from brokers.libraries.base import Message, Payload
 from brokers.libraries.catalog import LIBRARY_BODY, REPLAY_HEADERS, has_marker
 from brokers.libraries.failures import ResetHeaders, exclude_received_reports
 from brokers.messages.content import ContentReader
 from brokers.messages.death_history import DEATH, DEATHS
+from brokers.messages.replay.claims import Address, read_claims
+from brokers.messages.replay.destinations import Destination, DestinationChooser
+from brokers.messages.replay.exchanges import TargetExchanges
 from brokers.messages.replay.header_edits import apply_header_edits
-from brokers.messages.replay.sources import SourceFinder
+from brokers.messages.replay.sources import Source, SourceFinder
 from brokers.messages.replay.spec import Edit, HeaderAction, Target
 from brokers.rabbitmq.amqp import entries
 from brokers.rabbitmq.amqp.channel import Delivery
@@ -44,7 +49,9 @@ from brokers.rabbitmq.deaths import (
     FIRST_EXCHANGE,
     FIRST_KEY,
     ORIGIN_HEADERS,
-    Origin,
+    REPLAYS,
+    SENT_BY,
+    SENT_TO,
     build_origin_headers,
 )
 from brokers.topology.reading import Topology
@@ -53,22 +60,21 @@ from brokers.topology.reading import Topology
 REPLAY_KEY: Final = b"x-warren-replay-key"
 # Unique to each publish. Unlike the key, it is never taken from the message, so it identifies a returned message.
 PUBLISH_ID: Final = b"x-warren-publish"
-# The token of the last replay that sent the message, used to detect messages that fail again.
-SENT_BY: Final = b"x-warren-replay"
-# The number of replays, including this one.
-REPLAYS: Final = b"x-warren-replays"
 
-_READ: Final = ORIGIN_HEADERS | {b"x-delivery-count", REPLAY_KEY, REPLAYS, DEATHS}
-_PLANNED_FROM: Final = _READ | REPLAY_HEADERS
+_READ: Final = ORIGIN_HEADERS | {b"x-delivery-count", REPLAYS, SENT_BY, SENT_TO, DEATHS}
+_KEY: Final = frozenset({REPLAY_KEY})
+_PLANNED_FROM: Final = _READ | _KEY | REPLAY_HEADERS
+_FIRST_ADDRESS: Final = frozenset({FIRST_EXCHANGE, FIRST_KEY})
 DROPPED_HEADERS: Final = DEATH_HEADERS | {b"CC", b"BCC"}
-_REPLACED: Final = DROPPED_HEADERS | {REPLAY_KEY, PUBLISH_ID, REPLAYS, SENT_BY, DEATHS, FAILED_IN}
+_REPLACED: Final = DROPPED_HEADERS | {REPLAY_KEY, PUBLISH_ID, REPLAYS, SENT_BY, SENT_TO, DEATHS, FAILED_IN}
 _KEY_NAME: Final = encode_header_name(REPLAY_KEY)
 _PUBLISH_NAME: Final = encode_header_name(PUBLISH_ID)
 _DROP: Final = frozenset({"expiration"})
 _DROP_WITH_USER: Final = _DROP | {"user_id"}
-UNKNOWN_SOURCE: Final = "Neither the headers nor the bindings identify one source queue. Choose a target queue."
 # The history's size limit in bytes. Beyond this, older entries are dropped.
 _MOST_HISTORY: Final = 8192
+_NO_SOURCE: Final = Source(None, "")
+_NO_DESTINATION: Final = Destination()
 
 
 @dataclass(slots=True)
@@ -77,7 +83,6 @@ class Outgoing:
 
     - `held` explains why the message can't be published, and is empty if it can.
     - `key` is the deduplication key that the replay adds for consumers.
-    - `died_in` is the queue in which the message first failed, or empty if unknown.
     """
 
     exchange: bytes
@@ -88,11 +93,11 @@ class Outgoing:
     delivery_count: int | None
     held: str = ""
     message_id: bytes = b""
-    died_in: str = ""
     # Replaces the message's body.
     edited_body: bytes | None = None
     publish_id: bytes = b""
-    misses_source_queue: bool = False
+    source: Source = _NO_SOURCE
+    destination: Destination = _NO_DESTINATION
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,19 +105,17 @@ class _PublishPlan:
     """The destination and new headers for a replayed message.
 
     Messages with the same route and dead-letter headers share one cached instance. `headers` holds the encoded headers
-    to add. `own_key` is the deduplication key from an earlier replay, if any.
+    to add.
     """
 
-    exchange: bytes
-    routing_key: bytes
+    source: Source
+    destination: Destination
     headers: bytes
     also_replaced: Container[bytes]
     drop: frozenset[str]
-    own_key: bytes | None
     replays: int
     delivery_count: int | None
     held: str
-    died_in: str
 
 
 class MessagePreparer:
@@ -129,6 +132,7 @@ class MessagePreparer:
         sources: SourceFinder | None = None,
         reader: ContentReader | None = None,
         header_edits: Mapping[str, HeaderAction] | None = None,
+        exchanges: TargetExchanges | None = None,
     ) -> None:
         self._header_edits = header_edits
         self._sources = sources or SourceFinder("", Topology({}, {}, ()))
@@ -145,13 +149,16 @@ class MessagePreparer:
         self._replay = encode_value(Field("S", token.encode()))
         # Messages that failed in the same second for the same reason have identical failure headers.
         self._plan = lru_cache(maxsize=256)(self._plan_from_headers)
-        self._plan_by_origin = lru_cache(maxsize=256)(self._build_publish_plan)
+        self._choose_destination = lru_cache(maxsize=1024)(DestinationChooser(target, self._sources, exchanges).choose)
+        self._plan_by_source = lru_cache(maxsize=256)(self._build_publish_plan)
 
     def prepare(self, message: Delivery, number: str, key: str = "") -> Outgoing:
         """Return the destination and properties with which to publish a message.
 
         The properties include a deduplication key for consumers. This is `key` if given, or else the key from an
-        earlier replay. If there is neither, a new key is built from `number`.
+        earlier replay. If there is neither, the key is the publish ID, which is built from `number`.
+
+        Raises BrokerError if a permission check fails.
         """
         if self._edit is None:
             return self._build_outgoing_message(message, number, key)
@@ -164,18 +171,28 @@ class MessagePreparer:
         return replace(outgoing, edited_body=body, delivery_count=count)
 
     def _build_outgoing_message(self, message: Delivery, number: str, key: str) -> Outgoing:
-        properties, body = message.properties, None
+        properties = message.properties
+        body = None
+        earlier_key = None
         try:
             table, failure_headers = split_headers(properties, _REPLACED, _PLANNED_FROM)
+            if REPLAY_KEY in failure_headers:
+                # The key differs for each message, so it would defeat the cache.
+                earlier_key = entries.get_raw_values(failure_headers, 0, len(failure_headers), _KEY).get(REPLAY_KEY)
+                failure_headers, _ = entries.split_table(failure_headers, 0, len(failure_headers), _KEY)
             plan = self._plan(failure_headers, message.exchange, message.routing_key)
             if plan is None or LIBRARY_BODY.match(message.body):
                 plan, restored = self._plan_library_message(message)
-                properties, body = restored.properties, None if restored.body == message.body else restored.body
+                properties = restored.properties
+                body = None if restored.body == message.body else restored.body
+                earlier_key = earlier_key or get_raw_headers(properties, _KEY).get(REPLAY_KEY)
                 table, _ = split_headers(properties, _REPLACED)
+            if plan.source.has_inherited_headers:
+                earlier_key = None
             if plan.also_replaced:
                 table, _ = entries.split_table(table, 0, len(table), plan.also_replaced)
             publish_id = _encode_text(f"{self._token}-{number}")
-            own = _encode_text(key) if key else plan.own_key or publish_id
+            own = _encode_text(key) if key else earlier_key or publish_id
             table = b"".join((table, _KEY_NAME, own, _PUBLISH_NAME, publish_id, plan.headers))
             properties = replace_headers(properties, table, plan.drop)
             if self._header_edits:
@@ -184,17 +201,18 @@ class MessagePreparer:
         except CodecError as error:
             return Outgoing(b"", b"", message.properties, b"", 0, None, f"The headers can't be read: {error}")
         return Outgoing(
-            plan.exchange,
-            plan.routing_key,
+            plan.destination.exchange,
+            plan.destination.routing_key,
             properties,
             own[5:],
             plan.replays,
             plan.delivery_count,
             plan.held,
             message_id,
-            plan.died_in,
             body,
             publish_id[5:],
+            plan.source,
+            plan.destination,
         )
 
     def _plan_from_headers(self, failure_headers: bytes, exchange: bytes, routing_key: bytes) -> _PublishPlan | None:
@@ -206,9 +224,11 @@ class MessagePreparer:
             return self._plan_header_reset(
                 Delivery(0, False, exchange, routing_key, replace_headers(NONE, failure_headers), b"")
             )
-        origin = find_origin(Message(raw))
+        source = self._sources.check_claims(read_claims(Message(raw, exchange=exchange, routing_key=routing_key)))
+        arrival = exchange, routing_key
+        unrecorded_route = None if source.origin else arrival
         return self._build_publish_plan(
-            tuple(raw.items()), origin, routing_key, None if origin else (exchange, routing_key)
+            tuple(raw.items()), source, self._choose_destination(source, arrival), unrecorded_route
         )
 
     def _plan_header_reset(self, sample: Delivery) -> _PublishPlan | None:
@@ -224,12 +244,16 @@ class MessagePreparer:
 
     def _plan_library_message(self, delivery: Delivery) -> tuple[_PublishPlan, Payload]:
         """Return the plan for one message, and the message as its consumer first received it. Raises CodecError."""
-        payload, route = Payload(delivery.properties, delivery.body), (delivery.exchange, delivery.routing_key)
-        message = read_message(*payload, None, *route)
-        origin = self._reader.read(delivery).unmasked_origin if self._has_mapped_source else find_origin(message)
-        exchange, key, why_held = resolve_destination(self._target, origin, delivery.routing_key, self._sources)
-        is_to_source = (exchange, key) == (b"", self._sources.find_source_queue(origin).encode())
-        restores = not (why_held or self.deletes) and (is_to_source or not self._sources.is_parking(exchange, key))
+        payload = Payload(delivery.properties, delivery.body)
+        arrival = delivery.exchange, delivery.routing_key
+        message = read_message(*payload, None, *arrival)
+        source = self._find_source(delivery, message)
+        origin = source.origin
+        destination = self._choose_destination(source, arrival)
+        why_held = destination.held
+        is_to_source = bool(source.queue) and destination.queue == source.queue
+        is_parking = not is_to_source and self._sources.is_parking(destination.address)
+        restores = not (why_held or self.deletes or is_parking)
         if is_to_source or self._target.kind == "origin":
             message = exclude_received_reports(message, origin)
         if self._edit is None and not self._sources.has_failed(origin):
@@ -238,83 +262,79 @@ class MessagePreparer:
             payload = restore_message(message) if restores else payload
         except UnreplayableError as error:
             why_held = str(error)
-        # A wrapped message has the key and the count from its earlier replays inside the wrapper.
+        # A wrapped message has the count from its earlier replays inside the wrapper.
         raw = get_raw_headers(payload.properties, _READ) | get_raw_headers(delivery.properties, _READ)
-        first_route = origin.route if origin else route
-        plan = self._plan_by_origin(
+        first_route = origin.route if origin else arrival
+        plan = self._plan_by_source(
             tuple(raw.items()),
-            origin,
-            delivery.routing_key,
+            source,
+            destination,
             None if records_origin(payload.properties) else first_route,
             text_only=restores and any(library.requires_text_headers for library in message.libraries),
         )
         return replace(plan, held=why_held) if why_held else plan, payload
 
+    def _find_source(self, delivery: Delivery, message: Message) -> Source:
+        claims = read_claims(message)
+        if self._has_mapped_source:
+            content = self._reader.read(delivery)
+            if content.mapped_values.source_queue and content.unmasked_origin:
+                return self._sources.accept_mapped_origin(claims, content.unmasked_origin)
+        return self._sources.check_claims(claims)
+
     def _build_publish_plan(
         self,
         headers: tuple[tuple[bytes, bytes], ...],
-        origin: Origin | None,
-        own_key: bytes,
-        unrecorded_route: tuple[bytes, bytes] | None,
+        source: Source,
+        destination: Destination,
+        unrecorded_route: Address | None,
         *,
         text_only: bool = False,
     ) -> _PublishPlan:
-        """Compute a message's destination and new headers. Raises CodecError.
+        """Compute a message's new headers. Raises CodecError.
 
         `unrecorded_route` is the message's original exchange and routing key, if no header has them.
         """
         raw = dict(headers)
+        stale: frozenset[bytes] = frozenset()
+        if source.has_inherited_headers:
+            raw.pop(REPLAYS, None)
+            raw.pop(DEATHS, None)
+            stale = _FIRST_ADDRESS
         replays = decode_count(raw.get(REPLAYS)) or 0
-        exchange, routing_key, why_held = resolve_destination(self._target, origin, own_key, self._sources)
         count = Field("S", b"%d" % (replays + 1)) if text_only else _encode_replay_count(replays + 1)
         added: dict[bytes, Field | bytes] = {REPLAYS: count, SENT_BY: self._replay}
+        if destination.queue:
+            added[SENT_TO] = _encode_text(destination.queue)
         history = _merge_death_history(raw.get(DEATH), raw.get(DEATHS))
         if history and not text_only:
             added[DEATHS] = history
-        if unrecorded_route and unrecorded_route != (exchange, routing_key):
-            added |= build_origin_headers(*unrecorded_route)
+        if first_address := _find_address_to_record(source, destination, unrecorded_route):
+            added |= build_origin_headers(*first_address)
         # A message that was never dead-lettered is only being moved, so it keeps its TTL.
-        died = bool(history) or (origin is not None and origin.died)
+        died = bool(history) or (source.origin is not None and source.origin.died)
+        why_held = destination.held
         if replays >= self._hold_after and died and not why_held:
             why_held = f"Already replayed {replays} times, and failed again each time."
         return _PublishPlan(
-            exchange,
-            routing_key,
+            source,
+            destination,
             headers=encode_headers(added),
-            also_replaced=frozenset(added) - _REPLACED,
+            also_replaced=stale | (frozenset(added) - _REPLACED),
             drop=self._drop if died and self._edit is None else self._drop - _DROP,
-            own_key=raw.get(REPLAY_KEY),
             replays=replays,
             delivery_count=decode_count(raw.get(b"x-delivery-count")),
             held=why_held,
-            died_in=self._sources.find_source_queue(origin),
         )
 
 
-def resolve_destination(
-    target: Target, origin: Origin | None, own_key: bytes | None, sources: SourceFinder
-) -> tuple[bytes, bytes, str]:
-    """Return where to replay a message, as (exchange, routing key, error message).
-
-    The error message is set only if the destination can't be determined. `own_key` is the message's current routing
-    key, if known.
-    """
-    if not target.requires_publishing:
-        return b"", b"", ""
-    if target.kind == "queue":
-        return b"", target.queue.encode(), ""
-    if target.kind == "exchange":
-        key = target.key.encode() if target.key is not None else origin.routing_key if origin else own_key
-        if key is None:
-            return b"", b"", "The headers don't record the original routing key. Enter a routing key."
-        return target.exchange.encode(), key, ""
-    # Through the default exchange, a failed message's original route is its source queue.
-    if target.kind == "own_queue" or (origin and origin.died and not origin.exchange and not origin.queue):
-        queue = sources.find_source_queue(origin)
-        return b"", queue.encode(), "" if queue else UNKNOWN_SOURCE
-    if origin is None:
-        return b"", b"", "The headers don't record where the message came from. Choose a target queue or exchange."
-    return *origin.route, ""
+def _find_address_to_record(
+    source: Source, destination: Destination, unrecorded_route: Address | None
+) -> Address | None:
+    """Return the original exchange and routing key, if a later replay couldn't find them otherwise."""
+    if destination.uses_replay_exchange or (source.has_inherited_headers and source.received != destination.address):
+        return source.received
+    return None if unrecorded_route == destination.address else unrecorded_route
 
 
 def read_publish_id(properties: bytes) -> bytes:
@@ -332,7 +352,7 @@ def _encode_text(text: str) -> bytes:
 
 @lru_cache(maxsize=64)
 def _encode_replay_count(replays: int) -> bytes:
-    return encode_value(Field("I", replays))
+    return encode_value(Field("I", max(1, min(replays, 2**31 - 1))))
 
 
 def decode_count(raw: bytes | None) -> int | None:

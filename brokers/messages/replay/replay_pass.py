@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import logging
-
 from brokers import clock
 from brokers.jobs.running_job import RunningJob
 from brokers.messages.content import load_content_reader
@@ -15,11 +13,11 @@ from brokers.messages.replay.batch import MessageSource
 from brokers.messages.replay.batch_publisher import BatchPublisher
 from brokers.messages.replay.departures import RedeliveryTracker
 from brokers.messages.replay.doubt_log import Cause
-from brokers.messages.replay.exchanges import ExchangeChecker
+from brokers.messages.replay.exchanges import TargetExchanges
 from brokers.messages.replay.ledger import MessageOutcome, Repeat
 from brokers.messages.replay.mover import MessageMover, ReplayLimits
-from brokers.messages.replay.outgoing import MessagePreparer
 from brokers.messages.replay.pace import ReplayRateLimiter, Throttle
+from brokers.messages.replay.preparation import build_message_preparer
 from brokers.messages.replay.routes import Routes
 from brokers.messages.replay.selection_filter import PreviousReplayKeys, ReplayFilter
 from brokers.messages.replay.sources import SourceFinder, load_source_finder
@@ -31,13 +29,9 @@ from brokers.messages.replay.watch.monitor import ReplayMonitor
 from brokers.messages.safety_copies import get_safety_copies, store_safety_copies
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import Connection
-from brokers.rabbitmq.amqp.properties import get_text_property
-from brokers.rabbitmq.errors import BrokerError, ErrorKind, ForbiddenError, UnreachableError
-from brokers.registry.connections import get_amqp_address
+from brokers.rabbitmq.errors import ErrorKind, ForbiddenError, UnreachableError
 from brokers.registry.models import Broker
 from brokers.topology.reading import Topology
-
-logger = logging.getLogger(__name__)
 
 BROKER_REMOVED = "The broker was removed from Warren. Unsent messages are still in their queue."
 
@@ -84,7 +78,7 @@ class ReplayAttempt:
         This can take seconds, so call it before reading any messages.
         """
         if self.spec.target.requires_publishing:
-            self._routes = fetch_routes(self.target, self.target_vhost, is_required=self.spec.is_protected)
+            self._routes = fetch_routes(self.target, self.target_vhost)
             self._sources = load_source_finder(self.source, self.spec, self._routes.topology)
 
     def describe_disappeared_messages(self) -> str:
@@ -112,6 +106,7 @@ class ReplayAttempt:
         publisher = publishing.channel()
         publisher.enable_confirms()
         message_filter, keys, extra = self._restore_state_from_log()
+        exchanges = TargetExchanges(publishing, self._routes.topology, self._record_declared_exchange)
         gate = TargetAvailabilityGuard(self._routes, TargetQueueInspector(self.target, self.target_vhost, publishing))
 
         def save_counts() -> None:
@@ -126,12 +121,12 @@ class ReplayAttempt:
             BatchPublisher(publisher, gate.classify_nack),
             gate,
             connections[0],
-            self._build_message_preparer(),
+            build_message_preparer(self.spec, self.target, self._sources, exchanges, self._attachment.edit),
             (message_filter, keys),
             departed,
             limits,
             self._throttle,
-            ExchangeChecker(publishing).exists,
+            exchanges,
             save_counts,
             self._store_safety_copies,
         )
@@ -158,22 +153,9 @@ class ReplayAttempt:
         store_safety_copies(self.source, self.spec.vhost, self.spec.queue, copies, job.by_whom, job)
         self._safety_copy_count += len(copies)
 
-    def _build_message_preparer(self) -> MessagePreparer:
-        spec, edit = self.spec, self._attachment.edit
-        keeps_user = _has_impersonator_tag(self.target)
-        if edit is not None and not keeps_user:
-            username = get_amqp_address(self.target, self.target_vhost).username
-            keeps_user = get_text_property(edit.properties, "user_id") == username.encode()
-        return MessagePreparer(
-            spec.target,
-            spec.token,
-            hold_after=spec.hold_after,
-            impersonates=keeps_user,
-            edit=edit,
-            sources=self._sources,
-            reader=load_content_reader(spec.queue),
-            header_edits=spec.header_edits,
-        )
+    def _record_declared_exchange(self, name: str) -> None:
+        with edit_state(self.running, durable=True) as state:
+            state.declared_exchanges = sorted({*state.declared_exchanges, name})
 
     def _restore_state_from_log(self) -> tuple[ReplayFilter, PreviousReplayKeys, int]:
         """Restore a replay's state from its log, so that it can resume.
@@ -244,13 +226,3 @@ def _diagnose_missing_confirm(gate: TargetAvailabilityGuard, publisher: Channel)
     if publisher.error is not None or publisher.connection.error is not None:
         return Cause.CONNECTION_LOST
     return Cause.NACKED if gate.doubts else Cause.STOPPED_EARLY
-
-
-def _has_impersonator_tag(broker: Broker) -> bool:
-    """Return whether the management user may publish with another user's `user_id`."""
-    management = get_api_as_management_user(broker)
-    try:
-        return not broker.amqp_external and "impersonator" in management.whoami().tag_set
-    except BrokerError as error:
-        logger.info("Could not check whether Warren can keep user_id on %s: %s", broker.name, error)
-        return False

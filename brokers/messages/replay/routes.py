@@ -79,6 +79,10 @@ class Routes:
         self._queues: dict[str, TargetQueue] = {}
 
     def get_route(self, outgoing: Outgoing) -> Route:
+        if outgoing.destination.uses_replay_exchange:
+            # The exchange can be newer than the topology.
+            queue = outgoing.destination.queue
+            return self.get_route_to_queues([queue] if queue in self.topology.queues else [])
         if self._reads_headers and outgoing.exchange:
             try:
                 return self._compute_route(outgoing, decode_headers(outgoing.properties) or ())

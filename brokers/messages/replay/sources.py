@@ -2,15 +2,42 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass, replace
+from enum import IntEnum
 from functools import cached_property, lru_cache
 
 from brokers.libraries.catalog import derive_work_queue_name, is_delay_queue
+from brokers.libraries.failures import is_rejection
+from brokers.messages.replay.claims import Address, Claims
+from brokers.messages.replay.paths import MessagePaths
 from brokers.messages.replay.spec import Spec
-from brokers.rabbitmq.dead_letters import is_named_like_dead_letter_queue
 from brokers.rabbitmq.deaths import Origin
-from brokers.rabbitmq.routing_keys import BudgetSpentError, StepBudget, build_literal_routing_key
 from brokers.registry.models import Broker
 from brokers.topology.reading import Topology, fetch_topology
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """The claims of a message that hold up. `queue` is empty if unknown."""
+
+    origin: Origin | None
+    queue: str
+    # The exchange and routing key that the consumer first received, if known.
+    received: Address | None = None
+    # The headers name a queue that the topology contradicts, or two queues that both fit.
+    has_conflict: bool = False
+    # The x-warren-* headers describe another message.
+    has_inherited_headers: bool = False
+    # The consumer published the message to the dead-letter queue itself.
+    was_republished: bool = False
+
+
+class _Support(IntEnum):
+    """How well the topology supports the claim that a message failed in some queue."""
+
+    NONE = 0
+    RELATED = 1  # that queue's failures can end up here
+    EXACT = 2  # and they would arrive the way that this message did
 
 
 class SourceFinder:
@@ -20,86 +47,279 @@ class SourceFinder:
     """
 
     def __init__(self, queue: str, topology: Topology, target_topology: Topology | None = None) -> None:
+        self.paths = MessagePaths(topology)
+        self.target_paths = MessagePaths(target_topology) if target_topology else self.paths
+        self.is_local = target_topology is None
+        self.check_claims = lru_cache(maxsize=1024)(self._check_claims)
         self._queue = queue
         self._topology = topology
-        self._target_topology = target_topology or topology
-        self._find_by_route = lru_cache(maxsize=1024)(self._search_topology)
-        self.is_parking = lru_cache(maxsize=1024)(self._reaches_only_dead_letter_queues)
+        self._namesakes = {derive_work_queue_name(queue)} & topology.queues.keys()
 
     def find_source_queue(self, origin: Origin | None) -> str:
-        """Return the queue that the message names, or else the only one that fits the topology, or else ""."""
-        if origin is None:
-            return self._find_by_route(b"", b"")
-        return origin.queue or self._find_by_route(origin.exchange, origin.routing_key)
+        """Return the queue that an origin names, or else the only one that fits the topology, or else ""."""
+        return _get_only(self._list_candidates(self._interpret_topic(origin)))
 
     def has_failed(self, origin: Origin | None) -> bool:
         """Return whether a message is a dead letter, as opposed to part of a work queue's backlog."""
         if origin is not None and origin.died and origin.queue != self._queue:
             return True
-        return _is_dead_letter_queue(self._topology, self._queue)
+        return self.paths.is_dead_letter_queue(self._queue)
 
-    def _search_topology(self, exchange: bytes, key: bytes) -> str:
-        topology = self._topology
-        if exchange and not key and exchange.decode(errors="replace") not in topology.router:
-            # Watermill's topic can be a queue.
-            exchange, key = b"", exchange
-        receivers = _find_receivers(topology, exchange, key) - {self._queue}
-        if receivers and not exchange:
-            return receivers.pop()
-        namesake = {derive_work_queue_name(self._queue)} & topology.queues.keys()
+    def is_parking(self, address: Address) -> bool:
+        """Return whether publishing here only stores a message elsewhere, so that it should keep its failure."""
+        names = self.target_paths.find_receivers(address)
+        return bool(names) and all(
+            name == self._queue or self.target_paths.is_dead_letter_queue(name) for name in names
+        )
+
+    def accept_mapped_origin(self, claims: Claims, origin: Origin) -> Source:
+        """Return the source that the queue's failure mapping names. The user has vouched for that field."""
+        return self._build_source(claims, origin, origin.queue, has_conflict=False)
+
+    def _check_claims(self, claims: Claims) -> Source:
+        death = self._choose_death(claims)
+        record = self._interpret_topic(claims.record)
+        if death is None:
+            origin = record or claims.origin
+            return self._accept(claims, origin, _get_only(self._narrow_candidates(claims, origin)))
+        if record is None:
+            return self._accept(claims, death, death.queue)
+        return self._choose_between(claims, death, record)
+
+    def _choose_between(self, claims: Claims, death: Origin, record: Origin) -> Source:
+        """Decide between RabbitMQ's record and the library's. Either can be inherited."""
+        candidates = self._narrow_candidates(claims, record)
+        if death.queue in candidates:
+            return self._accept(claims, death, death.queue)
+        queue = _get_only(candidates)
+        # A replay removes the library's record, so that record is newer than the history.
+        if not claims.deaths or not is_rejection(death.queue, death.reason):
+            return self._accept(claims, record, queue)
+        was_published_here = self._was_dead_lettered_elsewhere(claims.deaths[0])
+        if was_published_here and claims.deaths[0].reason == "expired":
+            return self._accept(claims, record, queue)  # a consumer got the message after its last retry
+        for_death = self._rate(claims, death.queue, death.routing_key)
+        for_record = max((self._rate(claims, name, record.routing_key) for name in candidates), default=_Support.NONE)
+        if for_death > for_record or not (for_record or was_published_here):
+            return self._accept(claims, death, death.queue)
+        is_undecided = for_record == for_death or death.queue not in self._topology.queues
+        return self._build_source(claims, record, queue, has_conflict=is_undecided)
+
+    def _accept(self, claims: Claims, origin: Origin | None, queue: str) -> Source:
+        has_conflict = origin is not None and self._is_contradicted(claims, origin, queue)
+        return self._build_source(claims, origin, queue, has_conflict=has_conflict)
+
+    def _build_source(self, claims: Claims, origin: Origin | None, queue: str, *, has_conflict: bool) -> Source:
+        received = self._find_received_address(claims, origin, queue)
+        last = next(iter(claims.deaths), None)
+        by_broker = last and self.paths.get_dead_letter_address(last.queue, last.routing_key) == claims.arrival
+        return Source(
+            self._restore_delayed_route(claims, origin, queue),
+            queue,
+            received,
+            has_conflict,
+            has_inherited_headers=self._has_inherited_headers(claims, queue, received),
+            was_republished=not by_broker and self.has_failed(origin),
+        )
+
+    # RabbitMQ's record
+
+    def _choose_death(self, claims: Claims) -> Origin | None:
+        """Return the dead-lettering that was this message's failure."""
+        deaths = [death for death in claims.deaths or claims.history if death.queue != self._queue]
+        failures = [death for death in deaths if is_rejection(death.queue, death.reason)]
+        # A consumer of another queue's dead letters is not where they first failed.
+        secondary = {name for one in failures for name in self._find_next_queues(one) if name != one.queue}
+        failures.sort(key=lambda death: death.queue in secondary)
+        others = [death for death in reversed(deaths) if not is_rejection(death.queue, death.reason)]
+        candidates = failures[:1] + [self._skip_retry_queue(one) for one in others if not is_delay_queue(one.queue)]
+        if not candidates:
+            return None
+        first = candidates[0]
+        if first.queue not in self._topology.queues or self._rate(claims, first.queue, first.routing_key):
+            return first
+        for death in candidates[1:]:
+            if self._is_work_queue(death.queue) and self._rate(claims, death.queue, death.routing_key):
+                return death
+        return first
+
+    def _skip_retry_queue(self, death: Origin) -> Origin:
+        """If a message expired in a queue that dead-letters to a work queue, return its arrival in that work queue."""
+        seen = {death.queue}
+        step = death
+        while death.reason == "expired" and (
+            address := self.paths.get_dead_letter_address(step.queue, step.routing_key)
+        ):
+            queue = _get_only(self.paths.find_receivers(address))
+            if queue in {"", self._queue, *seen}:
+                break
+            seen.add(queue)
+            step = Origin(address[0], (address[1],), queue, "")
+            if self._is_work_queue(queue):
+                return step
+        return death
+
+    def _restore_delayed_route(self, claims: Claims, origin: Origin | None, queue: str) -> Origin | None:
+        """Return the origin with the address of the first publish, if that went through a delay queue."""
+        first = claims.origin
+        if origin is None or first is None or first.queue != queue or first.route == origin.route:
+            return origin
+        return first if queue in self.paths.iter_reachable(first.route) else origin
+
+    def _find_next_queues(self, death: Origin) -> frozenset[str]:
+        return self.paths.find_dead_letter_receivers(death.queue, death.routing_key)
+
+    def _was_dead_lettered_elsewhere(self, last: Origin) -> bool:
+        queues = self._find_next_queues(last)
+        return bool(queues) and self._queue not in {last.queue, *queues}
+
+    # The library's record
+
+    def _interpret_topic(self, origin: Origin | None) -> Origin | None:
+        """Watermill records a topic, which can be an exchange, a queue or a routing key."""
+        if origin is None or origin.queue or origin.routing_key:
+            return origin
+        topic = origin.exchange
+        if topic.decode(errors="replace") in self._topology.router:
+            return origin
+        exchanges = self.paths.find_exchanges_for_key(topic)
+        if self.paths.find_receivers((b"", topic)):
+            exchanges = [b""]
+        if len(exchanges) != 1:
+            return origin
+        return replace(origin, exchange=exchanges[0], routing_keys=(topic,))
+
+    def _narrow_candidates(self, claims: Claims, origin: Origin | None) -> set[str]:
+        candidates = self._list_candidates(origin)
+        # Spring Cloud Stream republishes with the queue's name as the routing key.
+        exchange, key = claims.arrival
+        is_renamed = origin is not None and key != origin.routing_key
+        named = {key.decode(errors="replace")} & candidates
+        return named if named and exchange and is_renamed else candidates
+
+    def _list_candidates(self, origin: Origin | None) -> set[str]:
+        if origin is None:
+            return self._related
+        if origin.queue:
+            return {origin.queue}
+        receivers = set(self.paths.find_receivers((origin.exchange, origin.routing_key))) - {self._queue}
         if not receivers:
-            candidates = self._feeders | namesake
-        elif self._feeders or namesake:
-            candidates = receivers & (self._feeders | namesake)
-        elif derive_work_queue_name(self._queue) and any(map(self._has_error_queue, receivers)):
+            return self._related
+        if not origin.exchange:
+            return receivers
+        if self._related:
+            return receivers & self._related
+        if derive_work_queue_name(self._queue) and receivers & self._queues_with_error_queue:
             # The source queue was deleted, and only other subscribers are left.
-            candidates = set()
-        else:
-            candidates = receivers
-        return next(iter(candidates)) if len(candidates) == 1 else ""
+            return set()
+        return receivers
+
+    # The topology's evidence
+
+    def _rate(self, claims: Claims, queue: str, key: bytes) -> _Support:
+        address = self.paths.get_dead_letter_address(queue, key)
+        if address == claims.arrival:
+            return _Support.EXACT
+        if queue in self._related or self._queue in self.paths.iter_reachable(address):
+            return _Support.RELATED
+        return _Support.NONE
+
+    def _is_contradicted(self, claims: Claims, origin: Origin, queue: str) -> bool:
+        """Return whether this dead-letter queue belongs to other queues than the one that the message names.
+
+        A client can publish its failures anywhere, so a claim that merely lacks support stands.
+        """
+        if not origin.died or self._queue in {queue, claims.sent_to}:
+            return False
+        if not queue:
+            return bool(self._namesakes) and not self._list_candidates(origin)
+        if queue not in self._topology.queues or self._rate(claims, queue, origin.routing_key):
+            return False
+        if self._namesakes or claims.arrival[1].decode(errors="replace") in self._related:
+            return True
+        address = self.paths.get_dead_letter_address(queue, origin.routing_key)
+        reached = set(self.paths.iter_reachable(address))
+        fails_elsewhere = queue in self._queues_with_error_queue or (bool(reached) and queue not in reached)
+        cannot_dead_letter = bool(origin.reason) and address is None
+        return bool(self._related) and (fails_elsewhere or cannot_dead_letter)
+
+    def _is_work_queue(self, name: str) -> bool:
+        if name in self._namesakes:
+            return True
+        return name not in self._topology.dead_letter_routes.waiting and not self.paths.is_dead_letter_queue(name)
 
     @cached_property
-    def _feeders(self) -> set[str]:
-        """The queues that dead-letter to this queue. If they aren't all known, any queue that dead-letters."""
+    def _related(self) -> set[str]:
+        """The queue that this one is named after, and those that dead-letter to it."""
+        names = self._topology.dead_letter_settings_by_queue
         routes = self._topology.dead_letter_routes
         sources = routes.dead_letter_queues.get(self._queue) or routes.ordinary_queues.get(self._queue)
         if not routes.complete or (sources and sources.count > len(sources.names)):
-            settings = self._topology.dead_letter_settings_by_queue
-            return {name for name, one in settings.items() if one.exchange is not None}
-        return {name for name in sources.names if not is_delay_queue(name)} if sources else set()
+            # They aren't all known, so any queue that dead-letters may be one.
+            return self._namesakes | {name for name, settings in names.items() if settings.exchange is not None}
+        feeders = sources.names if sources else ()
+        return self._namesakes | {name for name in feeders if not is_delay_queue(name)}
 
-    def _has_error_queue(self, name: str) -> bool:
-        return name + self._queue.removeprefix(derive_work_queue_name(self._queue)) in self._topology.queues
+    @cached_property
+    def _queues_with_error_queue(self) -> set[str]:
+        return set(map(derive_work_queue_name, self._topology.queues))
 
-    def _reaches_only_dead_letter_queues(self, exchange: bytes, key: bytes) -> bool:
-        """Return whether publishing here only stores a message elsewhere, so that it should keep its failure."""
-        topology = self._target_topology
-        names = _find_receivers(topology, exchange, key)
-        return bool(names) and all(name == self._queue or _is_dead_letter_queue(topology, name) for name in names)
+    # What the consumer received
+
+    def _find_received_address(self, claims: Claims, origin: Origin | None, queue: str) -> Address | None:
+        if not self.has_failed(origin):
+            was_moved = claims.first_address is not None and claims.sent_to in {"", self._queue}
+            return claims.first_address if was_moved and not claims.arrival[0] else claims.arrival
+        direct = b"", queue.encode()
+        if origin is not None and origin.has_exchange and origin.died and origin.route != direct:
+            return origin.route
+        # An earlier replay or retry may have replaced the key with the queue's name.
+        for death in (*claims.deaths, *claims.history):
+            if death.queue == queue and death.route != direct:
+                return death.route
+        first = claims.first_address
+        if first and first != direct and queue in self.paths.find_receivers(first):
+            return first
+        if origin is not None and origin.has_exchange and origin.died:
+            return direct
+        return self._infer_address_from_bindings(claims, origin, queue)
+
+    def _infer_address_from_bindings(self, claims: Claims, origin: Origin | None, queue: str) -> Address | None:
+        """Return the address of a message that records no exchange, if one of the queue's bindings matches its key."""
+        key = origin.routing_key if origin else claims.arrival[1]
+        if not queue or key == self._queue.encode():
+            return None
+        exchanges = self.paths.find_exchanges_for_key(key, queue, allows_catch_all=claims.has_recorded_key)
+        return (exchanges[0], key) if exchanges else None
+
+    def _has_inherited_headers(self, claims: Claims, queue: str, received: Address | None) -> bool:
+        """Return whether the replay that the headers describe can't have delivered the message to its source queue."""
+        was_replayed = claims.has_replay_id or claims.has_replay_count
+        if not was_replayed or queue not in self._topology.queues or claims.sent_to in {queue, self._queue}:
+            return False
+        addresses = [death.route for death in claims.history]
+        if claims.first_address:
+            addresses.append(claims.first_address)
+        if claims.sent_to:
+            if received and claims.sent_to in self.paths.find_receivers(received):
+                return False  # a fanned-out copy
+            addresses = [(b"", claims.sent_to.encode())]
+        elif received is None or not received[0] or any(death.queue == queue for death in claims.history):
+            return False  # up to 1.1, a replay didn't record the queue that it was sent to
+        elif not addresses:
+            return not claims.has_replay_id and not claims.deaths
+        return not any(queue in self.paths.iter_reachable(address) for address in addresses)
 
 
-def _is_dead_letter_queue(topology: Topology, name: str) -> bool:
-    return (
-        is_named_like_dead_letter_queue(name)
-        or derive_work_queue_name(name) in topology.queues
-        or name in topology.dead_letter_routes.dead_letter_queues
-    )
-
-
-def _find_receivers(topology: Topology, exchange: bytes, key: bytes) -> set[str]:
-    """Return the queues that a message could reach, whatever its headers."""
-    routing_key = build_literal_routing_key(key.decode(errors="replace"))
-    try:
-        found = topology.router.find_possible_destinations(exchange.decode(errors="replace"), routing_key, StepBudget())
-    except BudgetSpentError:
-        return set(topology.queues)
-    return {name for name, _ in found}
+def _get_only(names: set[str] | frozenset[str]) -> str:
+    return next(iter(names)) if len(names) == 1 else ""
 
 
 def load_source_finder(source: Broker, spec: Spec, target_topology: Topology) -> SourceFinder:
     """Return a replay's source finder, fetching the source's topology if the target's differs. Raises BrokerError."""
     target = spec.target
-    is_local = target.vhost in {None, spec.vhost} and target.broker_id in {None, source.pk}
-    if is_local or target.kind not in {"own_queue", "origin"}:
+    if target.vhost in {None, spec.vhost} and target.broker_id in {None, source.pk}:
         return SourceFinder(spec.queue, target_topology)
-    return SourceFinder(spec.queue, fetch_topology(source, spec.vhost), target_topology)
+    if target.kind in {"own_queue", "origin"} or target.keep_routing_key:
+        return SourceFinder(spec.queue, fetch_topology(source, spec.vhost), target_topology)
+    return SourceFinder(spec.queue, Topology({}, {}, ()), target_topology)

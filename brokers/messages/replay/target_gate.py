@@ -27,16 +27,16 @@ _RECHECK_DOWN_S, _RECHECK_FULL_S = 2.0, 0.05
 AFTER_NACK = "RabbitMQ rejected an earlier message on this route. The rejected message may still have reached a queue."
 
 
-def fetch_routes(broker: Broker, vhost: str, *, is_required: bool = False) -> Routes:
+def fetch_routes(broker: Broker, vhost: str) -> Routes:
     """Fetch a vhost's exchanges and bindings, to work out which queues each message will reach.
 
-    If the request fails, return an empty routing table. The replay can still run, but must treat every nacked message
-    as possibly delivered. If `is_required` is true, a temporary failure raises UnreachableError instead.
+    If the request is refused, return an empty routing table. The replay can still run, but must treat every nacked
+    message as possibly delivered. A temporary failure raises UnreachableError.
     """
     try:
         return Routes(fetch_topology(broker, vhost))
     except BrokerError as error:
-        if is_required and isinstance(error, UnreachableError):
+        if isinstance(error, UnreachableError):
             raise
         logger.info("Could not read the routes of %s on %s: %s", vhost, broker.name, error.detail)
         return Routes(Topology({}, {}, ()))

@@ -15,12 +15,12 @@ from brokers.messages.content import MASK, Content, ContentReader
 from brokers.messages.failure_time import read_failure_time
 from brokers.messages.groups.details import FailureDetails, extract_failure_details
 from brokers.messages.replay.dead_lettered_again import read_replay_id
-from brokers.messages.replay.outgoing import REPLAYS, decode_count
+from brokers.messages.replay.outgoing import decode_count
 from brokers.messages.scans.index import GroupSummary, Route
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import Properties, decode_properties, get_raw_headers
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from brokers.rabbitmq.deaths import ORIGIN_HEADERS, Origin
+from brokers.rabbitmq.deaths import ORIGIN_HEADERS, REPLAYS, Origin
 
 # Increase this when the analysis changes, so that stored scans are analyzed again.
 _FORMAT: Final = 2

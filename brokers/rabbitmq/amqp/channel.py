@@ -132,6 +132,18 @@ class Channel:
         )
         self.call(f.EXCHANGE_DECLARE, request, f.EXCHANGE_DECLARE_OK)
 
+    def declare_auto_delete_fanout(self, exchange: bytes) -> None:
+        """Declare a durable fanout exchange that RabbitMQ deletes with its last binding."""
+        names = f.encode_shortstr(exchange) + f.encode_shortstr(b"fanout")
+        self.call(f.EXCHANGE_DECLARE, b"\x00\x00" + names + b"\x06" + f.encode_longstr(b""), f.EXCHANGE_DECLARE_OK)
+
+    def delete_unused_exchange(self, exchange: bytes) -> None:
+        self.call(f.EXCHANGE_DELETE, b"\x00\x00" + f.encode_shortstr(exchange) + b"\x01", f.EXCHANGE_DELETE_OK)
+
+    def unbind_exchange(self, destination: bytes, source: bytes, key: bytes) -> None:
+        names = b"".join(map(f.encode_shortstr, (destination, source, key)))
+        self.call(f.EXCHANGE_UNBIND, b"\x00\x00" + names + b"\x00" + f.encode_longstr(b""), f.EXCHANGE_UNBIND_OK)
+
     def declare_queue(self, queue: bytes, arguments: Table = ()) -> None:
         """Declare a durable queue."""
         request = b"\x00\x00" + f.encode_shortstr(queue) + b"\x02" + f.encode_longstr(encode_table(arguments))

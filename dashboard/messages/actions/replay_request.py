@@ -10,8 +10,8 @@ from typing import Literal
 from brokers.auto_scans.give_way import suspend_auto_scans
 from brokers.messages.archiving import get_archived_messages
 from brokers.messages.replay.attachment import Attachment
-from brokers.messages.replay.dry_run import ScanSelectionSummary
 from brokers.messages.replay.header_edits import REQUIRED_HEADERS
+from brokers.messages.replay.scan_sample import ScanSelectionSummary
 from brokers.messages.replay.spec import HOLD_AFTER, HOLD_NONE, Edit, MessageSelection, Spec, Target
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from brokers.messages.models import Scan
-from brokers.messages.replay.dry_run import ScanSelectionSummary
+from brokers.messages.replay.scan_sample import ScanSelectionSummary
 from brokers.messages.replay.spec import MessageSelection, ScanSelectionReference
 from brokers.messages.scans.selection import SelectedMessages
 from dashboard.messages.actions.replay_request import ReplayRequest
@@ -24,7 +24,7 @@ def limit_to_selection(request: ReplayRequest, scan: Scan, selected: SelectedMes
         select=MessageSelection(
             from_scan=ScanSelectionReference(selected.scan_id, selected.scanned_ms, selected.count, groups)
         ),
-        scanned=ScanSelectionSummary(tuple(selected.digests), tuple(selected.counts_by_route.items()), selected.size),
+        scanned=ScanSelectionSummary(scan, selected),
         often=True,
         from_archive=scan.is_archive,
     )

@@ -8,11 +8,11 @@ from typing import Any, Final
 
 from brokers.content.decoding.body import BodyForm
 from brokers.messages.content import MASK, Content
-from brokers.messages.replay.outgoing import DROPPED_HEADERS, PUBLISH_ID, REPLAY_KEY, SENT_BY
+from brokers.messages.replay.outgoing import DROPPED_HEADERS, PUBLISH_ID, REPLAY_KEY
 from brokers.rabbitmq.amqp.fields import CodecError, Field, Table, encode_value
 from brokers.rabbitmq.amqp.properties import decode_properties, edit_properties
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage
-from brokers.rabbitmq.deaths import Origin
+from brokers.rabbitmq.deaths import SENT_BY, Origin
 from dashboard.core.forms.fields import Checkbox
 from dashboard.messages.actions.masked_edits import (
     MASKS_CHANGED,

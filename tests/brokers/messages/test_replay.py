@@ -41,6 +41,7 @@ def test_sends_each_message_to_its_origin_in_order(broker, vhost, shop):
         "x-warren-replay",
         "x-warren-replay-key",
         "x-warren-publish",
+        "x-warren-queue",
         "x-warren-replays",
         "x-warren-deaths",
     }

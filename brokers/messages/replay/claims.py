@@ -1,0 +1,87 @@
+"""Reads what a message's headers claim about its past.
+
+Any header can be inherited from an upstream message, left by an earlier replay or written by another tool.
+`sources.SourceFinder` checks the claims against the topology.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from functools import lru_cache
+
+from brokers.libraries import generic
+from brokers.libraries.base import Message
+from brokers.libraries.failures import find_library_record, find_origin, restore_original_exchange
+from brokers.rabbitmq.amqp.fields import CodecError, decode_value
+from brokers.rabbitmq.deaths import (
+    DEATH,
+    DEATHS,
+    FIRST_EXCHANGE,
+    FIRST_KEY,
+    REPLAYS,
+    SENT_BY,
+    SENT_TO,
+    Origin,
+    parse_deaths_newest_first,
+)
+from brokers.rabbitmq.own_queues import REPLAY_EXCHANGE_PREFIX
+
+# An exchange and a routing key.
+Address = tuple[bytes, bytes]
+
+
+@dataclass(frozen=True, slots=True)
+class Claims:
+    """A message's claims. They have no times or counts, so that many messages share one value."""
+
+    # How the message reached the queue that it is in. This is the only fact.
+    arrival: Address
+    # The most likely origin, judging by the headers alone.
+    origin: Origin | None = None
+    # What the client library recorded. `has_recorded_key` is false if the record only repeats the arrival's key.
+    record: Origin | None = None
+    has_recorded_key: bool = False
+    # The dead-letterings since and before Warren last published the message, newest first.
+    deaths: tuple[Origin, ...] = ()
+    history: tuple[Origin, ...] = ()
+    # What earlier replays recorded.
+    first_address: Address | None = None
+    sent_to: str = ""
+    has_replay_id: bool = False
+    has_replay_count: bool = False
+
+
+def read_claims(message: Message) -> Claims:
+    sent_to = message.get_text(SENT_TO)
+    record = find_library_record(message)
+    if record and record.exchange.startswith(REPLAY_EXCHANGE_PREFIX.encode()):
+        record = restore_original_exchange(replace(record, queue=record.queue or sent_to), message)
+    first_address = message.get_bytes(FIRST_EXCHANGE), message.get_bytes(FIRST_KEY)
+    has_first_address = FIRST_KEY in message.headers and max(map(len, first_address)) < 256
+    return Claims(
+        arrival=(message.exchange, message.routing_key),
+        origin=find_origin(message),
+        record=record,
+        has_recorded_key=any(one.read_origin and one is not generic.LIBRARY for one in message.libraries),
+        deaths=_read_deaths(message, DEATH) or _read_deaths(message, b"x-opt-deaths"),
+        history=_read_deaths(message, DEATHS),
+        first_address=first_address if has_first_address else None,
+        sent_to=sent_to,
+        has_replay_id=SENT_BY in message.headers,
+        has_replay_count=REPLAYS in message.headers,
+    )
+
+
+def _read_deaths(message: Message, header: bytes) -> tuple[Origin, ...]:
+    if header not in message.headers:
+        return ()
+    return tuple(restore_original_exchange(death, message) for death in _parse_deaths(message.headers[header]))
+
+
+@lru_cache(maxsize=256)
+def _parse_deaths(raw: bytes) -> tuple[Origin, ...]:
+    try:
+        deaths = parse_deaths_newest_first(((DEATH, decode_value(raw)),))
+    except CodecError:
+        return ()
+    return tuple(dict.fromkeys(death.origin for death in deaths if death.routing_keys))

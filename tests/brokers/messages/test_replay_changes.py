@@ -1,0 +1,58 @@
+"""Tests that a preview shows what the consumer then receives."""
+
+import pika
+import pytest
+
+from brokers.messages.replay import scan_sample
+from brokers.messages.replay.dry_run import dry_run_replay, forecast_replay_from_scan
+from brokers.messages.replay.header_edits import is_likely_retry_counter
+from brokers.messages.replay.spec import Spec, Target
+from brokers.messages.scans.selection import Selection, select_messages
+from brokers.rabbitmq.amqp.fields import Field
+from tests.support.messages import Shop, register_test_broker, replay
+from tests.support.scans import scan_queue
+
+
+@pytest.mark.django_db(transaction=True)
+def test_previews_match_the_delivered_message(broker, vhost, monkeypatch):
+    monkeypatch.setattr(scan_sample, "SAMPLE_SIZE", 3)
+    shop = Shop(broker, vhost)
+    registered = register_test_broker(broker)
+    headers = {
+        "rbs2-source-queue": "work",
+        "laravel": {"attempts": 3},
+        "x-retries": "5",
+        "requeueCount": 2,
+        "tenant": 7,
+    }
+    shop.dead_letter([b"{}"] * 10, lambda _: pika.BasicProperties(headers=headers, user_id=broker.username))
+    options = {
+        "target": Target("own_queue"),
+        "header_edits": {"laravel.attempts": "reset", "x-retries": "reset", "tenant": "remove"},
+    }
+    spec = Spec(vhost, "dead", **options)
+    scan = scan_queue(registered, vhost, "dead")
+    selected = scan_sample.ScanSelectionSummary(scan, select_messages(scan, Selection()))
+
+    report = dry_run_replay(registered, spec)
+    assert forecast_replay_from_scan(selected, spec, registered, (registered, vhost)).changes == report.changes
+    replay(registered, vhost, **options)
+
+    method, properties, _ = shop.take("work")[0]
+    added = {change.name for change in report.changes if change.action == "added"}
+    changed = {change.name or change.part: (change.before, change.after) for change in report.changes}
+    assert properties.headers.keys() == (headers.keys() - set(report.left_off)) | added
+    assert {"rbs2-source-queue", "tenant", "x-death"} <= set(report.left_off)
+    assert changed["routing_key"] == ("order.created", method.routing_key)
+    assert (changed["laravel.attempts"], properties.headers["laravel"]) == (("3", "0"), {"attempts": 0})
+    assert (changed["x-retries"], properties.headers["x-retries"]) == (("5", "0"), "0")
+    assert ("user_id" in changed) == (properties.user_id is None)
+    assert [(one.name, one.count) for one in report.kept_headers if one.is_retry_counter] == [("requeueCount", 10)]
+    shop.close()
+
+
+def test_retry_counters_are_told_from_settings():
+    counters = ["x-retry-count", "x-retries", "requeueCount", "laravel.attempts", "retry-count", "tries"]
+    others = ["x-max-retries", "retry-delay", "last_attempt_at", "retries-left", "countries", "tenant"]
+    assert [name for name in counters + others if is_likely_retry_counter(name, Field("I", 3))] == counters
+    assert not is_likely_retry_counter("x-retries", Field("I", 0))
