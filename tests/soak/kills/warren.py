@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import csv
 import io
+import os
 import signal
+import sqlite3
 import time
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -15,12 +17,14 @@ from urllib.parse import quote
 import psutil
 import requests
 
+from dashboard.core.config.data_folder import DATABASE
 from tests.support.brokers import TestBroker
 from tests.support.dashboard_server import DashboardServer, _prepare_data_dir, free_port, start_dashboard
 from tests.support.processes import list_process_tree
 
 # Generous, because startup is slow on an overloaded machine.
 STARTS_WITHIN_S = 600
+OTHER_CHECKOUT = os.environ.get("WARREN_TEST_CHECKOUT", "")
 _ACTING = "warren-acting"
 ENDED = {"done", "failed", "cancelled"}
 
@@ -30,11 +34,16 @@ class RefusedError(Exception):
 
 
 class Warren:
-    """One installation with one broker."""
+    """One installation with one broker. WARREN_TEST_CHECKOUT selects another checkout to run."""
 
-    def __init__(self, folder: Path, broker: TestBroker) -> None:
-        self._folder, self._environment = folder, {"WARREN_PORT": str(free_port())}
-        _prepare_data_dir(folder)
+    def __init__(self, folder: Path, broker: TestBroker, **broker_fields: Any) -> None:
+        self._folder = folder
+        self._environment = {"WARREN_PORT": str(free_port())}
+        self._root = None
+        if OTHER_CHECKOUT:
+            self._root = Path(OTHER_CHECKOUT).resolve()
+        else:
+            _prepare_data_dir(folder)
         self._server = self._start_server()
         self._api = self._server.api(self._server.token(seconds=STARTS_WITHIN_S))
         self._api.trust_env = False
@@ -51,12 +60,13 @@ class Warren:
             "acting_password": password,
             # Polls are not what is tested.
             "cadence_s": 30,
+            **broker_fields,
         }
         self.broker_id: int = self.call_api("POST", "brokers", json=fields)["id"]
 
     def grant_permissions(self, broker: TestBroker, vhost: str) -> None:
         """Give Warren's management user the permissions listed in the manual."""
-        row = {"configure": r"^warren\.safety\.", "write": ".*", "read": ".*"}
+        row = {"configure": r"^warren\.(safety|replay)\.", "write": ".*", "read": ".*"}
         broker.api("PUT", f"permissions/{quote(vhost, safe='')}/{_ACTING}", row)
 
     def kill(self, what: str) -> None:
@@ -121,7 +131,12 @@ class Warren:
             yield from answer["items"]
             page = page + 1 if answer["next"] else 0
 
+    def query_database(self, sql: str, *values: object) -> list[Any]:
+        """Read what Warren has committed, without using its code."""
+        with closing(sqlite3.connect(f"file:{self._folder / DATABASE}?mode=ro", uri=True, timeout=60)) as database:
+            return database.execute(sql, values).fetchall()
+
     def _start_server(self) -> DashboardServer:
-        server = start_dashboard(self._folder, environment=self._environment, wait=False)
+        server = start_dashboard(self._folder, environment=self._environment, wait=False, root=self._root)
         server.wait_for(seconds=STARTS_WITHIN_S)
         return server

@@ -1,0 +1,1 @@
+"""The conservation test: generated topologies and replay histories, with every message counted outside Warren."""

@@ -1,0 +1,81 @@
+"""Relays Warren's AMQP connections on loopback, so that one kill can interrupt several replays at chosen points."""
+
+from __future__ import annotations
+
+import selectors
+import socket
+import socketserver
+import threading
+from contextlib import suppress
+from urllib.parse import urlsplit
+
+# The class and method IDs of connection.open, which the vhost follows.
+_OPEN = b"\x00\x0a\x00\x28"
+
+
+class Network(socketserver.ThreadingTCPServer):
+    """While `is_up` is false, new connections are closed at once."""
+
+    daemon_threads = True
+    request_queue_size = 64
+
+    def __init__(self, amqp_url: str) -> None:
+        super().__init__(("127.0.0.1", 0), _Relay)
+        self.broker_port = urlsplit(amqp_url).port
+        self.url = f"amqp://127.0.0.1:{self.server_address[1]}"
+        self.is_up = True
+        self.relays: set[_Relay] = set()
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def stall(self, vhost: str, *, loses_publishes: bool) -> None:
+        """From a vhost's next publish on, drop the broker's replies on that connection, as a crash would."""
+        for relay in self.relays.copy():
+            if relay.vhost == vhost.encode():
+                relay.loses_publishes = loses_publishes
+                relay.should_stall = True
+
+    def is_stalled(self, vhost: str) -> bool:
+        return any(relay.is_stalled and relay.vhost == vhost.encode() for relay in self.relays.copy())
+
+    def close(self) -> None:
+        self.shutdown()
+        self.server_close()
+
+
+class _Relay(socketserver.BaseRequestHandler):
+    server: Network
+    vhost = b""
+    should_stall = False
+    is_stalled = False
+    loses_publishes = False
+
+    def handle(self) -> None:
+        if not self.server.is_up:
+            return
+        self.server.relays.add(self)
+        # Either end can be killed.
+        with suppress(ConnectionError), socket.create_connection(("127.0.0.1", self.server.broker_port)) as broker:
+            self._forward(broker)
+        self.server.relays.discard(self)
+
+    def _forward(self, broker: socket.socket) -> None:
+        with selectors.DefaultSelector() as selector:
+            for end in (self.request, broker):
+                end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                selector.register(end, selectors.EVENT_READ)
+            while True:
+                for ready, _ in selector.select():
+                    if not (data := ready.fileobj.recv(65536)):
+                        return
+                    if ready.fileobj is self.request:
+                        self._send_to_broker(broker, data)
+                    elif not self.is_stalled:
+                        self.request.sendall(data)
+
+    def _send_to_broker(self, broker: socket.socket, data: bytes) -> None:
+        if not self.vhost and (arguments := data.partition(_OPEN)[2]):
+            self.vhost = arguments[1 : 1 + arguments[0]]
+        if self.should_stall and b"x-warren-replay" in data:
+            self.is_stalled = True
+        if not (self.is_stalled and self.loses_publishes):
+            broker.sendall(data)
