@@ -46,14 +46,14 @@ def declare_queues(connection: Connection, kind: str, **dead_arguments: int) -> 
 
 
 def publish_confirmed(
-    connection: Connection, queue: bytes, bodies: Iterable[bytes], properties: bytes = PERSISTENT
+    connection: Connection, key: bytes, bodies: Iterable[bytes], properties: bytes = PERSISTENT, exchange: bytes = b""
 ) -> int:
     """Publish messages, wait for their confirms, and return the number confirmed."""
     channel = connection.channel()
     channel.enable_confirms()
     confirmed = 0
     for body in bodies:
-        channel.publish(b"", queue, properties, body)
+        channel.publish(exchange, key, properties, body)
         if channel.published - confirmed > 2000:
             wait_for_io((connection,), 1)
             confirmed = _read_confirms(channel, confirmed)
@@ -68,8 +68,9 @@ def expire_into_dead_letter_queue(broker: TestBroker, vhost: str, bodies: list[b
     """Publish messages that expire in `work`, and wait until they are dead-lettered to `dead`."""
     expiring = b"\x11\x00\x02" + b"\x010"  # delivery mode 2, expiration "0"
     with connect_with_retry(broker, vhost) as connection:
-        publish_confirmed(connection, WORK, bodies, expiring)
         channel = connection.channel()
+        channel.bind_queue(WORK, b"amq.topic", b"order.*")
+        publish_confirmed(connection, b"order.created", bodies, expiring, b"amq.topic")
         end = time.monotonic() + 60
         while channel.fetch_queue_counts(DEAD)[0] < len(bodies):
             if time.monotonic() > end:

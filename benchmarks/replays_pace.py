@@ -1,8 +1,8 @@
 """Compares replay speed with RabbitMQ's shovel.
 
 Messages are persistent, 512 bytes long, and carry the headers of the queue that they expired in. The ledger is enabled,
-and SQLite syncs each commit. Both the replay and the shovel are timed from start to finish, `--rest` seconds after the
-last message was dead-lettered.
+and SQLite syncs each commit. The clock starts `--rest` seconds after the last message was dead-lettered. It stops at
+the replay's last confirm, or when the shovel's target has all messages.
 
 Runs alternate, and the median of each is reported. With `--latency`, the benchmark instead measures how soon 35 old
 messages start to arrive while their queue is growing. With `--scan`, it measures how long grouping the messages takes.
@@ -23,7 +23,9 @@ from statistics import median
 from typing import Any
 from urllib.parse import quote
 
+import msgspec
 from django.core.management import call_command
+from django.db.models import Max
 
 from benchmarks.apart import set_up_django, working_folder
 from benchmarks.baseline import (
@@ -47,6 +49,7 @@ class Setup:
     target_dead_letters: bool
     runs: int
     latency: bool
+    keep_routing_key: bool
 
     @property
     def to_move(self) -> int:
@@ -58,6 +61,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--kind", choices=["classic", "quorum"], default="classic")
     parser.add_argument("--rest", type=float, default=1.0, help="use 8 for a queue that is already idle")
     parser.add_argument("--target-dead-letters", action="store_true", help="give the target a dead-letter exchange")
+    parser.add_argument("--keep-routing-key", action="store_true", help="publish through a replay exchange")
     parser.add_argument("--runs", type=int, default=3)
     parser.add_argument("--latency", action="store_true", help="time the first message of a small replay")
     add_against_argument(parser)
@@ -67,7 +71,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> None:
     setup = Setup(
-        options.kind, options.messages, options.rest, options.target_dead_letters, options.runs, options.latency
+        options.kind,
+        options.messages,
+        options.rest,
+        options.target_dead_letters,
+        options.runs,
+        options.latency,
+        options.keep_routing_key,
     )
     with working_folder("warren-pace-") as folder, ExitStack() as stack:
         checkouts = list_checkouts(options.against, folder)
@@ -115,17 +125,22 @@ def _time_replay(broker: TestBroker, setup: Setup, *, profile: bool) -> tuple[fl
 
     row = _get_or_add_broker(broker)
 
+    # Older versions can't keep the key, and ignore the field.
+    target = msgspec.convert({"kind": "queue", "queue": "back", "keep_routing_key": setup.keep_routing_key}, Target)
+    after_confirm_s = 0.0
+
     def run_replay(vhost: str) -> None:
-        job = start_replay(
-            row, Spec(vhost=vhost, queue="dead", target=Target("queue", queue="back"), first=setup.to_move), ""
-        )
+        nonlocal after_confirm_s
+        job = start_replay(row, Spec(vhost=vhost, queue="dead", target=target, first=setup.to_move), "")
         lease = worker._acquire_job_lease(job.pk)  # noqa: SLF001 - a worker of its own would be another process to measure
         assert lease is not None
         _run_profiled(lambda: worker.run_job(job.pk, lease, threading.Event()), on=profile)
         job.refresh_from_db()
         assert job.counts["sent"] == setup.to_move, vars(job)
+        after_confirm_s = time.time() - job.ledger.aggregate(last=Max("settled_ms"))["last"] / 1000
 
-    return _time_on_filled_queue(broker, setup, run_replay)
+    seconds, cpu_s = _time_on_filled_queue(broker, setup, run_replay)
+    return (seconds if setup.latency else seconds - after_confirm_s), cpu_s
 
 
 def _time_scan(broker: TestBroker, setup: Setup) -> tuple[float, float]:
