@@ -58,12 +58,15 @@ def read_claims(message: Message) -> Claims:
         record = restore_original_exchange(replace(record, queue=record.queue or sent_to), message)
     first_address = message.get_bytes(FIRST_EXCHANGE), message.get_bytes(FIRST_KEY)
     has_first_address = FIRST_KEY in message.headers and max(map(len, first_address)) < 256
+    deaths = _read_deaths(message, DEATH) or _read_deaths(message, b"x-opt-deaths")
+    # Parsing x-death is the slowest step of a replay, so the common case doesn't repeat it.
+    is_plain_rejection = record is None and len(deaths) == 1 and deaths[0].reason != "expired"
     return Claims(
         arrival=(message.exchange, message.routing_key),
-        origin=find_origin(message),
+        origin=deaths[0] if is_plain_rejection else find_origin(message),
         record=record,
         has_recorded_key=any(one.read_origin and one is not generic.LIBRARY for one in message.libraries),
-        deaths=_read_deaths(message, DEATH) or _read_deaths(message, b"x-opt-deaths"),
+        deaths=deaths,
         history=_read_deaths(message, DEATHS),
         first_address=first_address if has_first_address else None,
         sent_to=sent_to,
