@@ -35,8 +35,12 @@ class FiringNotifier:
     """Creates one broker's first notifications, reminders and escalations."""
 
     def __init__(self, broker_id: int, recipients: RecipientList, builder: FiringMessageBuilder, now_ms: int) -> None:
-        self._broker_id, self._recipients, self._builder, self._now_ms = broker_id, recipients, builder, now_ms
-        self._recurrences, self._remind_ms = RecurringAlertDetector(now_ms), get_reminder_cutoff_ms(now_ms)
+        self._broker_id = broker_id
+        self._recipients = recipients
+        self._builder = builder
+        self._now_ms = now_ms
+        self._recurrences = RecurringAlertDetector(now_ms)
+        self._remind_ms = get_reminder_cutoff_ms(now_ms)
 
     def notify(self, entries: Sequence[Entry]) -> int:
         """Queue the notifications that are due, and return how many were queued."""
@@ -69,29 +73,41 @@ class FiringNotifier:
 
     def _select_batch(self, entries: Sequence[Entry], sent_ms: int | None) -> list[Entry]:
         """Return the members of a group to notify about now."""
-        now, first = self._now_ms, entries[0]
+        is_escalation = entries[0].row.escalation
+        is_too_soon = sent_ms is not None and self._now_ms - sent_ms < self._get_batch_interval_ms(entries)
+        must_wait = is_too_soon and not is_escalation
         due = [entry for entry in entries if self._is_due(entry.row)]
-        holds = {entry.row.pk: self._find_hold(entry) for entry in due}
-        batch = [entry for entry in due if not holds[entry.row.pk][0]]
-        again_ms = self._get_batch_interval_ms(entries)
-        must_wait = not first.row.escalation and sent_ms is not None and now - sent_ms < again_ms
-        for entry in due:
-            hold, cause = holds[entry.row.pk]
-            self._recipients.update(entry.row, hold=hold or (Hold.BATCHED if must_wait else ""), cause=cause)
-        fired = [entry.evidence.alert.fired_ms or now for entry in batch if entry.evidence.alert]
-        is_growing = fired and abs(now - max(fired)) < SETTLED_MS and abs(now - min(fired)) < WAIT_MS
-        if not batch or must_wait or is_growing:
+        ready = self._apply_holds(due, must_wait=must_wait)
+        if not ready or self._is_growing(ready):
             return []
-        if first.row.escalation:
-            return batch
-        # A reminder covers the whole group, and an incident includes its members that haven't lasted long yet.
-        is_reminder = any(self._needs_reminder(entry.row) for entry in batch)
-        return [
-            entry
-            for entry in entries
-            if (holds[entry.row.pk][0] == "" if entry.row.pk in holds else is_reminder and entry.row.sent_ms)
-            or (entry.row.sent_ms is None and not entry.row.cause and entry.evidence.incident)
-        ]
+        if is_escalation:
+            return ready
+
+        selected = {row.pk for row, _ in ready}
+        if any(self._needs_reminder(row) for row, _ in ready):
+            # A reminder also covers the notified members that aren't due.
+            selected |= {row.pk for row, _ in entries if row.sent_ms and not self._is_due(row)}
+        # An incident includes its members that haven't lasted long yet.
+        selected |= {row.pk for row, evidence in entries if evidence.incident and row.sent_ms is None and not row.cause}
+        return [entry for entry in entries if entry.row.pk in selected]
+
+    def _apply_holds(self, due: Sequence[Entry], *, must_wait: bool) -> list[Entry]:
+        """Record why each due entry is held, and return the entries that aren't."""
+        # A hold can depend on other rows, so no row changes until all holds are known.
+        holds = [self._find_hold(entry) for entry in due]
+        default_hold = Hold.BATCHED if must_wait else ""
+        for entry, (hold, cause) in zip(due, holds, strict=True):
+            self._recipients.update(entry.row, hold=hold or default_hold, cause=cause)
+        return [entry for entry in due if not entry.row.hold]
+
+    def _is_growing(self, entries: Sequence[Entry]) -> bool:
+        """Return whether alerts are still joining the group, and its first alert can wait for them."""
+        fired_ms = [evidence.alert.fired_ms or self._now_ms for _, evidence in entries if evidence.alert]
+        if not fired_ms:
+            return False
+        since_last_ms = abs(self._now_ms - max(fired_ms))
+        since_first_ms = abs(self._now_ms - min(fired_ms))
+        return since_last_ms < SETTLED_MS and since_first_ms < WAIT_MS
 
     def _get_batch_interval_ms(self, entries: Sequence[Entry]) -> int:
         if entries[0].evidence.alert:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from django.db.models import Q
@@ -13,6 +13,16 @@ from brokers.alerts.models import Hold, Recipient
 from brokers.registry.slots import BATCH
 from dashboard.problems.queries.audience import Audience
 from dashboard.problems.queries.evidence import Evidence
+
+# What a problem is about: a queue's vhost and name, or else the problem's key.
+_Subject = tuple[str, str] | str
+
+
+class _Destination(NamedTuple):
+    channel_id: int
+    team_id: int
+    delay_ms: int
+    escalation: bool
 
 
 class Entry(NamedTuple):
@@ -26,7 +36,9 @@ class RecipientList:
     """A broker's open and recently closed recipients. Changes are collected, and `save` writes them in bulk."""
 
     def __init__(self, broker_id: int, audience: Audience, now_ms: int) -> None:
-        self._broker_id, self._audience, self._now_ms = broker_id, audience, now_ms
+        self._broker_id = broker_id
+        self._audience = audience
+        self._now_ms = now_ms
         self._changes: dict[int, dict[str, object]] = defaultdict(dict)
         self.rows: list[Recipient] = []
         self._by_evidence: dict[int | str, list[Recipient]] = defaultdict(list)
@@ -47,30 +59,25 @@ class RecipientList:
 
     def retire_others(self, found: Sequence[Evidence], entries: Sequence[Entry], *, has_fresh_data: bool) -> None:
         """Update the rows whose problem is gone or is now routed elsewhere."""
-        current, open_ids = {entry.row.pk for entry in entries}, {(one.id, one.level) for one in found}
-        # A backlog isn't resolved when the queue starts to lose messages instead.
-        levels: dict[object, int] = {}
-        for one in sorted((one for one in found if not one.alert), key=lambda one: one.level):
-            fault = one.problem.fault
-            levels[(fault.vhost, fault.name) if fault.is_queue_condition else one.key] = one.level
+        current = {entry.row.pk for entry in entries}
+        open_ids = {(evidence.id, evidence.level) for evidence in found}
+        worst_levels = _find_worst_levels(found)
         unused = []
         for row in self.rows:
             if row.closed_ms is not None or row.pk in current:
                 continue
-            is_gone = row.alert_id is None and (row.evidence_id, row.level) not in open_ids
-            if is_gone and not has_fresh_data:
-                self.update(
-                    row, hold=row.hold or Hold.NO_DATA, ended_ms=row.ended_ms if row.hold == Hold.SUPERSEDED else None
-                )
+            is_problem = row.alert_id is None
+            if is_problem and (row.evidence_id, row.level) not in open_ids:
+                if has_fresh_data:
+                    self._end_problem(row, worst_levels)
+                else:
+                    self._wait_for_data(row)
                 continue
-            if row.alert_id is None:
-                self.update(row, ended_ms=min(row.ended_ms or self._now_ms, self._now_ms) if is_gone else None)
+            if is_problem:
+                # The problem is still open, and only its route has changed.
+                self.update(row, ended_ms=None)
             if row.sent_ms is not None:
-                is_about_queue = row.kind == "queue" and not row.failure_group_id
-                level = levels.get((row.vhost, row.name) if is_about_queue else row.problem_key, -1)
-                self.update(row, hold=Hold.SUPERSEDED if is_gone and level >= row.level else Hold.RETIRED)
-            elif is_gone:
-                self.update(row, hold=row.hold or Hold.RECOVERING)
+                self.update(row, hold=Hold.RETIRED)
             elif row.ended_ms is None:
                 unused.append(row.pk)
         for first in range(0, len(unused), BATCH):
@@ -102,24 +109,48 @@ class RecipientList:
             if row.closed_ms is None:
                 self._by_evidence[row.evidence_id].append(row)
 
+    def _end_problem(self, row: Recipient, worst_levels: Mapping[_Subject, int]) -> None:
+        self.update(row, ended_ms=min(row.ended_ms or self._now_ms, self._now_ms))
+        if row.sent_ms is None:
+            self.update(row, hold=row.hold or Hold.RECOVERING)
+        elif worst_levels.get(_get_subject(row), -1) >= row.level:
+            # A backlog isn't resolved when the queue starts to lose messages instead.
+            self.update(row, hold=Hold.SUPERSEDED)
+        else:
+            self.update(row, hold=Hold.RETIRED)
+
+    def _wait_for_data(self, row: Recipient) -> None:
+        """Keep a row open, because its problem may be missing only for lack of data."""
+        self.update(row, hold=row.hold or Hold.NO_DATA)
+        if row.hold != Hold.SUPERSEDED:
+            self.update(row, ended_ms=None)
+
     def _iter_entries(self, evidence: Evidence) -> Iterator[Entry]:
-        rows, entries = self.get_open_rows(evidence), dict[tuple[int, bool], Entry]()
-        notified = [row for row in rows if row.sent_ms is not None]
+        """Yield the evidence's entries. If routes share a channel in the same role, the first route applies."""
+        seen = set()
+        for channel_id, team_id, delay_ms, escalation in self._iter_destinations(evidence):
+            if (channel_id, escalation) not in seen:
+                seen.add((channel_id, escalation))
+                yield Entry(self._get_row(evidence, channel_id, team_id, delay_ms, escalation=escalation), evidence)
+
+    def _iter_destinations(self, evidence: Evidence) -> Iterator[_Destination]:
+        rows = self.get_open_rows(evidence)
+        notified_teams = [row.team_id for row in rows if row.sent_ms is not None]
         # The escalation delay starts when the first channels know.
         may_escalate = any(row.level == evidence.level and (row.sent_ms or row.cause) for row in rows)
         escalating = {row.channel_id for row in rows if row.escalation and may_escalate}
-        for route in self._audience.list_routes(evidence, [row.team_id for row in notified]):
-            first = route.first or [channel for channel in route.second if channel.pk not in escalating]
-            second = [channel for channel in route.second if route.first or channel not in first] * may_escalate
-            for escalation, channels, delay_ms in (
-                (False, first, evidence.delay_ms),
-                (True, second, route.escalate_after_ms),
-            ):
-                for channel in channels:
-                    if (channel.pk, escalation) not in entries:
-                        row = self._get_row(evidence, channel.pk, route.team_id, delay_ms, escalation=escalation)
-                        entries[channel.pk, escalation] = Entry(row, evidence)
-        yield from entries.values()
+        for route in self._audience.list_routes(evidence, notified_teams):
+            first = route.first
+            second = route.second
+            if not first:
+                # The escalation channels are notified first instead, unless their escalation has started.
+                first = [channel for channel in route.second if channel.pk not in escalating]
+                second = [channel for channel in route.second if channel.pk in escalating]
+            for channel in first:
+                yield _Destination(channel.pk, route.team_id, evidence.delay_ms, escalation=False)
+            if may_escalate:
+                for channel in second:
+                    yield _Destination(channel.pk, route.team_id, route.escalate_after_ms, escalation=True)
 
     def _get_row(
         self, evidence: Evidence, channel_id: int, team_id: int, delay_ms: int, *, escalation: bool
@@ -167,3 +198,21 @@ class RecipientList:
             due_ms=min([due_ms, *waiting]),
             **values,
         )
+
+
+def _find_worst_levels(found: Sequence[Evidence]) -> dict[_Subject, int]:
+    """Return the highest level among each subject's detected problems."""
+    levels: dict[_Subject, int] = {}
+    for evidence in found:
+        if evidence.alert:
+            continue
+        fault = evidence.problem.fault
+        subject = (fault.vhost, fault.name) if fault.is_queue_condition else evidence.key
+        levels[subject] = max(evidence.level, levels.get(subject, evidence.level))
+    return levels
+
+
+def _get_subject(row: Recipient) -> _Subject:
+    if row.kind == "queue" and not row.failure_group_id:
+        return row.vhost, row.name
+    return row.problem_key
