@@ -92,9 +92,7 @@ class WriteHandler:
     def _refuse_if_harmful(self, route: Route, names: Mapping[str, str], fields: Mapping[str, Any]) -> None:
         refuse_if_warren_would_be_locked_out(self.broker, route.action, names, fields)
         if route.action == "messages.get":
-            acting.refuse_oversized_get(
-                self.broker, names["vhost"], names["name"], _parse_int(fields.get("count")) or 1
-            )
+            acting.refuse_oversized_get(self.broker, names["vhost"], names["name"], _parse_count(fields))
 
     def _handle_get_messages_request(self, vhost: str, queue: str, fields: Mapping[str, Any]) -> HttpResponse | None:
         """Handle the management API's "get messages" request.
@@ -102,7 +100,7 @@ class WriteHandler:
         If the client wants the messages requeued, Warren peeks at them itself and returns the response. If the client
         wants to consume them, return None, which tells the caller to forward the request to the broker.
         """
-        count = _parse_int(fields.get("count")) or 1
+        count = _parse_count(fields)
         reason = self.request.headers.get(_REVEAL_HEADER, "")
         reader = get_masked_or_unmasked_content_reader(self.actor, self.broker, vhost, queue, reason, messages=count)
         if str(fields.get("ackmode")) in _REQUEUES:
@@ -156,9 +154,23 @@ def _has_masked_message_header(fields: Mapping[str, Any]) -> bool:
     return isinstance(headers, dict) and MASKED_HEADER.decode() in headers
 
 
+def _parse_count(fields: Mapping[str, Any]) -> int:
+    """Return the number of messages to get, which is at least 1. Raises ActionRefusedError.
+
+    RabbitMQ counts down to zero, so a negative count would consume the whole queue, whatever its size.
+    """
+    count = _parse_int(fields.get("count", 1))
+    if count is None:
+        raise ActionRefusedError("Nothing was read: count must be a non-negative integer, such as 5.")
+    return max(count, 1)
+
+
 def _parse_int(value: object) -> int | None:
     """Parse a non-negative integer, or return None if it is invalid.
 
     Strings are accepted too, because rabbitmqadmin sends numbers as strings.
     """
-    return int(str(value)[:9]) if str(value).isdecimal() else None
+    text = str(value)
+    if not text.isdecimal():
+        return None
+    return int(text.lstrip("0")[:9] or "0")
