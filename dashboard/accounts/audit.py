@@ -26,6 +26,8 @@ from django.http import HttpRequest
 from brokers import clock
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.signals import job_ended
+from brokers.messages.replay.spec import REPLAY
+from brokers.messages.replay.state import load_state
 from brokers.nul_characters import VISIBLE_NUL, replace_nul_characters
 from brokers.rabbitmq.secrets import hide_secrets
 from brokers.registry.models import Broker
@@ -107,9 +109,7 @@ class AuditedAction:
 
     def add_details(self, **more: Any) -> None:
         """Add details to the audit entry, with secrets redacted. Call this before the action changes anything."""
-        entry = AuditEntry.objects.get(pk=self.entry_id)
-        entry.intent = {**entry.intent, **redact_secrets(more)}
-        entry.save(update_fields=["intent"])
+        _add_details(self.entry_id, more)
 
     def record_change(
         self, before: Mapping[str, Any] | None, after: Mapping[str, Any] | None, subject: str = ""
@@ -277,6 +277,15 @@ def _record_job_outcome(job: Job, **_: Any) -> None:
         _record_outcome(
             job.audit_id, ActionOutcome.UNKNOWN if job.progress.get("outcome_unknown") else outcome, job.detail
         )
+        if job.kind == REPLAY and (exchanges := load_state(job.progress).declared_exchanges):
+            _add_details(job.audit_id, {"declared_exchanges": exchanges})
+
+
+def _add_details(entry_id: int, details: Mapping[str, Any]) -> None:
+    # A paused job can outlive its entry's retention period.
+    if entry := AuditEntry.objects.filter(pk=entry_id).first():
+        entry.intent = {**entry.intent, **redact_secrets(details)}
+        entry.save(update_fields=["intent"])
 
 
 # Workers import this module at startup (see dashboard.celery). Other processes end jobs only through `act`.

@@ -138,6 +138,23 @@ def _describe_dry_run(report: Json) -> Iterator[str]:
     yield from report["full"]
     if warning := report.get("redelivery_warning"):
         yield warning
+    yield from _describe_message_changes(report)
+
+
+def _describe_message_changes(report: Json) -> Iterator[str]:
+    """Older servers don't report these fields. Text from messages is quoted, which escapes control characters."""
+    for change in report.get("changes", ()):
+        if change["part"] == "routing_key":
+            example = f" ({change['before']!r} → {change['after']!r})" if change["after"] else ""
+            count = format_message_count(change["count"])
+            yield f"{count} would get a different routing key{example}. See --keep-routing-key."
+    for header in report.get("kept_headers", ()):
+        if header["is_retry_counter"]:
+            yield f"The header {header['name']!r} seems to be a retry counter. To reset it, use --reset-header."
+    for exchange in report.get("replay_exchanges", ()):
+        yield f"To keep routing keys, Warren would use the exchange {exchange!r}, and declare it if it is missing."
+    if copies := report.get("safety_copies"):
+        yield f"{format_message_count(copies)} would not reach the source queue. Warren would archive safety copies."
 
 
 def _describe_failed_replay(replay_id: int, state: str, reason: str, counts: Json, url: str) -> list[str]:

@@ -14,6 +14,7 @@ from typing import Final
 from django.urls import reverse
 
 from brokers.jobs.services import JobError
+from brokers.messages.replay.dry_run import DryRun
 from brokers.messages.replay.spec import MessageSelection
 from brokers.messages.unacked import describe_unacked_messages
 from brokers.rabbitmq.errors import BrokerError
@@ -103,6 +104,7 @@ def replay_messages(
                 for part in trial.go
             ]
             lines += [f"- {part.count} would stay: {part.reason}" for part in trial.stay]
+            lines += _describe_message_changes(trial)
             preview = preview_replay(row, request, trial)
             lines.append(
                 f"At most {format_message_count(preview.losses[0].messages)} will be sent. {preview.warning}".strip()
@@ -114,6 +116,17 @@ def replay_messages(
             return mark_as_untrusted(lines)
         job = replays.start_audited_replay(asker.actor, row, request, consent=Consent(confirm))
     return mark_as_untrusted([f"Replay {job.pk} started.", asker.build_url(reverse("pages:replay", args=[job.pk]))])
+
+
+def _describe_message_changes(report: DryRun) -> Iterator[str]:
+    for change in report.changes:
+        if change.part == "routing_key":
+            yield f"- {change.count} would get the queue's name as their routing key. See `keep_routing_key`."
+    for header in report.kept_headers:
+        if header.is_retry_counter:
+            yield f"- {header.count} would keep the likely retry counter {header.name}. See `header_edits`."
+    for exchange in report.replay_exchanges:
+        yield f"- Warren would declare the exchange {exchange} if it is missing."
 
 
 ACTING: Final[tuple[Callable[..., str], ...]] = (purge_queue, replay_messages)

@@ -80,7 +80,18 @@ def simulate_replay(actor: Actor, broker: Broker, request: ReplayRequest) -> Dry
             if report.examined
             else report.why
         )
-    return report
+    return _hide_forbidden_values(actor, broker, request, report)
+
+
+def _hide_forbidden_values(actor: Actor, broker: Broker, request: ReplayRequest, report: DryRun) -> DryRun:
+    """Remove the example values, which are message content, unless the user may peek."""
+    if actor.rights.has_permission(Permission.PEEK, broker.pk, request.vhost):
+        return report
+    return replace(
+        report,
+        changes=tuple(replace(change, before="", after="") for change in report.changes),
+        kept_headers=tuple(replace(header, value="") for header in report.kept_headers),
+    )
 
 
 def forecast_replay_from_stored_scan(actor: Actor, broker: Broker, request: ReplayRequest) -> DryRun:

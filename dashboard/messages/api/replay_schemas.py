@@ -8,6 +8,7 @@ from ninja import Schema
 from pydantic import Field
 
 from brokers.jobs.models import JobState
+from brokers.messages.replay.changes import Action, Part
 from brokers.messages.replay.doubt_log import Cause, TargetSearchResult
 from brokers.messages.replay.spec import FAILURE_PERCENT
 from dashboard.accounts.api.broker_names import BrokerId, SentBrokerId
@@ -20,6 +21,7 @@ from dashboard.messages.queries.replay_outcome import Outcome
 from dashboard.messages.queries.replays.ledger import BY_NAME, NAMES, LedgerMessage
 from dashboard.messages.queries.replays.visible_replays import Replay
 
+_EXAMPLE = "One message's masked value. Empty without the permission to peek."
 Positive = Annotated[int, Field(strict=True, ge=1, le=2**53), accept_text()]
 Digest = Annotated[str, Field(pattern="^[0-9a-f]{32}$")]
 StateName = Literal["queued", "running", "waiting", "paused", "done", "failed", "cancelled"]
@@ -187,6 +189,27 @@ class DuplicatesShown(Schema):
     count: int
 
 
+class MessageChange(Schema):
+    """A difference between the stored messages and those that a replay would send."""
+
+    part: Part
+    name: str = Field(description="The header or property. Empty for other parts.")
+    action: Action
+    before: str = Field(description=_EXAMPLE)
+    after: str = Field(description=_EXAMPLE)
+    count: int
+
+
+class UnchangedHeader(Schema):
+    """A header that a replay would send unchanged."""
+
+    name: str
+    value: str = Field(description=_EXAMPLE)
+    can_reset: bool = Field(description="True if the header is a number.")
+    is_retry_counter: bool = Field(description="True if the header seems to count attempts, and is above zero.")
+    count: int
+
+
 class DryRunAnswer(Schema):
     """The result of a replay's dry run."""
 
@@ -203,6 +226,16 @@ class DryRunAnswer(Schema):
     go: list[WayShown]
     stay: list[StayShown]
     left_off: list[str] = Field(description="Headers that are removed before sending.")
+    changes: list[MessageChange] = Field(
+        description="The exchange and routing key are compared with those that the consumer first received."
+    )
+    kept_headers: list[UnchangedHeader]
+    replay_exchanges: list[str] = Field(
+        description="Exchanges that Warren would use to keep routing keys, and declare if they are missing."
+    )
+    safety_copies: int = Field(
+        description="Messages that would not reach their source queue, so Warren would keep a copy in the archive."
+    )
     lost_if_rejected: str = Field(
         description="A warning if `to_queue` would drop messages that are rejected again. Otherwise empty."
     )
