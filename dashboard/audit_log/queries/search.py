@@ -21,7 +21,7 @@ from dashboard.audit_log.models import AuditChange
 
 PER_PAGE = 50
 HIDDEN_PLACE = "a vhost that you can’t access"
-_PLACE = ("to", "to_broker_id", "to_vhost")
+_PLACE = ("to", "to_broker_id", "to_vhost", "declared_exchanges")
 # An entry without an outcome is in progress for this long, or while its job runs. After that it was interrupted.
 UNDER_WAY_FOR = timedelta(minutes=2)
 RUNNING = "running"
