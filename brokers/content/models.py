@@ -1,10 +1,14 @@
-"""Models for body schemas, decoding rules, masking rules and failure mappings, which are shared by all brokers."""
+"""Models for body schemas, decoding rules, masking rules, failure mappings and saved header edits."""
 
 from __future__ import annotations
 
 from typing import ClassVar
 
 from django.db import models
+
+from brokers.registry.models import Broker
+
+MAX_HEADER_PATH = 500
 
 
 class BodyFormat(models.TextChoices):
@@ -93,3 +97,19 @@ class FailureMapping(models.Model):
 
     class Meta:
         ordering: ClassVar[list[str]] = ["pattern"]
+
+
+class SavedHeaderEdit(models.Model):
+    """A header that every replay from one queue resets or removes."""
+
+    # No constraint, so that Warren 1.1, which doesn't know this table, can still delete a broker.
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, db_constraint=False, related_name="+")
+    vhost = models.CharField(max_length=255)
+    queue = models.CharField(max_length=255)
+    path = models.CharField(max_length=MAX_HEADER_PATH)
+    action = models.CharField(max_length=6, choices=[("reset", "Reset"), ("remove", "Remove")])
+
+    class Meta:
+        constraints: ClassVar[list[models.BaseConstraint]] = [
+            models.UniqueConstraint(fields=["broker", "vhost", "queue", "path"], name="saved_header_edit_path"),
+        ]

@@ -65,6 +65,8 @@ _LABELS: Final = {
     "letters.look": "Peek at messages",
     "letters.put_back": "Restore archived messages",
     "letters.replay": "Replay messages",
+    "letters.save_header_edit": "Save header edit",
+    "letters.delete_header_edit": "Delete saved header edit",
     "letters.scan": "Scan messages",
     "letters.reveal": "Reveal masked data",
     "letters.send_again": "Resend messages",

@@ -43,7 +43,7 @@ def preview_replay(broker: Broker, request: ReplayRequest, report: DryRun) -> Pr
     The preview shows how many messages will leave the source queue, and warns if a full target queue would drop
     messages.
     """
-    request = request.normalize_target(broker)
+    request = request.normalize(broker)
     losses = [
         _build_preview_item_for_source_queue(broker, request, _estimate_max_selected_message_count(request, report))
     ]

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from brokers.auto_scans.give_way import suspend_auto_scans
+from brokers.content.models import MAX_HEADER_PATH
 from brokers.messages.archiving import get_archived_messages
 from brokers.messages.replay.attachment import Attachment
 from brokers.messages.replay.header_edits import REQUIRED_HEADERS
@@ -20,11 +21,11 @@ from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.rights import Rights
 from dashboard.common.failures import explain_broker_error
+from dashboard.messages.actions.saved_header_edits import load_header_edits
 
 Away = Literal["", "inbox", "nowhere"]
 HeaderChoice = Literal["reset", "remove", "keep"]
 MAX_HEADER_EDITS = 200
-MAX_HEADER_PATH = 1000
 MOST_A_SECOND = 1_000_000
 INVALID_RATE_DETAIL = "The rate must be more than 0 and at most 1,000,000 messages per second."
 LONGEST_NAME = 255
@@ -107,7 +108,7 @@ class ReplayRequest:
         return {"": "letters.replay", "inbox": "letters.archive", "nowhere": "letters.delete"}[self.away]
 
     def validate(self) -> None:
-        """Raise InvalidReplayError for the first invalid option. The target must be normalized."""
+        """Raise InvalidReplayError for the first invalid option. The request must be normalized."""
         if detail := self._find_target_error() or self._find_error_in_counts_or_rate() or self._find_header_error():
             raise InvalidReplayError(detail)
 
@@ -149,7 +150,7 @@ class ReplayRequest:
         for path in self.header_edits:
             if path in REQUIRED_HEADERS:
                 return f"The header {path} can't be edited, because Warren uses it to track the replay."
-            if not 0 < len(path) <= MAX_HEADER_PATH or "\0" in path:
+            if not is_editable_header(path):
                 return f"A header name must have 1 to {MAX_HEADER_PATH:,} characters, and no NUL character."
         return ""
 
@@ -203,13 +204,16 @@ class ReplayRequest:
             header_edits={path: action for path, action in sorted(self.header_edits.items()) if action != "keep"},
         )
 
-    def normalize_target(self, broker: Broker) -> ReplayRequest:
-        """Return a copy in which `to_broker` and `to_vhost` are None if they are the same as the source broker and
-        vhost.
-        """
+    def normalize(self, broker: Broker) -> ReplayRequest:
+        """Return a copy with the queue's saved header edits, and no redundant `to_broker` or `to_vhost`."""
+        saved = {} if self.away else load_header_edits(broker, self.vhost, self.queue)
         to_broker = None if self.to_broker is not None and self.to_broker.pk == broker.pk else self.to_broker
         to_vhost = None if to_broker is None and self.to_vhost == self.vhost else self.to_vhost
-        return replace(self, to_broker=to_broker, to_vhost=to_vhost)
+        return replace(self, to_broker=to_broker, to_vhost=to_vhost, header_edits={**saved, **self.header_edits})
+
+
+def is_editable_header(path: str) -> bool:
+    return path not in REQUIRED_HEADERS and 0 < len(path) <= MAX_HEADER_PATH and "\0" not in path
 
 
 def check_source_and_target(rights: Rights, broker: Broker, request: ReplayRequest) -> int | None:

@@ -274,7 +274,7 @@ def _validate_request(actor: Actor, broker: Broker, request: ReplayRequest) -> R
 
     Raises InvalidReplayError and RefusedError.
     """
-    request = request.normalize_target(broker)
+    request = request.normalize(broker)
     request.validate()
     if request.away == "nowhere":
         require_permission(actor.rights, Permission.PURGE, broker, request.vhost)
