@@ -18,6 +18,10 @@ _CHECK_S = 0.25
 _ESTIMATE_AFTER_S = 3.0
 
 
+def delays_writes(record: Queue) -> bool:
+    return record.type in {"classic", None}
+
+
 class DiskWriteWait:
     """Suspends a replay once, after its first batch, until the source queue reports that it is idle."""
 

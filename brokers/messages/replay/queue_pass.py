@@ -11,12 +11,13 @@ from brokers.messages import facts, peeking, unacked
 from brokers.messages.errors import ReplayError
 from brokers.messages.queue_lock import QueueBusyError
 from brokers.messages.replay import dead_lettered_again, ledger
+from brokers.messages.replay.crash_loss import can_lose_dead_letters
 from brokers.messages.replay.departures import (
     RedeliveryTracker,
     fetch_last_restart_ms,
     load_redelivery_tracker,
 )
-from brokers.messages.replay.disk_write import DiskWriteWait
+from brokers.messages.replay.disk_write import DiskWriteWait, delays_writes
 from brokers.messages.replay.mover import PASS_AT_MOST_S, MessageMover, ReplayLimits
 from brokers.messages.replay.pace import ReplayRateLimiter
 from brokers.messages.replay.pass_plan import PassPlan, count_covered_messages, plan_pass
@@ -71,9 +72,14 @@ class QueueReplayAttempt(ReplayAttempt):
         if self._missing == 1:
             messages, were, are = "1 message is", "it was", "is"
         detail = f"{messages} missing: {were} in the queue when the replay started, but {are} no longer there"
+        # A redelivered message can't be distinguished from an identical one that was never sent.
+        places = []
         if self._assumed_redeliveries:
-            # A redelivered message can't be distinguished from an identical one that was never sent.
-            detail = f"Up to {detail}, or {are} among the messages in doubt"
+            places.append("the messages in doubt")
+        if self.running.counts.get("safety_copies"):
+            places.append("the safety copies")
+        if places:
+            detail = f"Up to {detail}, or {are} among {' or '.join(places)}"
         return " ".join(["", f"{detail}.", *self._reasons])
 
     def run(self) -> bool:
@@ -325,12 +331,19 @@ class QueueReplayAttempt(ReplayAttempt):
                 state.ready_at_start = ready
                 state.unacked_at_start = self._count_initial_unacked_messages(source, ready)
                 state.counted_ms = clock.now_ms()
+                state.can_source_lose_messages = self._can_lose_messages(source)
         if self._throttle.disk_write is None:
             fetch_record = partial(facts.fetch_queue_record, self.source, spec.vhost, spec.queue)
             limits = self._state.total, spec.first, 0 if running.job.confirmed else spec.canary
             to_send = min(filter(None, limits), default=0)
             self._throttle.disk_write = DiskWriteWait(source.info.record, ready, to_send, fetch_record)
         self.monitor.begin_pass(self._routes.topology, SourceRead(ready, reading.count_deliveries))
+
+    def _can_lose_messages(self, source: QueueSource) -> bool:
+        topology = self._routes.topology
+        if self.monitor.is_local and source.queue in topology.queues:
+            return can_lose_dead_letters(topology, source.queue)
+        return delays_writes(source.info.record)
 
     def _sleep_with_heartbeats(self, seconds: float, connection: Connection) -> None:
         end = clock.monotonic() + seconds

@@ -15,14 +15,17 @@ from brokers.messages.replay import doubt_log, ledger
 from brokers.messages.replay.archive_pass import ArchiveReplayAttempt
 from brokers.messages.replay.archive_source import return_unconfirmed_messages_to_archive
 from brokers.messages.replay.arrivals import search_target_queues
+from brokers.messages.replay.crash_loss import detect_possible_loss
 from brokers.messages.replay.dead_lettered_again import describe_replay_result
 from brokers.messages.replay.departures import fetch_last_restart_ms
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.pace import ReplayRateLimiter
 from brokers.messages.replay.queue_pass import QueueReplayAttempt, count_remaining_messages
 from brokers.messages.replay.replay_pass import BROKER_REMOVED
+from brokers.messages.replay.result_warnings import list_warnings
 from brokers.messages.replay.spec import Spec, parse_replay_spec
 from brokers.messages.replay.state import edit_state, load_state, report_stall
+from brokers.messages.replay.watch.state import load_watch
 from brokers.messages.unacked import describe_unacked_messages
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, UnreachableError
@@ -34,7 +37,10 @@ logger = logging.getLogger(__name__)
 # How long to wait for an unreachable broker before giving up. Unsent messages stay in their queue.
 GIVE_UP_AFTER_S = 600.0
 _STARTING_S = 75.0
+_SHORTEST_REST_S = 0.5
 _LONGEST_REST_S = 15.0
+
+_Attempt = ArchiveReplayAttempt | QueueReplayAttempt
 
 
 def run_replay(running: RunningJob) -> None:
@@ -49,61 +55,106 @@ def run_replay(running: RunningJob) -> None:
         _replay_with_retries(running, kind(running, spec, source, target, ReplayRateLimiter(running.job.pk, spec.rate)))
 
 
-def _replay_with_retries(running: RunningJob, one_pass: ArchiveReplayAttempt | QueueReplayAttempt) -> None:
+class _Backoff:
+    """Decides how long to wait after an error, and when to give up."""
+
+    def __init__(self) -> None:
+        self._rest_s = _SHORTEST_REST_S
+        self._unreachable_at = clock.monotonic()
+
+    def reset(self) -> None:
+        self._rest_s = _SHORTEST_REST_S
+
+    def plan_retry(self, error: Exception, moved_at: float) -> float | None:
+        """Return the seconds to wait, or None to give up. `moved_at` is when the replay last made progress."""
+        now = clock.monotonic()
+        if isinstance(error, UnreachableError):
+            self._unreachable_at = now
+            deadline = moved_at + GIVE_UP_AFTER_S
+        else:
+            # A starting broker has no vhost or listener at first, and another user's peek ends within a minute.
+            deadline = max(moved_at, self._unreachable_at) + _STARTING_S
+        if now > deadline:
+            return None
+        rest_s = self._rest_s
+        self._rest_s = min(rest_s * 2, _LONGEST_REST_S)
+        return rest_s
+
+
+def _replay_with_retries(running: RunningJob, one_pass: _Attempt) -> None:
+    backoff = _Backoff()
     # On every start or resume, assume that messages may have been sent without a recorded confirm.
-    broke_off, rest_s, away_at = True, 0.5, one_pass.moved_at
-    is_first_try = True
+    _record_unconfirmed_messages(running, doubt_log.Cause.WARREN_STOPPED)
+    was_interrupted = True
     while True:
-        if in_flight := ledger.mark_pending_messages_as_possibly_sent(running.job.pk):
-            cause = doubt_log.Cause.WARREN_STOPPED if is_first_try else doubt_log.Cause.CONNECTION_LOST
-            running.save_progress(
-                progress=doubt_log.assign_cause_to_unconfirmed_batches(
-                    running.job.pk, running.progress, cause, in_flight
-                )
-            )
-        is_first_try = False
-        # Save the count before the job can be ended. Later replays hold these messages back only if it is nonzero.
-        running.save_progress(counts={"in_doubt": ledger.count_outcomes(running.job.pk)[MessageOutcome.DOUBT]})
-        return_unconfirmed_messages_to_archive(running.job.pk)
         try:
-            while not one_pass.pace.count_messages_allowed_now():
-                _sleep_interruptibly(running, 0.1)
-            one_pass.reload_brokers()
-            if broke_off:
-                _search_for_unconfirmed_messages(running, one_pass)
-                broke_off = False
-            if one_pass.run():
-                _recheck_for_broker_restart(running, one_pass)
-                detail = (
-                    describe_replay_result(running.counts)
-                    + one_pass.describe_disappeared_messages()
-                    + _describe_messages_that_cannot_be_resent(running, one_pass)
-                )
-                running.detail = " ".join([detail, *_build_result_notes(running, one_pass.spec)])
-                return
-            one_pass.monitor.pause_if_needed()
-            rest_s = 0.5
+            if _run_pass(running, one_pass, was_interrupted=was_interrupted):
+                break
+            was_interrupted = False
+            backoff.reset()
         except ForbiddenError as error:
             # A retry would be denied too.
             _save_remaining_count(running, one_pass)
             raise JobFailedError(f"{error.detail} {error.remedy}") from error
         except (BrokerError, QueueBusyError) as error:
-            broke_off = True
-            # A starting broker has no vhost or listener at first, and another user's peek ends within a minute.
-            if isinstance(error, UnreachableError):
-                away_at, gives_up_at = clock.monotonic(), one_pass.moved_at + GIVE_UP_AFTER_S
-            else:
-                gives_up_at = max(one_pass.moved_at, away_at) + _STARTING_S
-            if clock.monotonic() > gives_up_at:
+            was_interrupted = True
+            rest_s = backoff.plan_retry(error, one_pass.moved_at)
+            if rest_s is None:
                 _save_remaining_count(running, one_pass)
+                _record_possible_loss(running, one_pass, is_final=True)
                 raise
             report_stall(running, error.detail)
             logger.info("Job %s waits %.1f s: %s", running.job.pk, rest_s, error.detail)
             _sleep_interruptibly(running, rest_s)
-            rest_s = min(rest_s * 2, _LONGEST_REST_S)
+        _record_unconfirmed_messages(running, doubt_log.Cause.CONNECTION_LOST)
+    _record_result(running, one_pass)
 
 
-def _recheck_for_broker_restart(running: RunningJob, one_pass: ArchiveReplayAttempt | QueueReplayAttempt) -> None:
+def _run_pass(running: RunningJob, one_pass: _Attempt, *, was_interrupted: bool) -> bool:
+    """Return whether the replay is complete."""
+    while not one_pass.pace.count_messages_allowed_now():
+        _sleep_interruptibly(running, 0.1)
+    one_pass.reload_brokers()
+    if was_interrupted:
+        _record_possible_loss(running, one_pass, is_final=False)
+        _search_for_unconfirmed_messages(running, one_pass)
+    if one_pass.run():
+        return True
+    one_pass.monitor.pause_if_needed()
+    return False
+
+
+def _record_unconfirmed_messages(running: RunningJob, cause: doubt_log.Cause) -> None:
+    """Mark the messages that an interruption left without a confirm as in doubt."""
+    job_id = running.job.pk
+    if in_flight := ledger.mark_pending_messages_as_possibly_sent(job_id):
+        records = doubt_log.assign_cause_to_unconfirmed_batches(job_id, running.progress, cause, in_flight)
+        running.save_progress(progress=records)
+    # Save the count before the job can be ended. Later replays hold these messages back only if it is nonzero.
+    running.save_progress(counts={"in_doubt": ledger.count_outcomes(job_id)[MessageOutcome.DOUBT]})
+    return_unconfirmed_messages_to_archive(job_id)
+
+
+def _record_possible_loss(running: RunningJob, one_pass: _Attempt, *, is_final: bool) -> None:
+    state = load_state(running.progress)
+    watch = load_watch(running.progress)
+    suspects_restart = is_final and state.has_lost_connection
+    if detect_possible_loss(running.job, one_pass.target, state, watch, suspects_restart=suspects_restart):
+        running.save_progress(counts={"possible_loss": 1})
+
+
+def _record_result(running: RunningJob, one_pass: _Attempt) -> None:
+    _recheck_for_broker_restart(running, one_pass)
+    _record_possible_loss(running, one_pass, is_final=True)
+    detail = (
+        describe_replay_result(running.counts)
+        + one_pass.describe_disappeared_messages()
+        + _describe_messages_that_cannot_be_resent(running, one_pass)
+    )
+    running.detail = " ".join([detail, *_build_result_notes(running, one_pass.spec), *list_warnings(running.counts)])
+
+
+def _recheck_for_broker_restart(running: RunningJob, one_pass: _Attempt) -> None:
     """Check again whether a restart of the target broker explains the replay's unconfirmed messages.
 
     The first check can miss a restart, because a node that is still starting may not report its uptime.
@@ -139,12 +190,14 @@ def _describe_messages_not_found(running: RunningJob, spec: Spec) -> str:
     if missing <= 0:
         return ""
     place = "archive" if spec.from_archive else "queue"
-    return f"{missing:,} selected message{' was' if missing == 1 else 's were'} no longer in the {place}."
+    messages = "message was" if missing == 1 else "messages were"
+    detail = f"{missing:,} selected {messages} no longer in the {place}"
+    if running.counts.get("safety_copies"):
+        return f"{detail}, or may be among the safety copies."
+    return f"{detail}."
 
 
-def _describe_messages_that_cannot_be_resent(
-    running: RunningJob, one_pass: ArchiveReplayAttempt | QueueReplayAttempt
-) -> str:
+def _describe_messages_that_cannot_be_resent(running: RunningJob, one_pass: _Attempt) -> str:
     """Return a warning if some unconfirmed messages have left the source queue and so can't be resent."""
     spec, counts = one_pass.spec, running.counts
     if spec.from_archive or not spec.target.requires_publishing or not counts.get("in_doubt") or "left" not in counts:
@@ -166,7 +219,7 @@ def _sleep_interruptibly(running: RunningJob, seconds: float) -> None:
         clock.sleep(0.1)
 
 
-def _search_for_unconfirmed_messages(running: RunningJob, one_pass: ArchiveReplayAttempt | QueueReplayAttempt) -> None:
+def _search_for_unconfirmed_messages(running: RunningJob, one_pass: _Attempt) -> None:
     """Search the target queues for unconfirmed messages, to find out whether they arrived.
 
     This runs once each time a replay resumes after an interruption.
@@ -185,7 +238,7 @@ def _search_for_unconfirmed_messages(running: RunningJob, one_pass: ArchiveRepla
     doubt_log.record_search_results(running, search_target_queues(job.pk, one_pass.target, one_pass.target_vhost))
 
 
-def _save_remaining_count(running: RunningJob, one_pass: ArchiveReplayAttempt | QueueReplayAttempt) -> None:
+def _save_remaining_count(running: RunningJob, one_pass: _Attempt) -> None:
     """Save the number of messages left in the source queue after a replay has failed.
 
     Nothing is saved if the broker is unreachable.

@@ -23,6 +23,8 @@ class ReplayState(msgspec.Struct):
     unacked_at_start: int = msgspec.field(default=0, name="held_at_start")
     counted_ms: int | None = None
     last_archive_id: int | None = msgspec.field(default=None, name="last")
+    # See `crash_loss`.
+    can_source_lose_messages: bool = False
 
     passes: int = 0
     # The broker has received the acks of all earlier batches. None if the job has never read its queue.

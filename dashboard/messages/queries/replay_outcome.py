@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from brokers.jobs.models import ACTIVE, Job, JobState
 from brokers.messages.replay.dead_lettered_again import describe_replay_result
+from brokers.messages.replay.result_warnings import format_safety_copies, list_warnings
 from brokers.messages.replay.spec import Spec
 from brokers.messages.replay.state import load_state
 from brokers.messages.replay.watch.state import Watch, load_watch
@@ -50,10 +51,11 @@ class ReplayResult:
     outcome: Outcome
     headline: str
     detail: str = ""
+    warnings: tuple[str, ...] = ()
 
     @property
     def summary(self) -> str:
-        return f"{self.headline}. {self.detail}".strip()
+        return " ".join(filter(None, [f"{self.headline}.", self.detail, *self.warnings]))
 
     @property
     def tone(self) -> str:
@@ -69,6 +71,18 @@ class ReplayResult:
 
 
 def get_replay_result(job: Job, spec: Spec) -> ReplayResult:
+    counts = job.counts
+    result = replace(_describe_job(job, spec), warnings=tuple(list_warnings(counts)))
+    if not result.warnings or result.outcome not in {Outcome.SUCCEEDED, Outcome.EMPTY, Outcome.UNKNOWN}:
+        return result
+    summary = describe_replay_result(counts).rstrip(".")
+    if counts.get("possible_loss"):
+        return ReplayResult(Outcome.INCOMPLETE, f"{summary}, possible message loss", "", result.warnings)
+    headline = f"{summary}, {format_safety_copies(counts['safety_copies'])} kept"
+    return replace(result, outcome=Outcome.INCOMPLETE, headline=headline)
+
+
+def _describe_job(job: Job, spec: Spec) -> ReplayResult:
     counts, watch = job.counts, load_watch(job.progress)
     done, expected = counts.get(_DONE.get(spec.target.kind, "sent"), 0), _get_expected_count(job, spec)
     progress = format_count(done) + (f" of {format_count(expected)}" if expected else "")
@@ -129,7 +143,9 @@ def _describe_shortfall(job: Job, spec: Spec, done: int, expected: int | None) -
         return ReplayResult(Outcome.INCOMPLETE, summary, f"The ledger shows why messages stayed behind.{sent}")
     missing = counts.get("missing", 0) if expected is None else expected - done - counts.get("sent_before", 0)
     if missing > 0:
-        return ReplayResult(Outcome.INCOMPLETE, f"{summary}, {format_count(missing)} not found", sent.strip())
+        # A safety copy of a redelivered message may really be an identical message that was never sent.
+        where = "not found or among the safety copies" if counts.get("safety_copies") else "not found"
+        return ReplayResult(Outcome.INCOMPLETE, f"{summary}, {format_count(missing)} {where}", sent.strip())
     if not done:
         return ReplayResult(Outcome.EMPTY, summary if counts.get("sent_before") else "No messages found")
     return None if spec.target.requires_publishing else ReplayResult(Outcome.SUCCEEDED, summary)
@@ -148,6 +164,8 @@ def _describe_sent_messages(job: Job) -> ReplayResult:
         return ReplayResult(Outcome.PROCESSING, f"{sent}, not yet processed", "Waiting for the consumers’ acks.")
     if is_watching and watch.verified_ms < (watch.drained_ms or 0):
         return ReplayResult(Outcome.PROCESSING, f"{sent}, checking for failures", "The dead-letter queue is in use.")
+    if job.counts.get("possible_loss"):
+        return ReplayResult(Outcome.UNKNOWN, f"{sent}, result unknown")
     if reason := _find_missing_evidence(watch, job.counts.get("sent", 0)):
         return ReplayResult(Outcome.UNKNOWN, f"{sent}, result unknown", f"{reason} Check the application.")
     watched = formats.format_duration(max(1000, watch.verified_ms - watch.sent_ms) / 1000)

@@ -11,7 +11,10 @@ from django.db import DatabaseError, connections
 from brokers import clock
 from brokers.jobs.models import ACTIVE, Job
 from brokers.jobs.services import BusyError
+from brokers.messages.replay import disk_write
+from brokers.messages.replay.crash_loss import detect_possible_loss
 from brokers.messages.replay.spec import Spec, parse_replay_spec
+from brokers.messages.replay.state import load_state
 from brokers.messages.replay.watch.check import check_failure_queues, check_targets
 from brokers.messages.replay.watch.failures import MAX_DEPTH, is_harmless_to_read
 from brokers.messages.replay.watch.queues import QueueMeter
@@ -72,10 +75,21 @@ def check_replay(job: Job) -> None:
         except BrokerError as error:
             logger.info("Could not check the messages of replay %s: %s", job.pk, error.detail)
             watch.error, is_rescan_pending = "Warren can’t query the target’s queues.", False
-    is_over = began_ms >= watch.get_end_ms() or (_has_all_failed(job, watch) and not is_rescan_pending)
-    interval_ms = min(max(_MIN_INTERVAL_MS, (began_ms - watch.sent_ms) // 5), _MAX_INTERVAL_MS)
-    save_watch(job, watch, None if is_over else min(clock.now_ms() + interval_ms, watch.get_end_ms()))
+    is_settled = _has_all_failed(job, watch) and not is_rescan_pending and not _may_yet_lose_failures(watch, began_ms)
+    next_ms = None
+    if began_ms < watch.get_end_ms() and not is_settled:
+        interval_ms = min(max(_MIN_INTERVAL_MS, (began_ms - watch.sent_ms) // 5), _MAX_INTERVAL_MS)
+        next_ms = min(clock.now_ms() + interval_ms, watch.get_end_ms())
+    has_possible_loss = detect_possible_loss(job, broker, load_state(job.progress), watch)
+    save_watch(job, watch, next_ms, has_possible_loss=has_possible_loss)
     replay_checked.send(Job, job_id=job.pk)
+
+
+def _may_yet_lose_failures(watch: Watch, now_ms: int) -> bool:
+    """Return whether the newest failures may not be on disk, or the broker may be down."""
+    grown_ms = max([watch.sent_ms, *(queue.grown_ms for queue in watch.failure_queues.values())])
+    is_recent = now_ms - grown_ms < disk_write.IDLE_WITHIN_S * 1000
+    return watch.can_lose_failures and (is_recent or bool(watch.error))
 
 
 def _has_all_failed(job: Job, watch: Watch) -> bool:

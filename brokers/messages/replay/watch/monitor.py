@@ -13,6 +13,7 @@ from brokers import clock
 from brokers.auto_scans.give_way import suspend_auto_scans
 from brokers.jobs.running_job import RunningJob
 from brokers.messages.replay.batch import ReplayMessage
+from brokers.messages.replay.crash_loss import can_lose_dead_letters
 from brokers.messages.replay.routes import Route
 from brokers.messages.replay.spec import Spec
 from brokers.messages.replay.watch.check import check_failure_queues, count_retrying_messages
@@ -55,7 +56,7 @@ class ReplayMonitor:
         self._running, self._spec = running, spec
         self._watch = load_watch(running.progress)
         self._meter = QueueMeter(target, spec.target_vhost, running.job.pk)
-        self._is_local = (target.pk, spec.target_vhost) == (running.job.broker_id, spec.vhost)
+        self.is_local = (target.pk, spec.target_vhost) == (running.job.broker_id, spec.vhost)
         self._topology = Topology({}, {}, ())
         self._routes: set[Route | None] = {None}
         self._read: SourceRead | None = None
@@ -72,7 +73,7 @@ class ReplayMonitor:
 
     def begin_pass(self, topology: Topology, read: SourceRead | None) -> None:
         """Prepare for a pass, before any message is removed. `read` is None for a replay from the archive."""
-        self._topology, self._read = topology, read if self._is_local else None
+        self._topology, self._read = topology, read if self.is_local else None
         self._allowed_at, self.must_stop = clock.monotonic(), False
         queues = self._watch.failure_queues
         if self._read and self._spec.queue not in queues:
@@ -184,10 +185,11 @@ class ReplayMonitor:
             watch.blind_spot = "A stream doesn’t report which messages its consumers have processed."
             return
         retry, failure = find_retry_and_failure_queues(self._topology, name)
-        failure |= {self._spec.queue} & self._topology.queues.keys() - {name} if self._is_local else set()
+        failure |= {self._spec.queue} & self._topology.queues.keys() - {name} if self.is_local else set()
         if len({name, *retry, *failure, *watch.targets, *watch.retry_queues, *watch.failure_queues}) > MAX_QUEUES:
             watch.blind_spot = f"Warren watches at most {MAX_QUEUES} queues per replay."
             return
+        watch.can_lose_failures |= any(can_lose_dead_letters(self._topology, queue) for queue in retry | failure)
         for queue in retry - watch.retry_queues.keys() - watch.failure_queues.keys():
             if delayed := meter.fetch_sample(queue):
                 watch.retry_queues[queue] = delayed.ready + delayed.unacked

@@ -15,18 +15,20 @@ from brokers.messages.scans.segments import iter_scanned_messages
 
 
 @transaction.atomic
-def save_watch(before: Job, watch: Watch, follow_up_ms: int | None) -> None:
+def save_watch(before: Job, watch: Watch, follow_up_ms: int | None, *, has_possible_loss: bool = False) -> None:
     """Save a watch that was loaded from `before`, unless the job has run or the watch has changed since."""
     job = Job.objects.select_for_update().filter(pk=before.pk).first()
     if job is None:
         return
-    if job.state in ACTIVE or job.progress.get("watch") != before.progress.get("watch"):
+    if job.state in ACTIVE or load_watch(job.progress) != load_watch(before.progress):
         job.follow_up_ms = job.follow_up_ms and before.follow_up_ms
     else:
         job.follow_up_ms = follow_up_ms
         job.progress |= serialize_watch(watch)
         if watch.failed > job.counts.get("came_back", 0):
             job.counts["came_back"] = watch.failed
+        if has_possible_loss:
+            job.counts["possible_loss"] = 1
         if job.state == JobState.WAITING:
             job.detail = describe_test_batch(job.counts)
     job.save(update_fields=["follow_up_ms", "progress", "counts", "detail"])

@@ -127,6 +127,8 @@ class Watch(msgspec.Struct):
     # Why some messages can't be followed, and why the last check failed. Neither names a queue or a host.
     blind_spot: str = ""
     error: str = ""
+    # Whether a crash can lose the newest messages of a retry or failure queue.
+    can_lose_failures: bool = False
 
     @property
     def failed(self) -> int:

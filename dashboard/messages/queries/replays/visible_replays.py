@@ -17,6 +17,7 @@ from brokers.messages.replay.spec import REPLAY, Spec, Target, parse_replay_spec
 from brokers.messages.replay.state import load_state
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Permission, Rights, Role
+from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.replay_outcome import ReplayResult, get_replay_result
 from dashboard.messages.queries.replays.dry_run import DryRunSummary, load_stored_dry_run_summary
 
@@ -106,6 +107,21 @@ class Replay:
     def status_message(self) -> str:
         """The job's status message, redacted for this user. Empty while the job is running."""
         return self._redact_status_message(self.job.detail)
+
+    @property
+    def status_without_warnings(self) -> str:
+        """The status message for a page that shows the result's warnings separately."""
+        message = self.status_message
+        for warning in self.result.warnings:
+            message = message.replace(f" {warning}", "")
+        return message
+
+    @property
+    def safety_copies_url(self) -> str:
+        """The URL of the queue's safety copies, or "" if the job kept none or the user may not see messages."""
+        if not (self.get_message_count("safety_copies") and self.job.broker_id and self.may_peek):
+            return ""
+        return f"{get_archive_url(self.job.broker_id, self.spec.vhost, self.spec.queue)}#safety-copies"
 
     def _redact_status_message(self, detail: str) -> str:
         if self.hides_target and detail and self.job.state in {JobState.RUNNING, JobState.FAILED}:
