@@ -128,9 +128,11 @@ def is_named_like_dead_letter_queue(name: str) -> bool:
 # Common names in 77 real definitions files: the suffixes .dlq, _dlq, .failed and .dead, and the prefix "dlq.".
 # MassTransit uses _error and _skipped, EasyNetQ uses EasyNetQ_Default_Error_Queue, and Spring uses orders.parkingLot.
 # Rebus and NServiceBus use `error`, and Symfony Messenger uses `failed`.
+# Spring AMQP republishes to `error.` plus the routing key. In `logs.error`, the word is a log level.
 _NAMED_LIKE = re.compile(
     r"(?:^|[^a-z0-9])(?:dlq|dlqs|dead[^a-z0-9]?letters?|poison)(?:$|[^a-z0-9])"
     r"|[^a-z0-9](?:failed|dead)$|_error$|_skipped$|_error_queue$|[^a-z0-9]parking[^a-z0-9]?lot$"
+    r"|^error\.(?!logs?$)|(?<!\blog)(?<!\blogs)\.error$"
     r"|^(?:error|failed)$|(?:Dlq|DLQ|DeadLetters?)$|(?:^|[^a-z0-9])dead[^a-z0-9]?letter[^a-z0-9]?queue",
     re.IGNORECASE,
 )

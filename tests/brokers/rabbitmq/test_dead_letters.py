@@ -232,13 +232,31 @@ def test_no_queue_is_its_own_dead_letter_queue(
         "orders.deadletter.queue",
         "EasyNetQ_Default_Error_Queue",
         "orders.parkingLot",
+        "error.spring.work",
+        "error.queue",
+        "error.login",
+        "orders.error",
+        "catalog.error",
     ],
 )
 def test_recognizes_common_dlq_names(name: str) -> None:
     assert is_named_like_dead_letter_queue(name)
 
 
-@all_cases("name", ["orders", "parking-lots", "deadlines", "failed-logins.report", "log.error", "undelivered", ""])
+@all_cases(
+    "name",
+    [
+        "orders",
+        "parking-lots",
+        "deadlines",
+        "failed-logins.report",
+        "log.error",
+        "app.logs.error",
+        "error.log",
+        "undelivered",
+        "",
+    ],
+)
 def test_ordinary_names_are_not_dlq_names(name: str) -> None:
     assert not is_named_like_dead_letter_queue(name)
 
