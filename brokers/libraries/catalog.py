@@ -44,7 +44,9 @@ LIBRARIES: Final = (
     nservicebus.LIBRARY,
     rebus.LIBRARY,
     wolverine.LIBRARY,
+    wolverine.RETRIED,
     spring.LIBRARY,
+    spring.RETRIED,
     moleculer.LIBRARY,
     watermill.LIBRARY,
     celery.LIBRARY,
@@ -57,6 +59,8 @@ LIBRARIES: Final = (
     oslo.LIBRARY,
     generic.LIBRARY,
 )
+# Applications give their own counters the same names, so one marker isn't enough to recognize these.
+_REQUIRE_ALL_MARKERS: Final = (wolverine.RETRIED, spring.RETRIED)
 EXCEPTION_HEADERS: Final = tuple(name for library in LIBRARIES for name in library.exception_headers)
 MESSAGE_HEADERS: Final = tuple(name for library in LIBRARIES for name in library.message_headers)
 TRACE_HEADERS: Final = tuple(name for library in LIBRARIES for name in library.trace_headers)
@@ -114,10 +118,14 @@ def _find_libraries(markers: frozenset[bytes], first_field: str, prefix: bytes |
     return tuple(
         library
         for library in LIBRARIES
-        if markers.intersection(library.marker_headers)
-        or first_field in library.first_fields
-        or prefix in library.body_prefixes
+        if _is_marked(library, markers) or first_field in library.first_fields or prefix in library.body_prefixes
     )
+
+
+def _is_marked(library: Library, markers: frozenset[bytes]) -> bool:
+    if library in _REQUIRE_ALL_MARKERS:
+        return markers.issuperset(library.marker_headers)
+    return not markers.isdisjoint(library.marker_headers)
 
 
 def find_retry_queues(queue: str, names: Collection[str]) -> list[str]:

@@ -8,6 +8,7 @@ from urllib.parse import unquote
 
 from brokers.libraries.access import ClientTraits, LibraryNeed
 from brokers.libraries.base import (
+    Failure,
     Library,
     Message,
     Payload,
@@ -18,7 +19,21 @@ from brokers.libraries.base import (
 from brokers.rabbitmq.deaths import Origin
 
 _ADDRESS: Final = b"MT-Fault-InputAddress"
+_REASON: Final = b"MT-Reason"
+_TYPES: Final = b"MT-MessageType"
 _REDELIVERIES: Final = "MT-Redelivery-Count"
+
+
+def _read_skipped(message: Message) -> Failure | None:
+    if message.get_text(_REASON) != "dead-letter":
+        return None
+    skipped = Failure(message="No consumer for this message type", evidence=(_REASON.decode(),))
+    # The message's own type comes before its base types.
+    match message.document.get("messageType"):
+        case [str(message_type), *_]:
+            return skipped._replace(message_type=message_type)
+    # Raw JSON has no envelope.
+    return skipped._replace(message_type=message.get_text(_TYPES))
 
 
 def _read_origin(message: Message) -> Origin | None:
@@ -36,17 +51,20 @@ def _list_needs(client: ClientTraits) -> Iterator[LibraryNeed]:
     # Each queue has an exchange of the same name, which is bound to message types such as "Shop:OrderPaid".
     if client.consumed & client.exchanges and any(":" in name for name in client.exchanges - client.consumed):
         yield LibraryNeed("MassTransit:.+", "fault events")
+        yield LibraryNeed(r"MassTransit\.[\w.]+:.+", "routing slip and job events")
         yield LibraryNeed(".+_bus_[a-z0-9]{26}", "responses and faults for requests")
 
 
 LIBRARY: Final = Library(
     "MassTransit",
-    marker_headers=(_ADDRESS, b"MT-Reason"),
+    marker_headers=(_ADDRESS, _REASON),
     exception_headers=(b"MT-Fault-ExceptionType",),
     message_headers=(b"MT-Fault-Message",),
     trace_headers=(b"MT-Fault-StackTrace",),
     type_headers=(b"MT-Fault-MessageType",),
     failure_time_headers=(b"MT-Fault-Timestamp",),
+    other_headers=(_TYPES,),
+    read_failure=_read_skipped,
     read_origin=_read_origin,
     # MT-Fault-Address and MT-Host-Info come from the sender.
     reset_headers=rb"MT-(Reason|Fault-(?!Address$).+|Host-(?!Info$).+)",

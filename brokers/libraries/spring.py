@@ -37,3 +37,10 @@ LIBRARY: Final = Library(
     reset_headers=rb"x-exception-(message|stacktrace)|x-original-(exchange|routingKey)|retry-count",
     error_queue_suffixes=(".dlq", ".parkingLot"),
 )
+# A rejected message keeps the count from its earlier attempts.
+RETRIED: Final = Library(
+    "Spring AMQP",
+    marker_headers=(b"retry-count", b"__TypeId__"),
+    marks_retries=True,
+    reset_headers=b"retry-count",
+)

@@ -18,6 +18,8 @@ _RAISED: Final = re.compile(
 _NAMED: Final = re.compile(r"([A-Za-z_][\w$`+]*(?:[.\\][\w$`+]+)+)(?:\s*:\s*([^\r\n]*))?")
 _UNINDENTED_LINE: Final = re.compile(r"\n(\S[^\n]*)")
 _FRAME: Final = re.compile(r"\n[ \t]+at ")
+# Spring Cloud Stream 5 records this text for every failure. Only the trace has the application's error.
+_RETRY_WRAPPER: Final = "Retry policy for operation "
 
 
 def complete_failure(failure: Failure) -> Failure:
@@ -27,7 +29,9 @@ def complete_failure(failure: Failure) -> Failure:
     exception, text = parse_exception_line(
         _find_root_cause_line(failure.trace) if failure.trace else failure.message[: 4 * LONGEST]
     )
-    return Failure(exception, (failure.trace and failure.message) or text, *failure[2:])
+    if failure.trace and failure.message and not failure.message.startswith(_RETRY_WRAPPER):
+        text = failure.message
+    return Failure(exception, text, *failure[2:])
 
 
 @lru_cache(maxsize=1024)

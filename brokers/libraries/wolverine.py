@@ -16,8 +16,9 @@ _DESTINATION: Final = b"original-destination"
 
 
 def _read_origin(message: Message) -> Origin | None:
-    # rabbitmq://queue/orders
-    return build_queue_origin(unquote(message.get_text(_DESTINATION).partition("://queue/")[2]))
+    # rabbitmq://queue/orders?consumer=1
+    url = message.get_text(_DESTINATION).partition("?")[0]
+    return build_queue_origin(unquote(url.partition("://queue/")[2]))
 
 
 LIBRARY: Final = Library(
@@ -31,4 +32,11 @@ LIBRARY: Final = Library(
     other_headers=(_DESTINATION,),
     read_origin=_read_origin,
     reset_headers=rb"exception-(type|message|stack)|failed-at|original-destination|attempts",
+)
+# A rejected message has no diagnostic headers, but keeps the count from its earlier attempts.
+RETRIED: Final = Library(
+    "Wolverine",
+    marker_headers=(b"attempts", b"wolverine-protocol-version"),
+    marks_retries=True,
+    reset_headers=b"attempts",
 )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any
 
 from brokers.rabbitmq.structs import ApiStruct, Count, Exchange, MaybeDict
@@ -145,6 +146,10 @@ class ConnectionInfo(ApiStruct, frozen=True, kw_only=True):
         return self.user_provided_name or (name if isinstance(name, str) else "")
 
     @property
+    def client_library(self) -> str:
+        return get_client_library(self.client_properties) if isinstance(self.client_properties, dict) else ""
+
+    @property
     def client_product_and_version(self) -> tuple[str, str]:
         """The application's name and version if the client reports them, otherwise those of its AMQP library."""
         properties = self.client_properties if isinstance(self.client_properties, dict) else {}
@@ -156,3 +161,8 @@ class ConnectionInfo(ApiStruct, frozen=True, kw_only=True):
         if version := get_first_property("app_version", "application_version", "service.version"):
             return get_first_property("app", "application", "service.name"), version
         return get_first_property("product"), get_first_property("version")
+
+
+def get_client_library(properties: Mapping[str, object]) -> str:
+    """Return the library that a connection's client properties name. NServiceBus names itself in `client_api`."""
+    return str(properties.get("client_api") or properties.get("product") or "")[:80]

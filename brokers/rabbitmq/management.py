@@ -266,7 +266,7 @@ class Management:
         """Return all connections with only their user, client, host and start time."""
         columns = (
             "name,vhost,user,protocol,peer_host,connected_at,user_provided_name,"
-            "client_properties.connection_name,client_properties.product"
+            "client_properties.connection_name,client_properties.product,client_properties.client_api"
         )
         return self._fetch_list(["connections"], ConnectionInfo, {"columns": columns})
 

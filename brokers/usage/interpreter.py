@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from brokers.rabbitmq.channels import get_client_library
 from brokers.usage import events
 from brokers.usage.authors import AuthoredChange, hash_object_identity
 from brokers.usage.channels import ChannelTracker, OpenChannel
@@ -76,10 +77,8 @@ class EventInterpreter:
         if (user := get_text_field(event, "user")) in INTERNAL_USERS:
             return
         vhost, host = get_text_field(event, "vhost"), events.parse_host(get_text_field(event, "peer_host"))
-        protocol, library = (
-            events.normalize_protocol(event.get("protocol")),
-            normalize_client_name(properties.get("product", "")),
-        )
+        protocol = events.normalize_protocol(event.get("protocol"))
+        library = normalize_client_name(get_client_library(properties))
         key = ActivityKey(user, vhost, UsageOperation.CONNECT, name=protocol, client=client, detail=library)
         self.batch.add(key, at_ms, count=1, host=host)
         self.batch.add(ActivityKey(user, vhost, UsageOperation.SIGN_IN), at_ms, count=1, host=host)

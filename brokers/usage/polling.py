@@ -80,7 +80,7 @@ def _record_connections_and_consumers(
 def _add_connection_to_batch(batch: ActivityBatch, connection: ConnectionInfo, now: int) -> None:
     user, vhost, host = connection.user or "", connection.vhost, connection.peer_host or ""
     client, protocol = normalize_client_name(connection.client_provided_name), normalize_protocol(connection.protocol)
-    library = normalize_client_name(connection.client_product_and_version[0])
+    library = normalize_client_name(connection.client_library)
     batch.add(
         ActivityKey(user, vhost, UsageOperation.CONNECT, name=protocol, client=client, detail=library), now, host=host
     )

@@ -227,6 +227,8 @@ def test_common_prefix_is_not_a_namespace():
         ("rabbitmq-c", ["async"], "messages", {"delays": "cwr", "delay_messages_async_1000_retry": "cwr"}),
         ("RabbitMQ", ["Shop.Order, Shop_a"], "Shop.Order, Shop", {"EasyNetQ_Default_Error_Queue": "cw"}),
         ("RabbitMQ", ["submit"], "Shop:Order", {"MassTransit:Fault--Shop:Order--": "cwr", "submit_error": "cwr"}),
+        ("RabbitMQ", ["submit"], "Shop:Order", {"MassTransit.Courier.Contracts:RoutingSlipFaulted": "cwr"}),
+        ("NServiceBus", ["sales"], "sales", {"error": "cwr"}),
         ("RabbitMQ", ["sales"], "nsb.v2.delay-delivery", {"nsb.v2.delay-level-03": "cwr", "error": "cwr"}),
         ("RabbitMQ", ["sales"], "RebusDirect", {"error": "cw"}),
         ("Pika", ["tasks"], "tasks", {UUID: "", "delays": "", "error": ""}),

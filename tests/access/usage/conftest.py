@@ -28,10 +28,10 @@ def add_user(broker, vhost, name, pattern=".*"):
     return user
 
 
-def connect_as(broker, vhost, user, name, password="secret"):
+def connect_as(broker, vhost, user, name, password="secret", **properties):
     parameters = pika.URLParameters(broker.amqp)
     parameters.virtual_host, parameters.credentials = vhost, pika.PlainCredentials(user, password)
-    parameters.client_properties = {"connection_name": name}
+    parameters.client_properties = {"connection_name": name, **properties}
     return pika.BlockingConnection(parameters)
 
 

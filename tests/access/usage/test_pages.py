@@ -30,9 +30,12 @@ def app_user(broker, vhost):
 
 
 @pytest.mark.slow
-def test_polling_records_which_users_consume(broker, vhost, app_user):
+@pytest.mark.parametrize(
+    ("properties", "library"), [({}, "Pika Python Client Library"), ({"client_api": "NServiceBus"}, "NServiceBus")]
+)
+def test_polling_records_which_users_consume(broker, vhost, app_user, properties, library):
     shop = register_test_broker(broker)
-    with connect_as(broker, vhost, app_user, "billing 17") as connection:
+    with connect_as(broker, vhost, app_user, "billing 17", **properties) as connection:
         channel = connection.channel()
         channel.basic_consume(channel.queue_declare("invoices", durable=True).method.queue, print)
 
@@ -44,7 +47,7 @@ def test_polling_records_which_users_consume(broker, vhost, app_user):
         usage = wait_until(polled, 60, "the consumer")
     assert [(use.permission, use.name) for use in usage.uses] == [("read", "invoices")]
     assert [(one.name, one.library, one.protocol, one.starts) for one in usage.clients] == [
-        ("billing *", "Pika Python Client Library", "AMQP 0-9-1", 0)
+        ("billing *", library, "AMQP 0-9-1", 0)
     ]
     assert [spot.code for spot in usage.get_monitoring_limitations("write")] == ["no_events"]
 

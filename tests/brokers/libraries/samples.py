@@ -95,7 +95,7 @@ SAMPLES = {
         },
     ),
     "MassTransit, skipped": Sample(
-        "shop.shipping_skipped", {**RECEIVED, "MT-Reason": "dead-letter"}, title="Published by a client"
+        "shop.shipping_skipped", {**RECEIVED, "MT-Reason": "dead-letter"}, title="No consumer for this message type"
     ),
     "NServiceBus, after delayed retries": Sample(
         "error",
@@ -121,7 +121,7 @@ SAMPLES = {
             "exception-stack": "",
             "failed-at": "1714564800000",
             "attempts": "3",
-            "original-destination": "rabbitmq://queue/shop.shipping",
+            "original-destination": "rabbitmq://queue/shop.shipping?consumer=1",
         },
     ),
     "EasyNetQ, Newtonsoft": wrap_as_easynetq({"tenant": {"$type": "System.Byte[], mscorlib", "$value": "ZXU="}}),

@@ -175,3 +175,23 @@ def test_malformed_wrappers_never_raise(value: Any, kind: int) -> None:
         assert (read_failure_time(NONE, body) or 1) > 0
         out = prepare(NONE, body)
         assert out.held or decode_headers(out.properties)
+
+
+@all_cases(
+    ("headers", "types", "expected"),
+    [
+        ({}, ["urn:message:Shop:OrderPaid", "urn:message:Shop:Event"], "Shop:OrderPaid"),
+        ({"MT-MessageType": "urn:message:Shop:UserDeleted;urn:message:Shop:Event"}, None, "Shop:UserDeleted"),
+        ({}, [7], ""),
+    ],
+)
+def test_skipped_messages_are_grouped_by_type(headers: dict[str, str], types: object, expected: str) -> None:
+    message = Sample("", {"MT-Reason": "dead-letter", **headers}, json.dumps({"messageType": types}), {}).message
+    group = compute_group(message.properties, message.body)
+    assert (group.title, group.message_type) == ("No consumer for this message type", expected)
+
+
+def test_springs_retry_wrapper_does_not_hide_the_error() -> None:
+    wrapper = {"x-exception-message": "Retry policy for operation 'a.Listener' exhausted; aborting execution"}
+    message = Sample("", SAMPLES["Spring"].headers | wrapper).message
+    assert compute_group(message.properties, message.body).title == "TimeoutException: Too slow"

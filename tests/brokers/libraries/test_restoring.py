@@ -31,6 +31,8 @@ RETRIED = {
     "Dramatiq": Sample("old", {}, json.dumps({"queue_name": "old", "actor_name": "a", "options": {"retries": 2}})),
     "Rascal": Sample("old", {"rascal": {"originalQueue": "old", "error": {"message": "x"}, "recovery": {}}}),
     "Symfony": Sample("old", {r"X-Message-Stamp-Symfony\Component\Messenger\Stamp\RedeliveryStamp": "[]"}),
+    "Spring": Sample("old", {"retry-count": 3, "__TypeId__": "shop.Order"}),
+    "Wolverine": Sample("old", {"attempts": "3", "wolverine-protocol-version": "1.0"}),
     "MassTransit": Sample("old", {"MT-Redelivery-Count": 3}, ENVELOPE % '"MT-Redelivery-Count":3,'),
 }
 
@@ -66,7 +68,16 @@ def test_error_queue_is_migrated_unchanged() -> None:
     assert is_unchanged(SAMPLES["Sneakers, wrapped"], Target("queue", queue="errors", vhost="new"))
 
 
-@all_cases("headers", [{"retry_info": "3"}, {"retry_info": '{"properties": {"a": 1}}'}, {"task": "a", "retries": "5"}])
+@all_cases(
+    "headers",
+    [
+        {"retry_info": "3"},
+        {"retry_info": '{"properties": {"a": 1}}'},
+        {"task": "a", "retries": "5"},
+        {"attempts": "3"},
+        {"retry-count": 3},
+    ],
+)
 def test_application_headers_with_a_librarys_names_are_kept(headers: dict[str, Any]) -> None:
     assert is_unchanged(Sample("work.dlq", REJECTED | headers))
 
