@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from brokers import clock
 from brokers.jobs.models import Job
 from brokers.messages.models import LedgerBatch
-from brokers.messages.replay.disk_write import DiskWriteWait
+from brokers.messages.replay.disk_write import SourceWriteWait
 from brokers.messages.replay.watch.monitor import ReplayMonitor
 
 # How often the rate is reloaded, since users can change it during a replay.
@@ -55,7 +55,7 @@ class Throttle:
 
     limiter: ReplayRateLimiter
     monitor: ReplayMonitor
-    disk_write: DiskWriteWait | None = None
+    disk_write: SourceWriteWait | None = None
     waits_for: str = ""
 
     def count_messages_allowed_now(self, handled: int, in_flight: int) -> int:

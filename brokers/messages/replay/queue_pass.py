@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from functools import partial
+from functools import cache, partial
 
 from brokers import clock
 from brokers.jobs.running_job import RunningJob, StopJob
@@ -17,7 +17,7 @@ from brokers.messages.replay.departures import (
     fetch_last_restart_ms,
     load_redelivery_tracker,
 )
-from brokers.messages.replay.disk_write import DiskWriteWait, delays_writes
+from brokers.messages.replay.disk_write import DiskWriteWait, SourceWriteWait, delays_writes
 from brokers.messages.replay.mover import PASS_AT_MOST_S, MessageMover, ReplayLimits
 from brokers.messages.replay.pace import ReplayRateLimiter
 from brokers.messages.replay.pass_plan import PassPlan, count_covered_messages, plan_pass
@@ -150,7 +150,7 @@ class QueueReplayAttempt(ReplayAttempt):
         self._were_all_nodes_up = fetch_last_restart_ms(self.source) is not None
         departed = self._load_redelivery_tracker()
         redeliveries = departed.max_redeliveries
-        self._count_messages_and_start_monitor(source, reading)
+        self._count_messages_and_start_monitor(source, reading, redeliveries)
         plan = self._plan_pass()
 
         same_broker_connection = publishing if self.target == self.source else None
@@ -320,7 +320,7 @@ class QueueReplayAttempt(ReplayAttempt):
         with edit_state(self.running) as state:
             state.first_unacked_batch = ledger.get_next_batch_number(self.running.job.pk)
 
-    def _count_messages_and_start_monitor(self, source: QueueSource, reading: Connection) -> None:
+    def _count_messages_and_start_monitor(self, source: QueueSource, reading: Connection, redeliveries: int) -> None:
         """Measure the queue before reading it. The first pass also fixes how many messages the replay covers."""
         running, spec = self.running, self.spec
         live, _ = peeking.fetch_queue_counts(reading, source.queue)
@@ -332,12 +332,26 @@ class QueueReplayAttempt(ReplayAttempt):
                 state.unacked_at_start = self._count_initial_unacked_messages(source, ready)
                 state.counted_ms = clock.now_ms()
                 state.can_source_lose_messages = self._can_lose_messages(source)
-        if self._throttle.disk_write is None:
-            fetch_record = partial(facts.fetch_queue_record, self.source, spec.vhost, spec.queue)
-            limits = self._state.total, spec.first, 0 if running.job.confirmed else spec.canary
-            to_send = min(filter(None, limits), default=0)
-            self._throttle.disk_write = DiskWriteWait(source.info.record, ready, to_send, fetch_record)
-        self.monitor.begin_pass(self._routes.topology, SourceRead(ready, reading.count_deliveries))
+        self._throttle.disk_write = None
+        if self._can_lose_messages(source):
+            self._throttle.disk_write = self._build_disk_write_wait(source, reading, live)
+        self.monitor.begin_pass(self._routes.topology, SourceRead(ready, reading.count_deliveries, redeliveries))
+
+    def _build_disk_write_wait(self, source: QueueSource, reading: Connection, ready: int | None) -> SourceWriteWait:
+        """`ready` is None if the user may not count the queue's messages, so that Warren sees no arrivals."""
+        spec = self.spec
+        record = source.info.record
+        open_channel = cache(reading.channel)
+
+        def fetch_level() -> int:
+            if ready is None:
+                return 0
+            return reading.count_deliveries() + open_channel().fetch_queue_counts(spec.queue.encode())[0]
+
+        fetch_record = partial(facts.fetch_queue_record, self.source, spec.vhost, spec.queue)
+        plan = self._plan_pass()
+        wait = DiskWriteWait(record, ready or record.messages_ready or 0, fetch_record)
+        return SourceWriteWait(wait, plan.logged + plan.to_send, fetch_level)
 
     def _can_lose_messages(self, source: QueueSource) -> bool:
         topology = self._routes.topology

@@ -6,7 +6,7 @@ import logging
 import sys
 
 from brokers import clock
-from brokers.jobs.running_job import JobFailedError, RunningJob
+from brokers.jobs.running_job import JobFailedError, Reason, RunningJob, StopJob
 from brokers.messages.durable_commits import durable_commits
 from brokers.messages.errors import ReplayError
 from brokers.messages.memory_budget import REORDERED
@@ -16,7 +16,7 @@ from brokers.messages.replay.archive_pass import ArchiveReplayAttempt
 from brokers.messages.replay.archive_source import return_unconfirmed_messages_to_archive
 from brokers.messages.replay.arrivals import search_target_queues
 from brokers.messages.replay.crash_loss import detect_possible_loss
-from brokers.messages.replay.dead_lettered_again import describe_replay_result
+from brokers.messages.replay.dead_lettered_again import describe_replay_result, describe_test_batch
 from brokers.messages.replay.departures import fetch_last_restart_ms
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.pace import ReplayRateLimiter
@@ -118,10 +118,16 @@ def _run_pass(running: RunningJob, one_pass: _Attempt, *, was_interrupted: bool)
     if was_interrupted:
         _record_possible_loss(running, one_pass, is_final=False)
         _search_for_unconfirmed_messages(running, one_pass)
-    if one_pass.run():
-        return True
-    one_pass.monitor.pause_if_needed()
-    return False
+    try:
+        is_complete = one_pass.run()
+    except StopJob as stop:
+        if stop.reason is Reason.WAITING:
+            one_pass.monitor.count_immediate_failures()
+            running.detail = describe_test_batch(running.counts)
+        raise
+    if not is_complete:
+        one_pass.monitor.pause_if_needed()
+    return is_complete
 
 
 def _record_unconfirmed_messages(running: RunningJob, cause: doubt_log.Cause) -> None:
@@ -144,13 +150,14 @@ def _record_possible_loss(running: RunningJob, one_pass: _Attempt, *, is_final: 
 
 
 def _record_result(running: RunningJob, one_pass: _Attempt) -> None:
-    _recheck_for_broker_restart(running, one_pass)
-    _record_possible_loss(running, one_pass, is_final=True)
     detail = (
         describe_replay_result(running.counts)
         + one_pass.describe_disappeared_messages()
         + _describe_messages_that_cannot_be_resent(running, one_pass)
     )
+    one_pass.monitor.count_immediate_failures()
+    _recheck_for_broker_restart(running, one_pass)
+    _record_possible_loss(running, one_pass, is_final=True)
     running.detail = " ".join([detail, *_build_result_notes(running, one_pass.spec), *list_warnings(running.counts)])
 
 

@@ -156,12 +156,7 @@ def _describe_sent_messages(job: Job) -> ReplayResult:
     watch, sent = load_watch(job.progress), f"{format_count(job.counts.get('sent', 0))} sent"
     is_watching = job.follow_up_ms is not None and not watch.error
     if is_watching and watch.drained_ms is None:
-        if watch.retrying:
-            detail = f"The retry queues have grown by {format_count(watch.retrying)}. Check the consumer’s log."
-            return ReplayResult(Outcome.PROCESSING, f"{sent}, some waiting for a retry", detail)
-        if any(not target.consumers and not target.is_drained for target in watch.targets.values()):
-            return ReplayResult(Outcome.WAITING, f"{sent}, still waiting in the queue", "The queue has no consumers.")
-        return ReplayResult(Outcome.PROCESSING, f"{sent}, not yet processed", "Waiting for the consumers’ acks.")
+        return _describe_unprocessed_messages(watch, sent)
     if is_watching and watch.verified_ms < (watch.drained_ms or 0):
         return ReplayResult(Outcome.PROCESSING, f"{sent}, checking for failures", "The dead-letter queue is in use.")
     if job.counts.get("possible_loss"):
@@ -171,6 +166,26 @@ def _describe_sent_messages(job: Job) -> ReplayResult:
     watched = formats.format_duration(max(1000, watch.verified_ms - watch.sent_ms) / 1000)
     detail = "The consumers have worked through the messages, and none has reached a dead-letter queue."
     return ReplayResult(Outcome.SUCCEEDED, f"{sent}, none failed again in {watched}", detail)
+
+
+def _describe_unprocessed_messages(watch: Watch, sent: str) -> ReplayResult:
+    targets = watch.targets.values()
+    if watch.retrying:
+        detail = f"The retry queues have grown by {format_count(watch.retrying)}. Check the consumer’s log."
+        return ReplayResult(Outcome.PROCESSING, f"{sent}, some waiting for a retry", detail)
+    if any(not target.consumers and not target.is_drained for target in targets):
+        return ReplayResult(Outcome.WAITING, f"{sent}, still waiting in the queue", "The queue has no consumers.")
+    if redeliveries := sum(target.redeliveries for target in targets if target.is_requeuing):
+        detail = (
+            f"RabbitMQ reports {format_count(redeliveries)} redeliveries since the replay began. The consumer may be "
+            "failing and requeuing the messages. Check its log."
+        )
+        return ReplayResult(Outcome.PROCESSING, f"{sent}, possible requeue loop", detail)
+    if watch.consumed_ms and watch.retry_delay_ms:
+        delay = formats.format_duration(watch.retry_delay_ms / 1000)
+        detail = f"The retry queues aren’t empty, and can delay a message for {delay}."
+        return ReplayResult(Outcome.PROCESSING, f"{sent}, checking for retries", detail)
+    return ReplayResult(Outcome.PROCESSING, f"{sent}, not yet processed", "Waiting for the consumers’ acks.")
 
 
 def _find_missing_evidence(watch: Watch, sent: int) -> str:

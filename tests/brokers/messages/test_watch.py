@@ -6,12 +6,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from brokers.jobs.models import Job
-from brokers.messages.replay import disk_write
 from brokers.messages.replay.spec import MessageSelection, ScanSelectionReference, Spec, Target
 from brokers.messages.replay.watch.check import check_targets
 from brokers.messages.replay.watch.protection import TRIAL, FailureWindow, TargetFlow
 from brokers.messages.replay.watch.state import FailureQueue, QueueSample, Watch, WatchedTarget, serialize_watch
-from brokers.rabbitmq.structs import Queue
 from dashboard.messages.queries.replay_outcome import get_replay_result
 from tests.support.cases import all_cases
 
@@ -113,34 +111,12 @@ def test_good_start_does_not_hide_later_failures():
     assert [window.is_exceeded(15_500, failures) for failures in (109, 110)] == [False, True]
 
 
-@all_cases(
-    ("record", "sent", "rate", "waits"),
-    [
-        (Queue(type="classic"), 20, 10, True),
-        (Queue(type="classic"), 0, 10, False),
-        (Queue(type="classic"), 20, None, False),
-        (Queue(type="classic"), 990, 10, False),
-        (Queue(type="classic", idle_since="earlier", messages_ready=1000), 20, 10, False),
-        (Queue(type="quorum"), 20, 10, False),
-    ],
-)
-def test_only_a_slow_replay_of_fresh_classic_messages_waits_for_the_disk(monkeypatch, record, sent, rate, waits):
-    monkeypatch.setattr(disk_write, "IDLE_WITHIN_S", 10.0)
-    assert disk_write.DiskWriteWait(record, 1000, 1000, Queue).is_waiting(sent, rate) is waits
-
-
-@all_cases(("messages", "consumers", "waits"), [(0, 0, True), (975, 1, False)])
-def test_idle_time_from_before_the_replay_does_not_end_the_wait(monkeypatch, messages, consumers, waits):
-    monkeypatch.setattr(disk_write, "IDLE_WITHIN_S", 10.0)
-    idle = Queue(idle_since="2026-12-29T20:17:17.606+00:00", messages=messages, consumers=consumers)
-    assert disk_write.DiskWriteWait(Queue(), 1000, 1000, lambda: idle).is_waiting(25, 10) is waits
-
-
 def test_prefetched_messages_and_a_busy_retry_queue_delay_the_result(clock):
-    watch = Watch({"work": WatchedTarget(sent=35)}, retry_queues={"retry": 100}, retry_delay_ms=600_000)
+    watch = Watch({"work": WatchedTarget(sent=35)}, retry_queues={"retry": 100}, retry_ttls_ms={"retry": 600_000})
 
     def is_drained(work, retry_depth):
-        check_targets(watch, SimpleNamespace(fetch_sample={"work": work, "retry": QueueSample(retry_depth)}.get))
+        samples = {"work": work, "retry": QueueSample(retry_depth)}
+        check_targets(watch, SimpleNamespace(fetch_sample=lambda name, **_: samples[name]))
         return watch.drained_ms is not None
 
     assert not is_drained(QueueSample(0, 1, total=35), 0)
@@ -148,4 +124,7 @@ def test_prefetched_messages_and_a_busy_retry_queue_delay_the_result(clock):
     assert not is_drained(acked, 90)
     clock.advance(601)
     assert not is_drained(acked, 135)
+    # The messages may be on their way to the next retry queue.
+    assert not is_drained(acked, 90)
+    clock.advance(11)
     assert is_drained(acked, 90)

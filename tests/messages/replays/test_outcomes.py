@@ -132,10 +132,42 @@ def test_messages_in_a_retry_queue_are_no_success(shop, watched_broker, vhost):
         wait_for_headline(job, "6 sent, some waiting for a retry")
 
 
+def test_messages_in_a_long_retry_ladder_are_no_success(shop, watched_broker, vhost, clock):
+    for seconds in (30, 600):
+        back = TO_DEAD | {"x-dead-letter-routing-key": "work", "x-message-ttl": seconds * 1000}
+        shop.channel.queue_declare(f"retry.{seconds}s.work", durable=True, arguments=back)
+    expire_numbers(shop, 6)
+    job = replay(watched_broker, vhost, target=SOURCE)
+    for _, properties, body in shop.take("work"):
+        shop.channel.basic_publish("", "retry.600s.work", body, properties)
+    wait_for_headline(job, "6 sent, some waiting for a retry")
+    clock.advance(400)
+    assert check_result(job).headline == "6 sent, some waiting for a retry"
+
+
+def test_requeue_loop_is_reported(shop, watched_broker, vhost):
+    expire_numbers(shop, 5)
+    with Application(shop, lambda _: True, requeue=True, work_s=0.02):
+        wait_for_headline(replay(watched_broker, vhost, target=SOURCE), "5 sent, possible requeue loop")
+
+
+@pytest.mark.parametrize("kind", ["classic", "quorum"])
+def test_immediate_failures_are_counted_when_the_job_is_done(broker, vhost, kind):
+    shop = Shop(broker, vhost, kind)
+    expire_numbers(shop, 10)
+    with Application(shop, lambda _: True):
+        job = replay(register_test_broker(broker), vhost, target=SOURCE)
+    if kind == "classic" or not broker.version.startswith(("4.0", "4.1", "4.2")):
+        assert (job.state, job.counts["came_back"], job.counts["left"]) == ("done", 10, 10)
+    assert sorted(map(int, shop.bodies("dead"))) == list(range(10))
+    shop.close()
+
+
 def test_test_batch_reports_its_failures(shop, watched_broker, vhost):
     expire_numbers(shop, 2500)
     with Application(shop, lambda number: number == 0):
         job = replay(watched_broker, vhost, target=SOURCE, canary=3)
+        assert "1 of them failed again" in job.detail
         wait_for_headline(job, "1 of 3 failed again")
     assert job.state == "waiting"
     assert "1 of them failed again" in job.detail

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 
 from brokers import clock
+from brokers.jobs.models import Job
 from brokers.messages import queue_lock
+from brokers.messages.replay.disk_write import has_rested
 from brokers.messages.replay.watch.failures import FailureCounter, read_failure_queue
 from brokers.messages.replay.watch.queues import QueueMeter, count_removed_messages
-from brokers.messages.replay.watch.state import STATS_LAG_MS, FailureQueue, Watch
+from brokers.messages.replay.watch.state import MAX_WATCH_MS, QUIET_MS, STATS_LAG_MS, FailureQueue, QueueSample, Watch
+from brokers.rabbitmq.structs import Queue
 
 # The interval between peeks at a failure queue starts here and doubles. A long queue adds 1 ms per message.
 _FIRST_PEEK_INTERVAL_MS = 1000
@@ -30,30 +35,42 @@ def check_targets(watch: Watch, meter: QueueMeter) -> None:
         watch.consumed_ms = watch.drained_ms = None
     if watch.drained_ms is not None:
         return
-    lags = count_retrying_messages(watch, meter)
+    was_retrying = watch.retrying
+    lags = count_retrying_messages(watch, partial(meter.fetch_sample, wakes=False))
+    if was_retrying or watch.retrying:
+        # These messages return to a target, perhaps just after it was measured.
+        for target in watch.targets.values():
+            target.acks_to_drain = None
+        watch.retried_ms = now_ms
     if not busy:
         watch.consumed_ms = watch.consumed_ms or now_ms
+        lag_ms = STATS_LAG_MS if lags else 0
         # A retry queue that hasn't grown can still hold replayed messages in place of older ones.
-        delay_ms = max(watch.retry_delay_ms if watch.retry_depth else 0, STATS_LAG_MS if lags else 0)
-        if not watch.retrying and now_ms - watch.consumed_ms >= delay_ms:
+        is_past_delay = now_ms - watch.consumed_ms >= max(watch.retry_delay_ms, lag_ms)
+        if is_past_delay and now_ms - watch.retried_ms >= STATS_LAG_MS:
             watch.drained_ms = now_ms
 
 
-def count_retrying_messages(watch: Watch, meter: QueueMeter) -> bool:
+def count_retrying_messages(watch: Watch, fetch_sample: Callable[[str], QueueSample | None]) -> bool:
     """Record how much the retry queues have grown. Raises BrokerError.
 
     Return whether the count lags: some libraries hold delayed messages unacked, which only the statistics show.
     """
-    samples = [(meter.fetch_sample(name), before) for name, before in watch.retry_queues.items()]
-    watch.retrying = sum(max(0, sample.ready + sample.unacked - before) for sample, before in samples if sample)
-    watch.retry_depth = sum(sample.ready + sample.unacked for sample, _ in samples if sample)
-    return any(sample.consumers or not sample.is_live for sample, _ in samples if sample)
+    samples = {name: sample for name in watch.retry_queues if (sample := fetch_sample(name))}
+    depths = {name: sample.ready + sample.unacked for name, sample in samples.items()}
+    watch.retrying = sum(max(0, depth - watch.retry_queues[name]) for name, depth in depths.items())
+    delay_ms = sum(watch.retry_ttls_ms.get(name, QUIET_MS) for name, depth in depths.items() if depth)
+    watch.retry_delay_ms = min(delay_ms, MAX_WATCH_MS // 2)
+    return any(sample.consumers or not sample.is_live for sample in samples.values())
 
 
-def check_failure_queues(watch: Watch, meter: QueueMeter, token: str, running_job_id: int | None = None) -> None:
+def check_failure_queues(
+    watch: Watch, meter: QueueMeter, job: Job, *, is_running: bool = False, source_queue: str | None = None
+) -> None:
     """Count and classify the arrivals in the failure queues. Raises BrokerError.
 
-    A running replay passes its ID, to read the queues at once. A queue that is in use is left for the next check.
+    A running replay reads the queues at once. `source_queue` may get a temporary delivery limit, as it did for the
+    replay. A queue that is in use is left for the next check.
     """
     broker, vhost = meter.broker, meter.vhost
     for name, queue in watch.failure_queues.items():
@@ -61,16 +78,33 @@ def check_failure_queues(watch: Watch, meter: QueueMeter, token: str, running_jo
         removed = count_removed_messages(broker.pk, vhost, name, queue.since_ms)
         if queue_lock.get_read_progress(broker, vhost, name) is not None:
             continue
-        counts, now_ms = meter.fetch_live_counts(name), clock.now_ms()
+        if not is_running and not _claim_request(watch, queue, meter.fetch_record(name), removed):
+            continue
+        counts = meter.fetch_live_counts(name)
+        now_ms = queue.requested_ms = clock.now_ms()
         if counts is None or counts[1]:
             continue
         depth = counts[0]
         queue.record_level(depth + removed, now_ms)
-        is_due = running_job_id is not None or _is_peek_due(watch, queue, depth, now_ms)
-        if queue.verified_ms < now_ms and queue.is_readable and is_due:
+        is_readable = queue.is_readable or name == source_queue
+        if queue.verified_ms < now_ms and is_readable and (is_running or _is_peek_due(watch, queue, depth, now_ms)):
             with suppress(queue_lock.QueueBusyError):
-                counter = FailureCounter(queue, token, depth, depth + removed)
-                read_failure_queue(broker, vhost, name, counter, running_job_id)
+                counter = FailureCounter(queue, job, depth, depth + removed)
+                read_failure_queue(
+                    broker, vhost, name, counter, is_running=is_running, raise_limit=name == source_queue
+                )
+
+
+def _claim_request(watch: Watch, queue: FailureQueue, record: Queue | None, removed: int) -> bool:
+    """Return whether a check may wake a queue: while messages arrive, for a verdict, or once it has rested."""
+    if record is None:
+        return False
+    now_ms = clock.now_ms()
+    depth = record.messages or 0
+    is_growing = depth != queue.reported_depth and depth + removed > queue.level
+    queue.reported_depth = depth
+    needs_verdict = queue.requested_ms < (watch.drained_ms or 0) or now_ms >= watch.get_end_ms()
+    return is_growing or needs_verdict or has_rested(record, (now_ms - queue.requested_ms) / 1000)
 
 
 def _is_peek_due(watch: Watch, queue: FailureQueue, depth: int, now_ms: int) -> bool:

@@ -6,6 +6,7 @@ import logging
 from dataclasses import dataclass
 
 from brokers import clock
+from brokers.jobs.models import Job
 from brokers.libraries import may_drop_headers
 from brokers.messages import peeking
 from brokers.messages.peek_planning import CrashProtection, PeekMethod
@@ -28,7 +29,7 @@ class FailureCounter:
     """Classifies all `depth` messages of a failure queue, in queue order. `level` is the queue's level."""
 
     queue: FailureQueue
-    token: str
+    job: Job
     depth: int
     level: int
     position: int = 0
@@ -40,7 +41,7 @@ class FailureCounter:
         token = read_replay_id(message.properties)
         # Messages that arrived after the watch ended don't count.
         behind = self.depth - self.position - max(0, self.level - self.queue.level)
-        if token == self.token:
+        if token == self.job.params["token"]:
             self.failed += 1
         elif not token and 0 <= behind < self.queue.unread:
             self.suspected += may_drop_headers(message.properties, message.body)
@@ -48,33 +49,47 @@ class FailureCounter:
     def save(self, broker_id: int, vhost: str, name: str, at_ms: int) -> None:
         """Record the result on the queue. Arrivals that were purged or consumed unread remain suspected."""
         queue = self.queue
-        removed = count_removed_repeat_failures(broker_id, vhost, name, queue.since_ms, self.token)
+        removed = count_removed_repeat_failures(broker_id, vhost, name, queue.since_ms, self.job.params["token"])
         queue.failed = max(queue.failed, self.failed + removed)
         queue.suspected += self.suspected + max(0, min(queue.unread - self.depth, queue.level - self.level))
         queue.level = queue.read_level = self.level
         queue.verified_ms = at_ms
 
 
-def is_harmless_to_read(broker: Broker, vhost: str, queue: str, depth: int) -> bool:
-    """Return whether Warren may peek at a whole queue unasked: no redelivery used, no policy set, order kept."""
+def is_harmless_to_read(broker: Broker, vhost: str, queue: str, depth: int, *, raise_limit: bool = False) -> bool:
+    """Return whether Warren may peek at a whole queue unasked: no redelivery used, order kept.
+
+    The peek sets no policy, unless `raise_limit` allows a temporary delivery limit.
+    """
     if depth > MAX_DEPTH:
         return False
-    info, plan = peeking.prepare_peek(broker, vhost, queue, depth, raise_limit=False)
+    info, plan = peeking.prepare_peek(broker, vhost, queue, depth, raise_limit=raise_limit)
     return (
         (info.facts.queue_type != "quorum" or depth <= MAX_QUORUM_DEPTH)
         and plan.method is PeekMethod.RETURN
-        and plan.guard is CrashProtection.NONE
+        and plan.guard in {CrashProtection.NONE, CrashProtection.RAISED_LIMIT}
         and plan.changes.order
         and (info.facts.delivery_limit is None or not plan.changes.delivery_count)
     )
 
 
-def read_failure_queue(broker: Broker, vhost: str, name: str, counter: FailureCounter, job_id: int | None) -> None:
+def read_failure_queue(
+    broker: Broker, vhost: str, name: str, counter: FailureCounter, *, is_running: bool, raise_limit: bool
+) -> None:
     """Classify a failure queue's messages, or mark the queue as unreadable. Raises BrokerError or QueueBusyError."""
     queue, began_ms = counter.queue, clock.now_ms()
     try:
-        if counter.depth and is_harmless_to_read(broker, vhost, name, counter.depth):
-            peeking.peek_queue(broker, vhost, name, counter.depth, each=lambda one: counter.add(one.raw), job_id=job_id)
+        if counter.depth and is_harmless_to_read(broker, vhost, name, counter.depth, raise_limit=raise_limit):
+            peeking.peek_queue(
+                broker,
+                vhost,
+                name,
+                counter.depth,
+                each=lambda one: counter.add(one.raw),
+                job_id=counter.job.pk if is_running else None,
+                by_whom=counter.job.by_whom,
+                raise_limit=raise_limit,
+            )
     except (ForbiddenError, peeking.PeekRefusedError) as error:
         logger.info("Can't check %s for replayed messages: %s", name, error.detail)
     queue.peeks, queue.peeked_ms = queue.peeks + 1, clock.now_ms()

@@ -69,13 +69,13 @@ def check_replay(job: Job) -> None:
         try:
             # Targets come first, so that a message that has left one is already in its failure queue.
             check_targets(watch, meter)
-            check_failure_queues(watch, meter, spec.token)
+            check_failure_queues(watch, meter, job)
             watch.error = ""
-            is_rescan_pending = _rescan_if_outdated(job, spec, watch, meter)
+            is_rescan_pending = _rescan_if_outdated(job, spec, watch, meter, began_ms)
         except BrokerError as error:
             logger.info("Could not check the messages of replay %s: %s", job.pk, error.detail)
             watch.error, is_rescan_pending = "Warren can’t query the target’s queues.", False
-    is_settled = _has_all_failed(job, watch) and not is_rescan_pending and not _may_yet_lose_failures(watch, began_ms)
+    is_settled = _has_all_failed(job, watch) and not is_rescan_pending and not _may_yet_lose_failures(watch)
     next_ms = None
     if began_ms < watch.get_end_ms() and not is_settled:
         interval_ms = min(max(_MIN_INTERVAL_MS, (began_ms - watch.sent_ms) // 5), _MAX_INTERVAL_MS)
@@ -85,10 +85,10 @@ def check_replay(job: Job) -> None:
     replay_checked.send(Job, job_id=job.pk)
 
 
-def _may_yet_lose_failures(watch: Watch, now_ms: int) -> bool:
+def _may_yet_lose_failures(watch: Watch) -> bool:
     """Return whether the newest failures may not be on disk, or the broker may be down."""
     grown_ms = max([watch.sent_ms, *(queue.grown_ms for queue in watch.failure_queues.values())])
-    is_recent = now_ms - grown_ms < disk_write.IDLE_WITHIN_S * 1000
+    is_recent = clock.now_ms() - grown_ms < disk_write.IDLE_WITHIN_S * 1000
     return watch.can_lose_failures and (is_recent or bool(watch.error))
 
 
@@ -96,7 +96,7 @@ def _has_all_failed(job: Job, watch: Watch) -> bool:
     return watch.failed >= int(job.counts.get("sent", 0))
 
 
-def _rescan_if_outdated(job: Job, spec: Spec, watch: Watch, meter: QueueMeter) -> bool:
+def _rescan_if_outdated(job: Job, spec: Spec, watch: Watch, meter: QueueMeter, began_ms: int) -> bool:
     """Refresh the queue's scan, so that its groups include the new failures. Return whether to try again later."""
     queue = watch.failure_queues.get(spec.queue)
     if queue is None or queue.failed + queue.suspected <= queue.scanned:
@@ -104,8 +104,12 @@ def _rescan_if_outdated(job: Job, spec: Spec, watch: Watch, meter: QueueMeter) -
     if watch.drained_ms is None and not _has_all_failed(job, watch):
         return True
     scan = find_latest_scan(meter.broker.pk, meter.vhost, spec.queue)
+    if scan is None or scan.limit_reason:
+        return False
+    if queue.requested_ms < began_ms:
+        return True  # This check is leaving the queue alone.
     depth, consumers = meter.fetch_live_counts(spec.queue) or (0, 0)
-    if scan is None or scan.limit_reason or not is_harmless_to_read(meter.broker, meter.vhost, spec.queue, depth):
+    if not is_harmless_to_read(meter.broker, meter.vhost, spec.queue, depth):
         return False
     if consumers or Job.objects.filter(source=job.source, state__in=ACTIVE).exists():
         return True

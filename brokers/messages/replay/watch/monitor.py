@@ -17,9 +17,10 @@ from brokers.messages.replay.crash_loss import can_lose_dead_letters
 from brokers.messages.replay.routes import Route
 from brokers.messages.replay.spec import Spec
 from brokers.messages.replay.watch.check import check_failure_queues, count_retrying_messages
+from brokers.messages.replay.watch.failure_routes import FailureRoutes
 from brokers.messages.replay.watch.protection import TRIAL, FailureWindow, TargetFlow
-from brokers.messages.replay.watch.queues import QueueMeter, count_removed_messages, find_retry_and_failure_queues
-from brokers.messages.replay.watch.state import QUIET_MS, FailureQueue, WatchedTarget, load_watch, serialize_watch
+from brokers.messages.replay.watch.queues import QueueMeter, count_removed_messages
+from brokers.messages.replay.watch.state import STATS_LAG_MS, FailureQueue, WatchedTarget, load_watch, serialize_watch
 from brokers.rabbitmq.errors import BrokerError, UnreachableError
 from brokers.rabbitmq.routing_keys import BudgetSpentError
 from brokers.registry.models import Broker
@@ -34,6 +35,7 @@ _EXPLAIN_STALL_S = 7.0
 # Queues are measured often while the consumers are fast, and rarely while they are slow.
 _MIN_INTERVAL_S, _MAX_INTERVAL_S = 0.01, 0.5
 _FAST = 50
+_IMMEDIATE_FAILURES_MS = 1500
 # A retry may still succeed, and retry queues also hold ordinary delayed messages.
 _RETRY_WEIGHT = 1 / 3
 _UNMEASURED = "Warren could not query a target queue or its dead-letter queue."
@@ -41,10 +43,14 @@ _UNMEASURED = "Warren could not query a target queue or its dead-letter queue."
 
 @dataclass(frozen=True, slots=True)
 class SourceRead:
-    """A pass over the source queue: its depth at the start, and a function that counts the deliveries since."""
+    """A pass over the source queue: its depth at the start, and a function that counts the deliveries since.
+
+    Up to `max_redeliveries` of the messages may have been sent already, and restored by a crash.
+    """
 
     depth: int
     count_deliveries: Callable[[], int]
+    max_redeliveries: int
 
 
 class ReplayMonitor:
@@ -80,6 +86,8 @@ class ReplayMonitor:
             queues[self._spec.queue] = FailureQueue(clock.now_ms(), self._read.depth, self._read.depth)
         place = self._meter.broker.pk, self._meter.vhost
         self._removed = {name: count_removed_messages(*place, name, queue.since_ms) for name, queue in queues.items()}
+        if self._read:
+            self._discount_restored_messages(self._read)
         if self._spec.is_protected and self._watch.targets and not self._sent:
             # Leave out everything that happened before the replay was resumed.
             self._measure()
@@ -102,7 +110,8 @@ class ReplayMonitor:
         if not routes:
             return
         try:
-            for name in sorted({queue.name for route in routes if route for queue in route.queues}):
+            names = {queue.name for route in routes if route for queue in route.queues}
+            for name in sorted(names - self._watch.targets.keys()):
                 self._add_target(name)
         except (BrokerError, BudgetSpentError) as error:
             if self._spec.is_protected and isinstance(error, UnreachableError):
@@ -164,7 +173,7 @@ class ReplayMonitor:
             )
         before, elapsed_s = watch.max_failures, clock.monotonic() - self._peeked_at
         with closing(self._meter):
-            check_failure_queues(watch, self._meter, self._spec.token, running.job.pk)
+            check_failure_queues(watch, self._meter, running.job, is_running=True)
         unrelated = max(0, before - watch.max_failures)
         earlier = min(unrelated, self._unread_before)
         self._failures_before, self._unread_before = self._failures_before - earlier, 0
@@ -172,19 +181,54 @@ class ReplayMonitor:
         self._unrelated_per_s = 1.5 * (unrelated - earlier) / max(1.0, elapsed_s)
         self._peeked_at = clock.monotonic()
         self._window.forget_unrelated(self._count_failures())
-        running.save_progress(counts={"came_back": watch.failed}, progress=serialize_watch(watch))
+        self._save_failures()
         if self._has_too_many_failures():
             cause = "are failing" if 2 * self._count_failures(0) > self._count_failures() else "are waiting for a retry"
             running.pause(f"Paused because too many messages {cause}. Check the consumer, then resume.")
 
+    def count_immediate_failures(self) -> None:
+        """Give running consumers a moment to reject the last messages, then count `came_back`.
+
+        Call this after releasing the source queue.
+        """
+        running, watch = self._running, self._watch
+        if not self._sent:
+            return
+        source_queue = self._spec.queue if self._read else None
+        try:
+            with closing(self._meter) as meter:
+                samples = map(meter.fetch_sample, watch.targets)
+                if watch.blind_spot or any(sample.consumers for sample in samples if sample):
+                    clock.sleep(max(0, watch.sent_ms + _IMMEDIATE_FAILURES_MS - clock.now_ms()) / 1000)
+                check_failure_queues(watch, meter, running.job, is_running=True, source_queue=source_queue)
+                if source_queue and watch.failed and (counts := meter.fetch_live_counts(source_queue)):
+                    running.save_progress(counts={"left": max(counts[0], running.counts["left"])})
+        except BrokerError as error:
+            logger.info("Replay %s leaves counting its failures to the follow-up: %s", running.job.pk, error.detail)
+        self._save_failures()
+
+    def _save_failures(self) -> None:
+        running = self._running
+        # A scan may have found more while the replay was paused.
+        if self._watch.failed > running.counts.get("came_back", 0):
+            running.save_progress(counts={"came_back": self._watch.failed})
+        running.save_progress(progress=serialize_watch(self._watch))
+
+    def _discount_restored_messages(self, read: SourceRead) -> None:
+        """Assume that the source queue's growth since the last count consists of originals whose acks were lost.
+
+        The pass removes or logs those, so real failures among the growth show in the first count after it.
+        """
+        name = self._spec.queue
+        growth = read.depth + self._removed[name] - self._watch.failure_queues[name].level
+        self._removed[name] -= min(max(0, growth), read.max_redeliveries)
+
     def _add_target(self, name: str) -> None:
         watch, meter = self._watch, self._meter
-        if name in watch.targets:
-            return
         if self._topology.queues[name].type == "stream":
             watch.blind_spot = "A stream doesn’t report which messages its consumers have processed."
             return
-        retry, failure = find_retry_and_failure_queues(self._topology, name)
+        retry, failure = FailureRoutes(self._topology).find_retry_and_failure_queues(name)
         failure |= {self._spec.queue} & self._topology.queues.keys() - {name} if self.is_local else set()
         if len({name, *retry, *failure, *watch.targets, *watch.retry_queues, *watch.failure_queues}) > MAX_QUEUES:
             watch.blind_spot = f"Warren watches at most {MAX_QUEUES} queues per replay."
@@ -193,8 +237,8 @@ class ReplayMonitor:
         for queue in retry - watch.retry_queues.keys() - watch.failure_queues.keys():
             if delayed := meter.fetch_sample(queue):
                 watch.retry_queues[queue] = delayed.ready + delayed.unacked
-                ttl_ms = self._topology.dead_letter_settings_by_queue[queue].ttl_ms or QUIET_MS
-                watch.retry_delay_ms = max(watch.retry_delay_ms, min(ttl_ms, clock.HOUR_MS))
+                if ttl_ms := self._topology.dead_letter_settings_by_queue[queue].ttl_ms:
+                    watch.retry_ttls_ms[queue] = ttl_ms
         for queue in failure - watch.failure_queues.keys():
             suspend_auto_scans(meter.broker.pk, meter.vhost, queue)
             if counts := meter.fetch_live_counts(queue):
@@ -208,12 +252,9 @@ class ReplayMonitor:
         watch, meter = self._watch, self._meter
         try:
             samples = {name: meter.fetch_sample(name) for name in watch.targets}
-            self._fails_late = count_retrying_messages(watch, meter)
+            self._fails_late = count_retrying_messages(watch, meter.fetch_sample_between_writes)
             for name, queue in watch.failure_queues.items():
-                # Count deliveries first, so that none is counted as ready too.
-                read = self._read.count_deliveries() if self._read and name == self._spec.queue else 0
-                if counts := meter.fetch_live_counts(name):
-                    queue.level = max(queue.level, counts[0] + read + self._removed.get(name, 0))
+                queue.level = max(queue.level, self._fetch_level(name))
         except BrokerError as error:
             # Without new evidence, the replay runs out of allowance and waits.
             logger.info("Replay %s could not measure its targets: %s", self._running.job.pk, error.detail)
@@ -225,6 +266,21 @@ class ReplayMonitor:
             if sample is not None and name in self._flows:
                 acks = watch.targets[name].acks - self._acks_before.get(name, 0)
                 self._flows[name].record_sample(sample, acks, clock.monotonic())
+
+    def _fetch_level(self, name: str) -> int:
+        """Return a failure queue's level, or 0 if it is unknown."""
+        removed = self._removed.get(name, 0)
+        if self._read and name == self._spec.queue:
+            # Count deliveries first, so that none is counted as ready too.
+            read = self._read.count_deliveries()
+            counts = self._meter.fetch_live_counts(name)
+            return counts[0] + read + removed if counts else 0
+        sample = self._meter.fetch_sample_between_writes(name)
+        # Early statistics can include messages that were removed before the replay.
+        is_early = clock.now_ms() - self._watch.failure_queues[name].since_ms < STATS_LAG_MS
+        if sample is None or (is_early and not sample.is_live):
+            return 0
+        return sample.ready + removed
 
     def _count_allowed_for(self, flow: TargetFlow, now: float) -> int:
         limits = []

@@ -1,4 +1,4 @@
-"""Finds and measures the queues that replayed messages pass through."""
+"""Measures the queues that replayed messages pass through."""
 
 from __future__ import annotations
 
@@ -8,55 +8,46 @@ from django.db.models import Q
 
 from brokers import clock
 from brokers.jobs.models import Job
-from brokers.libraries import find_retry_queues
-from brokers.libraries.catalog import derive_work_queue_name
 from brokers.messages import facts
-from brokers.messages.models import ArchivedMessage, LedgerBatch
-from brokers.messages.replay.ledger import MessageOutcome, iter_logged_messages
+from brokers.messages.models import ArchivedMessage, LedgerBatch, Place
+from brokers.messages.replay.disk_write import DiskWriteWait, delays_writes
+from brokers.messages.replay.ledger import MessageOutcome, Repeat, iter_logged_messages
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.watch.state import QueueSample
 from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.connection import Connection, connect
-from brokers.rabbitmq.dead_letter_routes import DeadLetterRouter
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError
-from brokers.rabbitmq.routing_keys import StepBudget
 from brokers.rabbitmq.structs import Queue
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
-from brokers.topology.reading import Topology
 
 _STATS_CACHE_S = 1.0
 _RETRY_S = 30.0
 _REMOVED = (MessageOutcome.SENT, MessageOutcome.DELETED, MessageOutcome.SENT_BEFORE)
-
-
-def find_retry_and_failure_queues(topology: Topology, target: str) -> tuple[set[str], set[str]]:
-    """Return the queues in which a target's failed messages wait for a retry, and those in which they end up.
-
-    Raises BudgetSpentError if the topology is too large.
-    """
-    routes, settings = topology.dead_letter_routes, topology.dead_letter_settings_by_queue
-    router = DeadLetterRouter(settings.values(), topology.router, StepBudget())
-    reached = {name for name, _ in router.find_dead_letter_targets(settings[target])} - {target}
-    # Libraries that republish failed messages name their queues after the work queue, such as `orders_error`.
-    named = {name for name in topology.queues if name.startswith(target) and not name[len(target) :][:1].isalnum()}
-    retry = ((reached | named) & routes.waiting) | set(find_retry_queues(target, topology.queues))
-    final = {name for name, sources in routes.dead_letter_queues.items() if target in sources.names}
-    final |= reached | {name for name in named if derive_work_queue_name(name) == target}
-    return retry - {target}, final - retry - {target}
+_DOUBTED = frozenset({MessageOutcome.DOUBT, MessageOutcome.ARRIVED, MessageOutcome.SENT_AGAIN, MessageOutcome.STORED})
 
 
 def count_removed_messages(broker_id: int, vhost: str, queue: str, since_ms: int) -> int:
-    """Count the messages that Warren has replayed, deleted or archived from a queue since a given time."""
+    """Count the messages that Warren has replayed, deleted or archived from a queue since a given time.
+
+    A message that a crash brought back counts only once it is removed again.
+    """
     batches = LedgerBatch.objects.filter(
         job__source=build_queue_lock_key(broker_id, vhost, queue), written_ms__gte=since_ms
     )
-    removed = ArchivedMessage.objects.filter(
-        broker_id=broker_id, vhost=vhost, queue=queue, archived_ms__gte=since_ms
-    ).count()
-    for codes, from_archive, kind in batches.values_list("outcomes", "job__params__inbox", "job__params__target__kind"):
+    archived = ArchivedMessage.objects.filter(broker_id=broker_id, vhost=vhost, queue=queue, archived_ms__gte=since_ms)
+    # The original of a safety copy is counted already.
+    removed = archived.exclude(place=Place.COPY).count()
+    job_ids = set()
+    rows = batches.values_list("job_id", "outcomes", "job__params__inbox", "job__params__target__kind")
+    for job_id, codes, from_archive, kind in rows:
         if not from_archive and kind != "inbox":
             removed += sum(map(bytes(codes).count, _REMOVED))
+            if not _DOUBTED.isdisjoint(bytes(codes)):
+                job_ids.add(job_id)
+    for job_id in job_ids:
+        lines = iter_logged_messages(job_id, _DOUBTED, Q(written_ms__gte=since_ms))
+        removed -= sum(line.entry.repeat is Repeat.REDELIVERED for line in lines)
     return removed
 
 
@@ -88,6 +79,7 @@ class QueueMeter:
         self._channel: Channel | None = None
         self._retry_at: dict[str, float] = {}
         self._stats: dict[str, tuple[float, Queue]] = {}
+        self._waits: dict[str, DiskWriteWait] = {}
 
     def fetch_live_counts(self, queue: str) -> tuple[int, int] | None:
         """Return the numbers of ready messages and consumers, or None if the queue is missing or access is refused."""
@@ -104,8 +96,8 @@ class QueueMeter:
             self._retry_at[queue] = clock.monotonic() + _RETRY_S
             return None
 
-    def fetch_sample(self, queue: str) -> QueueSample | None:
-        """Return a queue's counts and statistics, or None if the queue doesn't exist."""
+    def fetch_record(self, queue: str) -> Queue | None:
+        """Return a queue's statistics, or None if the queue doesn't exist. This doesn't wake the queue."""
         fetched_at, record = self._stats.get(queue, (-math.inf, Queue()))
         if clock.monotonic() - fetched_at > _STATS_CACHE_S:
             try:
@@ -113,7 +105,33 @@ class QueueMeter:
             except NotFoundError:
                 return None
             self._stats[queue] = clock.monotonic(), record
-        live = self.fetch_live_counts(queue)
+        return record
+
+    def fetch_sample_between_writes(self, queue: str) -> QueueSample | None:
+        """Sample a queue that receives dead letters, using only statistics while it writes them. Call this often."""
+        wait = self._waits.get(queue)
+        sample = self.fetch_sample(queue, wakes=wait is None or not wait.is_waiting())
+        if sample is None or not sample.is_live:
+            return sample
+        if wait is None:
+            self._waits[queue] = DiskWriteWait(
+                self._stats[queue][1], sample.ready, lambda: self.fetch_record(queue) or Queue()
+            )
+        else:
+            wait.record_level(sample.ready)
+        return sample
+
+    def fetch_sample(self, queue: str, *, wakes: bool = True) -> QueueSample | None:
+        """Return a queue's counts and statistics, or None if the queue doesn't exist.
+
+        If `wakes` is false, a classic queue's counts come from its statistics too.
+        """
+        record = self.fetch_record(queue)
+        if record is None:
+            return None
+        live = None
+        if wakes or not delays_writes(record):
+            live = self.fetch_live_counts(queue)
         ready, consumers = live or (record.messages_ready or 0, record.consumers or 0)
         limits = [(one.prefetch_count or 0) if one.ack_required else 0 for one in record.consumer_details or ()]
         auto_acks = (record.stats.deliver_no_ack or 0) + (record.stats.get_no_ack or 0)

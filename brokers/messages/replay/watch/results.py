@@ -46,7 +46,7 @@ def classify_arrivals_in_scan(scan: Scan) -> None:
         if queue is None or queue.is_readable or not queue.unread or scan.scanned_ms < watch.sent_ms:
             continue
         removed = count_removed_messages(*place, queue.since_ms) - count_removed_messages(*place, scan.scanned_ms + 1)
-        counter = FailureCounter(queue, job.params["token"], scan.count, scan.count + removed)
+        counter = FailureCounter(queue, job, scan.count, scan.count + removed)
         for message in iter_scanned_messages(scan):
             counter.add(message.raw)
         counter.save(*place, scan.scanned_ms)

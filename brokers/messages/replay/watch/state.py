@@ -15,6 +15,7 @@ STATS_LAG_MS: Final = int(STATS_LAG_S * 1000)
 # How long to watch for late failures after the consumers have taken the last message.
 QUIET_MS: Final = 300_000
 MAX_WATCH_MS: Final = DAY_MS
+_FEW_MESSAGES: Final = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,17 +47,24 @@ class WatchedTarget(msgspec.Struct):
     has_auto_acks: bool = False
     sent: int = 0
     acks: int = 0
+    redeliveries: int = 0
     redelivered_ms: int = 0
     # The number of acks that clears everything that was queued when the replay stopped sending.
     acks_to_drain: int | None = None
     has_delivered: bool = False
     is_drained: bool = False
 
+    @property
+    def is_requeuing(self) -> bool:
+        """Whether messages seem to be in a requeue loop. A consumer's restart redelivers each of them only once."""
+        return not self.is_drained and self.redeliveries > 2 * max(_FEW_MESSAGES, self.sent - self.acks)
+
     def record_sample(self, sample: QueueSample, now_ms: int) -> None:
         if sample.total is not None:
             # A node restart resets the counter.
             self.acks += sample.acks - self.ack_counter if sample.acks >= self.ack_counter else sample.acks
             if sample.redeliveries > self.redelivery_counter:
+                self.redeliveries += sample.redeliveries - self.redelivery_counter
                 self.redelivered_ms = now_ms
             self.ack_counter, self.redelivery_counter = sample.acks, sample.redeliveries
         self.has_auto_acks = self.has_auto_acks or sample.auto_acks > self.auto_acks_before
@@ -97,6 +105,9 @@ class FailureQueue(msgspec.Struct):
     scanned: int = 0
     # When every arrival was last accounted for.
     verified_ms: int = 0
+    # When a check last sent the queue a request, and the depth that the statistics showed at the last check.
+    requested_ms: int = 0
+    reported_depth: int = 0
 
     @property
     def unread(self) -> int:
@@ -118,7 +129,9 @@ class Watch(msgspec.Struct):
     # The depth of each retry queue before the replay.
     retry_queues: dict[str, int] = {}
     retrying: int = 0
-    retry_depth: int = 0
+    retried_ms: int = 0
+    retry_ttls_ms: dict[str, int] = {}
+    # How long a message takes to pass through all the retry queues that aren't empty.
     retry_delay_ms: int = 0
     sent_ms: int = 0
     # When the messages had left the targets, and when they had also left the retry queues.
