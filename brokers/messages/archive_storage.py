@@ -10,9 +10,7 @@ from django.db.models import QuerySet
 from brokers import clock
 from brokers.content.decoding.values import MAX_BYTES
 from brokers.jobs.models import Job
-from brokers.messages.archive_notes import (
-    ArchiveNote,
-)
+from brokers.messages.archive_notes import ArchiveNote
 from brokers.messages.content import load_content_reader
 from brokers.messages.durable_commits import durable_commits
 from brokers.messages.identity import compute_digest_ignoring_dead_lettering, hash_message

@@ -20,10 +20,7 @@ from brokers import clock
 from brokers.disk_full import is_disk_full
 from brokers.libraries import records_origin
 from brokers.messages import archive_storage, facts, peeking, queue_lock
-from brokers.messages.archive_notes import (
-    ArchiveNote,
-    Doubt,
-)
+from brokers.messages.archive_notes import ArchiveNote, Doubt
 from brokers.messages.content import load_content_reader
 from brokers.messages.durable_commits import durable_commits
 from brokers.messages.errors import DiskFullError

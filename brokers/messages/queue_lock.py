@@ -21,10 +21,7 @@ from brokers.auto_scans.give_way import suspend_auto_scans
 from brokers.jobs.models import Job, JobState
 from brokers.leases import Lease
 from brokers.messages import archive_storage, safety_net
-from brokers.messages.archive_notes import (
-    ArchiveNote,
-    Doubt,
-)
+from brokers.messages.archive_notes import ArchiveNote, Doubt
 from brokers.messages.errors import MessagesError
 from brokers.messages.facts import QueueInfo
 from brokers.messages.identity import hash_message

@@ -12,9 +12,7 @@ from django.db import transaction
 from django.db.models import QuerySet
 
 from brokers.jobs.models import Job
-from brokers.messages.archive_notes import (
-    ArchiveNote,
-)
+from brokers.messages.archive_notes import ArchiveNote
 from brokers.messages.archive_storage import store_messages
 from brokers.messages.durable_commits import durable_commits
 from brokers.messages.models import ArchivedMessage, Place

@@ -7,11 +7,7 @@ from collections.abc import Collection, Sequence
 from brokers import clock
 from brokers.jobs.running_job import RunningJob
 from brokers.messages import archive_storage
-from brokers.messages.archive_notes import (
-    Doubt,
-    get_duplicate_warning,
-    read_doubt,
-)
+from brokers.messages.archive_notes import Doubt, get_duplicate_warning, read_doubt
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay.batch import Batch, ReplayMessage, SourceMessage
 from brokers.messages.replay.ledger import MessageOutcome

@@ -12,9 +12,7 @@ from collections.abc import Sequence
 from django.db import transaction
 
 from brokers.jobs.models import Job
-from brokers.messages.archive_notes import (
-    Doubt,
-)
+from brokers.messages.archive_notes import Doubt
 from brokers.messages.identity import compute_digest_ignoring_dead_lettering
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay import ledger

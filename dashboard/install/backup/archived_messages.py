@@ -18,11 +18,7 @@ from django.db.models import QuerySet, TextField, Value
 from django.db.models.functions import Concat, Trim
 
 from brokers.collect.models import PollState
-from brokers.messages.archive_notes import (
-    ArchiveNote,
-    Doubt,
-    read_doubt,
-)
+from brokers.messages.archive_notes import ArchiveNote, Doubt, read_doubt
 from brokers.messages.archive_storage import get_stored_messages
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.registry.models import Broker, ObjectRevision

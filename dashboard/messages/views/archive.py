@@ -12,9 +12,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers.jobs.services import JobError
-from brokers.messages.archive_notes import (
-    count_restored_messages,
-)
+from brokers.messages.archive_notes import count_restored_messages
 from brokers.messages.content import load_content_reader
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.scans.store import ScanUnavailableError
@@ -22,11 +20,7 @@ from brokers.nul_characters import remove_nul_characters
 from brokers.registry.models import Broker
 from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
-from dashboard.accounts.guards import (
-    get_broker_or_404,
-    require_permission,
-    require_vhost_access,
-)
+from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
 from dashboard.accounts.rights import Permission, get_request_rights
 from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page

@@ -18,9 +18,7 @@ from django_htmx.http import HttpResponseClientRefresh
 
 from brokers import clock
 from brokers.messages import archiving
-from brokers.messages.archive_notes import (
-    count_restored_messages,
-)
+from brokers.messages.archive_notes import count_restored_messages
 from brokers.messages.content import load_content_reader
 from brokers.messages.models import Scan
 from brokers.messages.queue_lock import find_leftover_temporary_policy, get_read_progress

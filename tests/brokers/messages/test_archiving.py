@@ -9,9 +9,7 @@ import pytest
 
 from brokers.clock import now_ms
 from brokers.messages import archive_storage, archiving, peeking, queue_lock
-from brokers.messages.archive_notes import (
-    Doubt,
-)
+from brokers.messages.archive_notes import Doubt
 from brokers.messages.models import ArchivedMessage, Place, QueueHold
 from brokers.messages.peek_planning import CrashProtection, PeekMethod
 from brokers.messages.publish import PublishOutcome, PublishStatus

@@ -6,10 +6,7 @@ import pytest
 
 from brokers.jobs import services as jobs
 from brokers.messages import archiving
-from brokers.messages.archive_notes import (
-    Doubt,
-    read_doubt,
-)
+from brokers.messages.archive_notes import Doubt, read_doubt
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.rabbitmq.amqp.errors import build_connection_lost_error

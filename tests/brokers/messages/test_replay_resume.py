@@ -10,9 +10,7 @@ from django.db import connections
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
 from brokers.messages import archiving, peeking
-from brokers.messages.archive_notes import (
-    Doubt,
-)
+from brokers.messages.archive_notes import Doubt
 from brokers.messages.models import ArchivedMessage, LedgerBatch, Place
 from brokers.messages.queue_lock import QueueLock
 from brokers.messages.replay import doubt_decisions, ledger

@@ -7,9 +7,7 @@ import pytest
 
 from brokers.jobs.models import Job
 from brokers.messages import archiving
-from brokers.messages.archive_notes import (
-    Doubt,
-)
+from brokers.messages.archive_notes import Doubt
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay.queue_source import QueueSource
 from dashboard.accounts.models import Role
