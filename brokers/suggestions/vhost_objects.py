@@ -13,6 +13,7 @@ import msgspec
 from brokers.rabbitmq import response_errors
 from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.rabbitmq.management import Management
+from brokers.rabbitmq.own_queues import is_replay_exchange
 from brokers.rabbitmq.permissions.decision import list_passive_declare_permissions
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE
 from brokers.rabbitmq.structs import Overview
@@ -127,7 +128,7 @@ def read_vhost_objects(broker: Broker, vhost: str, now_ms: int) -> dict[str, Vho
     )
     sources: dict[str, dict[Resource, set[str]]] = defaultdict(lambda: defaultdict(set))
     for binding in api.list_bindings(vhost or None):
-        if binding.source:
+        if binding.source and not is_replay_exchange(binding.source):
             sources[binding.vhost][binding.destination_type, binding.destination].add(binding.source)
     overview = api.fetch_overview()
     since_ms = _fetch_last_node_start_ms(api, overview, now_ms)
@@ -163,7 +164,8 @@ def _fetch_objects_by_vhost(api: Management, kind: str, vhost: str, columns: str
     by_vhost = defaultdict[str, list[_ListedObject]](list)
     with response_errors.translate_decode_errors(answer, api.endpoint):
         for listed in msgspec.json.decode(answer.body, type=list[_ListedObject]):
-            by_vhost[listed.vhost].append(listed)
+            if kind == "queues" or not is_replay_exchange(listed.name):
+                by_vhost[listed.vhost].append(listed)
     return by_vhost
 
 

@@ -8,6 +8,7 @@ from enum import StrEnum
 
 from brokers.rabbitmq.header_bindings import get_arguments_to_match
 from brokers.rabbitmq.links import Link
+from brokers.rabbitmq.own_queues import is_replay_exchange
 from brokers.rabbitmq.routing import DEFAULT_EXCHANGE, Destination
 from brokers.topology.clients import Client
 from brokers.topology.existing_retries import ExistingRetry, find_existing_retry_setups
@@ -148,7 +149,7 @@ def build_graph(
         if folded and name not in open_groups
     }
     links, inside = _collapse_retry_setups_into_nodes(topology, links, retries)
-    linked = {end for source, target, _ in links.keys for end in (source, target)}
+    linked = {end for source, target, _ in links.keys if not is_replay_exchange(source[1]) for end in (source, target)}
     unbound = topology.queues.keys() - {name for kind, name in linked | inside if kind is Kind.QUEUE}
     for name in sorted(unbound):
         links.add((Kind.EXCHANGE, DEFAULT_EXCHANGE), (Kind.QUEUE, name), Way.BINDING, name)

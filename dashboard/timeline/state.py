@@ -9,6 +9,7 @@ import msgspec
 import zstandard
 
 from brokers.collect.definitions.fetch import BrokerDefinitions
+from brokers.rabbitmq.own_queues import OWN_QUEUE_PREFIXES, REPLAY_EXCHANGE_PREFIX
 from brokers.rabbitmq.structs import Exchange, Policy, Queue
 from brokers.registry.slots import ObjectName, is_storable_name
 
@@ -16,15 +17,8 @@ Settings = dict[str, Any]
 # Source, destination type, destination, routing key, and arguments as JSON.
 BindingKey = tuple[str, str, str, str, str]
 POLICY_KINDS: Final = ("policy", "operator_policy")
-# Server-named objects, and the ones that Warren creates while it peeks, probes or runs a load test.
-_TEMPORARY_NAMES: Final = (
-    "amq.gen-",
-    "warren.safety.",
-    "warren.probe.",
-    "warren.load.",
-    "warren.usage.",
-    "warren-look-",
-)
+# Server-named objects, and the ones that Warren creates while it peeks, replays, probes or runs a load test.
+_TEMPORARY_NAMES: Final = ("amq.gen-", *OWN_QUEUE_PREFIXES, REPLAY_EXCHANGE_PREFIX, "warren-look-")
 _MAX_SUBSCRIBERS: Final = 3
 _encoder = msgspec.json.Encoder(order="deterministic")
 

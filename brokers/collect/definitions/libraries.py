@@ -9,6 +9,7 @@ from brokers.collect.definitions.clients import get_channel_key
 from brokers.collect.definitions.fetch import BrokerDefinitions
 from brokers.libraries import celery, symfony
 from brokers.libraries.work_patterns import CELERY, DRAMATIQ, SYMFONY, LibraryPattern, recognize_client_queue
+from brokers.rabbitmq.own_queues import is_replay_exchange
 from brokers.rabbitmq.structs import Consumer
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import ObjectName
@@ -36,7 +37,9 @@ class LibraryRecognizer:
                 self._celery_connections.add(consumer.channel.connection_name)
         exchanges = declared.exchanges or ()
         self._celery_vhosts = {one.vhost for one in exchanges if one.name in celery.ON_REQUEST_EXCHANGES}
-        fanouts = {(one.vhost, one.name) for one in exchanges if one.type == "fanout"}
+        fanouts = {
+            (one.vhost, one.name) for one in exchanges if one.type == "fanout" and not is_replay_exchange(one.name)
+        }
         self._broadcast = {
             ObjectName(one.vhost, one.destination)
             for one in declared.bindings or ()

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from brokers.rabbitmq.operations.operation import LONGEST_NAME
+from brokers.rabbitmq.own_queues import is_replay_exchange
 
 Record = dict[str, Any]
 Identity = tuple[str, ...]
@@ -198,3 +199,10 @@ SECTIONS: Final = {
         PARAMETERS,
     )
 }
+
+
+def is_replay_route(section: Section, record: Record) -> bool:
+    """Return whether a record is a replay exchange or its binding. Warren declares those whenever it needs them."""
+    if section is EXCHANGES:
+        return is_replay_exchange(str(record.get("name")))
+    return section is BINDINGS and is_replay_exchange(str(record.get("source")))

@@ -11,6 +11,7 @@ from enum import StrEnum
 from typing import Final
 
 from brokers import clock
+from brokers.rabbitmq.own_queues import is_replay_exchange
 from brokers.rabbitmq.permissions.expression import Engine, match_expression
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, AccessIndex, PermissionRow
 from brokers.rabbitmq.permissions.reach import TOKEN, NameSet, list_anchored_prefixes, matches_every_name
@@ -74,10 +75,11 @@ def audit_permissions(access: AccessIndex) -> list[AccessFinding]:
 
 
 def build_name_sets(access: AccessIndex) -> dict[str, NameSet]:
-    """Return the queue and exchange names of each vhost that has permissions."""
+    """Return the queue and exchange names of each vhost that has permissions, except Warren's replay exchanges."""
     exchanges: dict[str, list[str]] = {}
     for vhost, name in access.exchanges:
-        exchanges.setdefault(vhost, []).append(name)
+        if not is_replay_exchange(name):
+            exchanges.setdefault(vhost, []).append(name)
     return {
         vhost: NameSet((*access.queues.get(vhost, ()), *exchanges.get(vhost, ()), DEFAULT_EXCHANGE), access.engine)
         for vhost in {vhost for _, vhost in access.rows}
