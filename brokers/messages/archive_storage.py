@@ -34,6 +34,11 @@ def get_stored_messages() -> QuerySet[ArchivedMessage]:
     return ArchivedMessage.objects.filter(place__in=[Place.HERE, Place.LEAVING])
 
 
+def get_messages_with_content() -> QuerySet[ArchivedMessage]:
+    """Return everything that would be lost with the archive: its messages and its safety copies."""
+    return ArchivedMessage.objects.filter(place__in=[Place.HERE, Place.LEAVING, Place.COPY])
+
+
 def store_messages(
     broker: Broker,
     vhost: str,

@@ -1,8 +1,8 @@
 """Moves messages from a queue into Warren's archive, and republishes or deletes archived messages.
 
 A message is acknowledged only after it has been committed to disk. If Warren crashes between the two steps, the broker
-requeues a message that is already archived. The next run recognizes that message by its message ID. If it has no ID, it
-is archived again and marked as a possible duplicate.
+requeues a message that is already archived. The next run recognizes that message by its message ID, and keeps it as a
+safety copy. If it has no ID, it is archived again and marked as a possible duplicate.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from django.db.models.expressions import RawSQL
 from brokers import clock
 from brokers.disk_full import is_disk_full
 from brokers.libraries import records_origin
-from brokers.messages import archive_storage, facts, peeking, queue_lock
+from brokers.messages import archive_storage, facts, peeking, queue_lock, safety_copies
 from brokers.messages.archive_notes import ArchiveNote, Doubt
 from brokers.messages.content import load_content_reader
 from brokers.messages.durable_commits import durable_commits
@@ -57,7 +57,7 @@ class ArchiveResult:
     """The result of archiving messages.
 
     - `ids` holds the IDs of the newly archived messages, in queue order.
-    - `again` is the number of redelivered messages that were already in the archive.
+    - `again` is the number of redelivered messages that seem to have been handled before, and are now safety copies.
     - `doubtful` is the number of newly archived messages that may be duplicates.
     - `fewer` is an explanation for the user if fewer messages were archived than requested.
     """
@@ -190,7 +190,7 @@ def _republish_batch(
     out = ArchivedMessage.objects.filter(job=None, place__in=[Place.LEAVING, Place.HERE])
     sent = [RawMessage(b"", b"", _build_properties_for_republishing(row), bytes(row.body)) for row in rows]
     unreported = {number: row.pk for number, row in enumerate(rows, 1)}
-    outcomes = publish_messages(hold.broker, vhost, "", sent, key=queue)
+    outcomes = publish_messages(hold.broker, vhost, "", sent, key=queue, separate_lookalikes=True)
     try:
         for outcome in outcomes:
             row = out.filter(pk=unreported.pop(outcome.number))
@@ -235,8 +235,8 @@ def _describe_departure(by_whom: str) -> dict[str, object]:
 def discard_messages(messages: QuerySet[ArchivedMessage], by_whom: str = "") -> int:
     """Permanently discard archived messages, and return how many were discarded.
 
-    The bodies are erased immediately, and the database rows are deleted later. Messages that are being republished
-    right now are skipped, so that they are not lost if publishing fails.
+    The bodies are erased. Messages that are being republished right now are skipped, so that they are not lost if
+    publishing fails.
     """
     ids, gone = list(messages.values_list("pk", flat=True)), 0
     for first in range(0, len(ids), 500):
@@ -263,6 +263,7 @@ class _Archiver:
         self._departures = load_redelivery_tracker(broker, vhost, queue)
         # Messages waiting to be stored, each with its note.
         self._ready: deque[tuple[ConsumerChannel, Delivery, ArchiveNote]] = deque()
+        self._redelivered: list[Delivery] = []
 
     def run(self, connection: Connection, at_most_s: float | None) -> None:
         """Archive messages until the requested number is reached. Raises BrokerError or QueueBusyError."""
@@ -283,6 +284,7 @@ class _Archiver:
             else:
                 for message in came[1]:
                     self._handle_delivered_message(reader, came[0], message)
+                self._store_and_ack_safety_copies(reader, came[0])
             self._store_and_ack_messages(reader)
             if at_most_s is not None and clock.monotonic() - began > at_most_s and reader.left > 0:
                 result.fewer = (
@@ -304,16 +306,24 @@ class _Archiver:
             reader.set_prefetch(peeking.compute_prefetch(self.result.plan, self._info))
         verdict = self._departures.classify(message, hash_message(message))
         if verdict.outcome in {MessageOutcome.SENT, MessageOutcome.SENT_BEFORE}:
-            # Already sent or stored. Only the acknowledgment was lost.
-            self.result.again += 1
+            # Probably only the ack was lost, but this may also be another message with the same ID.
             reader.request_more_messages(1)
-            reader.acknowledge(consumer, [message.tag])
+            self._redelivered.append(message)
             return
         doubt = Doubt.NONE
         if verdict.outcome is not None:
             self.result.doubtful += 1
             doubt = Doubt.SENT if verdict.outcome is MessageOutcome.HELD else Doubt.ARCHIVED_BEFORE
         self._ready.append((consumer, message, ArchiveNote(doubt=doubt)))
+
+    def _store_and_ack_safety_copies(self, reader: Reader, consumer: ConsumerChannel) -> None:
+        if not self._redelivered:
+            return
+        copies = [(message, safety_copies.REDELIVERED) for message in self._redelivered]
+        safety_copies.store_safety_copies(self._broker, self._vhost, self._queue, copies, self._by_whom)
+        self.result.again += len(copies)
+        reader.acknowledge(consumer, [message.tag for message in self._redelivered])
+        self._redelivered = []
 
     def _store_and_ack_messages(self, reader: Reader) -> None:
         while self._ready:

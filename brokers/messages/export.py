@@ -6,10 +6,11 @@ caller allows it.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from brokers.messages import archiving
 from brokers.messages.identity import COUNT_HEADERS
+from brokers.messages.memory_budget import REORDERED
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.peek_planning import PeekMethod
 from brokers.messages.peeking import PeekedMessage, PeekRefusedError, peek_queue
@@ -32,6 +33,8 @@ class ExportReport:
     fewer: str = ""
     is_memory_limited: bool = False
     order_kept: bool = True
+    # Redelivered messages that were removed from the queue without being exported.
+    safety_copies: int = 0
 
 
 def export_messages(
@@ -64,7 +67,11 @@ def export_messages(
             report.count, report.archived, report.fewer, report.memory_limit is not None, report.order_kept
         )
     rest = _archive_and_export_messages(broker, vhost, queue, max_count - report.count, spool, by_whom)
-    return ExportReport(report.count + rest.read, report.archived + rest.archived, rest.fewer)
+    if rest.fewer and not report.order_kept:
+        rest = replace(rest, fewer=f"{rest.fewer} {REORDERED}")
+    return replace(
+        rest, read=report.count + rest.read, archived=report.archived + rest.archived, order_kept=report.order_kept
+    )
 
 
 def to_peeked_message(position: int, row: ArchivedMessage) -> PeekedMessage:
@@ -81,4 +88,4 @@ def _archive_and_export_messages(
     for first in range(0, len(archived.ids), 100):
         for row in ArchivedMessage.objects.filter(pk__in=archived.ids[first : first + 100]).order_by("pk"):
             spool.add(to_peeked_message(spool.count + 1, row))
-    return ExportReport(len(archived.ids), len(archived.ids), archived.fewer)
+    return ExportReport(len(archived.ids), len(archived.ids), archived.fewer, safety_copies=archived.again)

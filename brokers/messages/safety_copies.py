@@ -5,19 +5,20 @@ Safety copies are in the archive, but apart from its open failures. Only a user 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from django.db import transaction
 from django.db.models import QuerySet
 
 from brokers.jobs.models import Job
-from brokers.messages.archive_notes import ArchiveNote
+from brokers.messages.archive_notes import ArchiveNote, Doubt
 from brokers.messages.archive_storage import store_messages
 from brokers.messages.durable_commits import durable_commits
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.registry.models import Broker
+from brokers.units.plurals import format_message_count
 
 # Notes for users.
 REDELIVERED: Final = "RabbitMQ redelivered this message after a crash. Warren had already handled an identical one."
@@ -31,6 +32,11 @@ def get_safety_copies() -> QuerySet[ArchivedMessage]:
     return ArchivedMessage.objects.filter(place=Place.COPY)
 
 
+def get_queue_copies(broker: Broker, vhost: str, queue: str) -> QuerySet[ArchivedMessage]:
+    """Return a queue's safety copies, oldest first."""
+    return get_safety_copies().filter(broker=broker, vhost=vhost, queue=queue).order_by("pk")
+
+
 def store_safety_copies(
     broker: Broker, vhost: str, queue: str, copies: Sequence[tuple[Delivery, str]], by_whom: str, job: Job | None = None
 ) -> None:
@@ -41,3 +47,26 @@ def store_safety_copies(
             rows = store_messages(broker, vhost, queue, messages, by_whom, [ArchiveNote(note) for note in notes])
             stored = ArchivedMessage.objects.filter(pk__in=[row.pk for row in rows])
             stored.update(place=Place.COPY, job=job, acknowledged=True)
+
+
+def move_to_open_archive(copies: QuerySet[ArchivedMessage]) -> int:
+    """Turn safety copies into ordinary archived messages, and return how many."""
+    return sum(batch.update(place=Place.HERE, doubt=Doubt.NONE) for batch in _iter_batches(copies))
+
+
+def delete_safety_copies(copies: QuerySet[ArchivedMessage]) -> int:
+    """Delete safety copies, and return how many. No row stays, because it would count as a deleted failure."""
+    return sum(batch.delete()[0] for batch in _iter_batches(copies))
+
+
+def describe_new_copies(count: int) -> str:
+    """Return what archiving reports about redelivered messages, or an empty string if there were none."""
+    if not count:
+        return ""
+    return f"Moved {format_message_count(count)} that Warren seems to have handled before to the safety copies."
+
+
+def _iter_batches(copies: QuerySet[ArchivedMessage]) -> Iterator[QuerySet[ArchivedMessage]]:
+    ids = list(copies.values_list("pk", flat=True))
+    for start in range(0, len(ids), _BATCH):
+        yield get_safety_copies().filter(pk__in=ids[start : start + _BATCH])

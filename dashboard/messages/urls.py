@@ -15,6 +15,7 @@ from dashboard.messages.views import (
     replay_doubts,
     replays,
     reveal,
+    safety_copies,
     scans,
     selection_actions,
 )
@@ -27,6 +28,7 @@ urlpatterns = [
     *dead_letter_override.urlpatterns,
     *scans.urlpatterns,
     *archive.urlpatterns,
+    *safety_copies.urlpatterns,
     *publish.urlpatterns,
     *publish_file.urlpatterns,
     *edit_message.urlpatterns,

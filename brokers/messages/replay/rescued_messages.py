@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from django.db import transaction
 
 from brokers.jobs.models import Job
+from brokers.messages import safety_copies
 from brokers.messages.archive_notes import Doubt
 from brokers.messages.identity import compute_digest_ignoring_dead_lettering
 from brokers.messages.models import ArchivedMessage, Place
@@ -35,7 +36,7 @@ _ORDER = list(_BECOMES)
 def mark_already_replayed_messages(broker_id: int, vhost: str, queue: str, rows: Sequence[ArchivedMessage]) -> None:
     """Update newly archived messages to show which ones a crashed replay had already sent.
 
-    Messages that were found at the replay's target are marked as replayed. Others that may have been sent are marked as
+    Messages that were found at the replay's target become safety copies. Others that may have been sent are marked as
     possible duplicates.
     """
     job = Job.objects.filter(kind=REPLAY, source=build_queue_lock_key(broker_id, vhost, queue)).order_by("-pk").first()
@@ -56,10 +57,11 @@ def mark_already_replayed_messages(broker_id: int, vhost: str, queue: str, rows:
             lines.remove(line)
             outcomes[line.batch, line.place] = _BECOMES[line.outcome]
             if line.outcome is MessageOutcome.FOUND:
-                row.place, row.job, row.body = Place.REPLAYED, job, b""
-                row.note = ""
+                row.place = Place.COPY
+                row.job = job
+                row.note = safety_copies.FOUND_AT_TARGET
             elif line.outcome in {MessageOutcome.DOUBT, MessageOutcome.SENT}:
                 row.doubt = Doubt.SENT
                 row.note = Doubt.SENT.label
-        ArchivedMessage.objects.bulk_update(rows, ["place", "job", "body", "note", "doubt"], batch_size=200)
+        ArchivedMessage.objects.bulk_update(rows, ["place", "job", "note", "doubt"], batch_size=200)
         ledger.update_message_outcomes(job.pk, outcomes)

@@ -157,6 +157,8 @@ def _iter_queue_removals(scan: Scan, index: ScanIndex) -> Iterator[tuple[Removal
     counted = DigestMatcher(index, is_archived_by_job)
     batches: dict[str, tuple[Removal, list[int]]] = {}
     archived = _get_archived_messages(scan).filter(archived_ms__gt=scan.scanned_ms).order_by("archived_ms", "pk")
+    # The ledger already accounts for the copies that a replay stored.
+    archived = archived.exclude(place=Place.COPY, job__isnull=False, rescue_digest=None)
     for archived_ms, by_whom, stored, rescue in archived.values_list(
         "archived_ms", "archived_by", "digest", "rescue_digest"
     ).iterator():

@@ -63,6 +63,8 @@ _LABELS: Final = {
     "letters.edit": "Edit and replay message",
     "letters.export": "Export messages",
     "letters.look": "Peek at messages",
+    "letters.move_copies": "Move safety copies to archive",
+    "letters.view_copies": "View safety copies",
     "letters.put_back": "Restore archived messages",
     "letters.replay": "Replay messages",
     "letters.save_header_edit": "Save header edit",

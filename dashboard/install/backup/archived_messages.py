@@ -19,7 +19,7 @@ from django.db.models.functions import Concat, Trim
 
 from brokers.collect.models import PollState
 from brokers.messages.archive_notes import ArchiveNote, Doubt, read_doubt
-from brokers.messages.archive_storage import get_stored_messages
+from brokers.messages.archive_storage import get_messages_with_content, get_stored_messages
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.registry.models import Broker, ObjectRevision
 
@@ -56,7 +56,7 @@ def count_archived_messages(connection: BaseDatabaseWrapper) -> int:
     """Count the archived messages in a database. This also works if the database has an older schema."""
     if ArchivedMessage._meta.db_table not in connection.introspection.table_names():
         return 0
-    return get_stored_messages().using(connection.alias).count()
+    return get_messages_with_content().using(connection.alias).count()
 
 
 class ArchiveMerge:
@@ -76,7 +76,7 @@ class ArchiveMerge:
         self._kept: list[int] = []
         self._kept_brokers: set[int] = set()
         self._still_waiting: Counter[tuple[_MessageIdentity, ArchiveNote]] = Counter()
-        for pk, identity, place, note in _iter_message_rows(get_stored_messages().using(target)):
+        for pk, identity, place, note in _iter_message_rows(get_messages_with_content().using(target)):
             incoming = identity._replace(broker_id=self._incoming_ids.get(identity.broker_id or 0))
             if incoming not in known:
                 self._kept.append(pk)
@@ -122,19 +122,19 @@ class ArchiveMerge:
         columns = ", ".join(
             connection.ops.quote_name(str(field.column))
             for field in ArchivedMessage._meta.concrete_fields
-            if field.name not in {"id", "broker", "job", "place"}
+            if field.name not in {"id", "broker", "job"}
         )
         with connection.cursor() as cursor:
             # The outcome of a message that was being sent will never be known.
             cursor.execute(
-                f"UPDATE {_SET_ASIDE} SET note = %s, doubt = %s WHERE place = %s",  # noqa: S608
-                [Doubt.RESTORED.label, Doubt.RESTORED.value, Place.LEAVING.value],
+                f"UPDATE {_SET_ASIDE} SET place = %s, note = %s, doubt = %s WHERE place = %s",  # noqa: S608
+                [Place.HERE.value, Doubt.RESTORED.label, Doubt.RESTORED.value, Place.LEAVING.value],
             )
             for pk in sorted(self._kept_brokers):
                 cursor.execute(
-                    f"INSERT INTO {ArchivedMessage._meta.db_table} (broker_id, place, {columns}) "  # noqa: S608
-                    f"SELECT %s, %s, {columns} FROM {_SET_ASIDE} WHERE broker_id = %s ORDER BY id",
-                    [broker_ids[pk], Place.HERE.value, pk],
+                    f"INSERT INTO {ArchivedMessage._meta.db_table} (broker_id, {columns}) "  # noqa: S608
+                    f"SELECT %s, {columns} FROM {_SET_ASIDE} WHERE broker_id = %s ORDER BY id",
+                    [broker_ids[pk], pk],
                 )
             cursor.execute(f"DROP TABLE {_SET_ASIDE}")
         return KeptMessages(len(self._kept), [broker.name for broker in added.values()])

@@ -105,6 +105,14 @@ def _add_messages_arguments(parser: ArgumentParser) -> None:
             metavar="REASON",
             help="print masked values, and record the reason in the audit log",
         )
+    copies = verbs.add_parser("copies", help="print, move or delete a queue's safety copies")
+    _add_object_name_arguments(copies, "queue")
+    copies.add_argument("--replay", type=build_int_type(), metavar="ID", help="only the copies that this replay kept")
+    action = copies.add_mutually_exclusive_group()
+    action.add_argument("--move", action="store_true", help="move the copies to the archive, to search or replay them")
+    action.add_argument(
+        "--delete", type=build_int_type(), metavar="COUNT", help="delete the copies, unless there are more than COUNT"
+    )
     publish = verbs.add_parser("publish", help="publish messages from stdin: an export, or a dump from another tool")
     _add_object_name_arguments(publish, "exchange")
     publish.add_argument("--key", help="the routing key for all messages (default: each message's own key)")

@@ -10,11 +10,13 @@ from dataclasses import dataclass
 from django.core.management.base import CommandError
 
 from brokers.content.decoding.body import BodyForm
-from brokers.messages.content import Content
+from brokers.messages.content import Content, load_content_reader
+from brokers.messages.export import to_peeked_message
 from brokers.messages.memory_budget import REORDERED
 from brokers.messages.peek_planning import PeekMethod
 from brokers.messages.peeking import PeekedMessage, PeekRefusedError
 from brokers.messages.publish import PublishStatus
+from brokers.messages.safety_copies import describe_new_copies, get_queue_copies
 from brokers.messages.spool import Spool
 from brokers.messages.streams import InvalidOffsetError, parse_stream_offset
 from brokers.rabbitmq.amqp.fields import CodecError
@@ -22,10 +24,12 @@ from brokers.rabbitmq.amqp.raw_message import message_to_json
 from brokers.registry.models import Broker
 from brokers.text_encoding import FileError
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
+from dashboard.common.confirmations.contract import Consent
 from dashboard.integrations.cli.arguments import ALL_MESSAGES
 from dashboard.integrations.cli.messages import ReadMessage, ReadResult, print_messages
 from dashboard.integrations.cli.output import print_json, print_to_stderr
 from dashboard.management.table_commands import LocalFlowCommand, get_broker_by_name
+from dashboard.messages.actions import archive
 from dashboard.messages.actions import messages as acting
 from dashboard.messages.actions.publish_file import PublishTarget, publish_file
 from dashboard.messages.actions.reveal import get_masked_or_unmasked_content_reader
@@ -47,6 +51,9 @@ class Command(LocalFlowCommand):
         broker = get_broker_by_name(options.broker)
         if options.verb == "publish":
             return _publish_messages_from_stdin(PublishTarget(broker, options.vhost, options.exchange, options.key))
+        if options.verb == "copies":
+            _run_copies_verb(broker, options)
+            return 0
         with Spool() as spool:
             return print_messages(_LocalTransport(broker, spool), options)
 
@@ -79,7 +86,9 @@ class _LocalTransport:
         is_peek = options.verb != "export"
         messages = (_convert_message(one, reader.read(one.raw), is_peek=is_peek) for one in self.spool)
         hint = " Use --archive to do that and print them." if report.fewer and report.is_memory_limited else ""
-        notes = () if report.fewer or report.order_kept else (REORDERED,)
+        notes = [describe_new_copies(report.safety_copies)]
+        if not report.order_kept and not report.fewer:
+            notes.append(REORDERED)
         return ReadResult(messages, report.archived, f"{report.fewer}{hint}", notes)
 
 
@@ -97,6 +106,26 @@ def _convert_message(message: PeekedMessage, content: Content, *, is_peek: bool)
         "decoded": json.loads(content.json) if is_peek and content.body.form is BodyForm.DECODED else None,
     }
     return ReadMessage(exported, details, bool(content.masked_value_count))
+
+
+def _run_copies_verb(broker: Broker, options: Namespace) -> None:
+    actor = get_command_line_actor()
+    filters = {} if options.replay is None else {"job__pk": options.replay}
+    if not options.move and options.delete is None:
+        reader = load_content_reader(options.queue)
+        rows = archive.open_safety_copies(actor, broker, options.vhost, options.queue).filter(**filters)
+        for position, row in enumerate(rows.iterator(chunk_size=50), 1):
+            message = to_peeked_message(position, row)
+            exported = _convert_message(message, reader.read(message.raw), is_peek=False).exported
+            print_json({"id": row.pk, "replay_id": row.job_id, "note": row.note} | exported, indent=None)
+        return
+    ids = get_queue_copies(broker, options.vhost, options.queue).filter(**filters).values_list("pk", flat=True)
+    selection = archive.ArchiveSelection(options.vhost, options.queue, tuple(ids), is_copies=True)
+    if options.move:
+        print_json({"moved": archive.move_safety_copies(actor, broker, selection)}, indent=None)
+    else:
+        consent = Consent(expected_messages=options.delete)
+        print_json({"deleted": archive.delete_archived_messages(actor, broker, selection, consent)}, indent=None)
 
 
 def _publish_messages_from_stdin(target: PublishTarget) -> int:

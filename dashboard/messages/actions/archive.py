@@ -1,13 +1,13 @@
-"""Deletes archived messages. A preview is always required, because the archive holds the only copy."""
+"""Deletes archived messages, and moves safety copies. Deleting requires a preview, because no other copy exists."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
-from django.db.models import Count, QuerySet
+from django.db.models import Count, Q, QuerySet
 
-from brokers.messages import archive_storage, archiving
-from brokers.messages.models import ArchivedMessage
+from brokers.messages import archive_storage, archiving, safety_copies
+from brokers.messages.models import ArchivedMessage, Place
 from brokers.registry.models import Broker
 from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import Actor, act
@@ -19,17 +19,26 @@ from dashboard.common.confirmations.preview import DestructiveAction, Loss, Prev
 
 @dataclass(frozen=True, slots=True)
 class ArchiveSelection:
-    """Some of a queue's archived messages, or all of them if `ids` is None. `notes` describe them to the user."""
+    """Some of a queue's archived messages, or all of them if `ids` is None. `notes` describe them to the user.
+
+    `is_copies` selects among the queue's safety copies instead.
+    """
 
     vhost: str
     queue: str
     ids: tuple[int, ...] | None = None
     notes: tuple[str, ...] = ()
+    is_copies: bool = False
 
     def find_messages(self, broker: Broker) -> QuerySet[ArchivedMessage]:
         """Return the matching messages, oldest first."""
         rows = archiving.get_archived_messages(broker, self.vhost, self.queue)
+        if self.is_copies:
+            rows = safety_copies.get_queue_copies(broker, self.vhost, self.queue)
         return rows if self.ids is None else archiving.filter_by_ids(rows, self.ids)
+
+    def describe_deletion(self, count: int) -> str:
+        return f"Deleted {format_message_count(count)} from the {'safety copies' if self.is_copies else 'archive'}."
 
 
 def preview_archived_message_deletion(actor: Actor, broker: Broker, selection: ArchiveSelection) -> Preview:
@@ -49,36 +58,65 @@ def delete_archived_messages(actor: Actor, broker: Broker, selection: ArchiveSel
         done.add_details(
             **require_confirmation(actor, _build_preview(broker, selection, count), consent).to_audit_log_details()
         )
-        deleted = archiving.discard_messages(rows[:count], actor.who)
-        done.detail = f"Deleted {format_message_count(deleted)} from the archive."
+        if selection.is_copies:
+            deleted = safety_copies.delete_safety_copies(rows[:count])
+        else:
+            deleted = archiving.discard_messages(rows[:count], actor.who)
+        done.detail = selection.describe_deletion(deleted)
     return deleted
 
 
+def move_safety_copies(actor: Actor, broker: Broker, selection: ArchiveSelection) -> int:
+    """Move safety copies to the open archive, and return how many. Requires the replay permission."""
+    with act(
+        actor,
+        "letters.move_copies",
+        needs=None,
+        permission=Permission.REPLAY,
+        broker=broker,
+        vhost=selection.vhost,
+        subject=selection.queue,
+    ) as done:
+        moved = safety_copies.move_to_open_archive(selection.find_messages(broker))
+        done.detail = describe_moved_copies(moved)
+    return moved
+
+
+def open_safety_copies(actor: Actor, broker: Broker, vhost: str, queue: str) -> QuerySet[ArchivedMessage]:
+    """Return a queue's safety copies for display, and record that in the audit log. Requires the peek permission."""
+    with act(
+        actor, "letters.view_copies", needs=None, permission=Permission.PEEK, broker=broker, vhost=vhost, subject=queue
+    ):
+        return safety_copies.get_queue_copies(broker, vhost, queue)
+
+
+def describe_moved_copies(count: int) -> str:
+    return f"Moved {format_message_count(count)} from the safety copies to the archive."
+
+
 def count_archived_messages_per_queue(broker: Broker) -> tuple[Loss, ...]:
-    """Count the archived messages of a broker by queue."""
-    counts = (
-        archive_storage.get_stored_messages().filter(broker=broker).values_list("vhost", "queue").annotate(Count("pk"))
-    )
-    return tuple(
-        _build_preview_item_for_archive(broker, vhost, queue, count)
-        for vhost, queue, count in counts.order_by("vhost", "queue")
-    )
+    """Count the archived messages of a broker by queue, including its safety copies."""
+    queues = archive_storage.get_messages_with_content().filter(broker=broker).values_list("vhost", "queue")
+    counts = queues.annotate(total=Count("pk"), copies=Count("pk", filter=Q(place=Place.COPY)))
+    return tuple(_build_preview_item_for_archive(broker, *row) for row in counts.order_by("vhost", "queue"))
 
 
 def _build_preview(broker: Broker, selection: ArchiveSelection, count: int) -> Preview:
+    copies = count if selection.is_copies else 0
     return Preview(
         DestructiveAction.DELETE_ARCHIVED,
         (broker,),
-        [selection.vhost, selection.queue, selection.ids],
-        "Delete archived messages",
-        (_build_preview_item_for_archive(broker, selection.vhost, selection.queue, count),),
+        [selection.vhost, selection.queue, selection.ids, selection.is_copies],
+        "Delete safety copies" if selection.is_copies else "Delete archived messages",
+        (_build_preview_item_for_archive(broker, selection.vhost, selection.queue, count, copies),),
         typed=selection.queue,
         notes=selection.notes,
         undo="You cannot undo this.",
     )
 
 
-def _build_preview_item_for_archive(broker: Broker, vhost: str, queue: str, count: int) -> Loss:
-    return Loss(
-        broker.name, vhost, queue, count, detail="These messages exist only in Warren's archive.", kind="archive"
-    )
+def _build_preview_item_for_archive(broker: Broker, vhost: str, queue: str, count: int, copies: int) -> Loss:
+    detail = "These messages exist only in Warren's archive."
+    if copies:
+        detail = f"Safety copies: {copies:,}. Warren can't confirm that these messages were processed."
+    return Loss(broker.name, vhost, queue, count, detail=detail, kind="archive")

@@ -26,6 +26,7 @@ from brokers.messages.peeking import peek_queue as run_peek
 from brokers.messages.publish import PublishOutcome, PublishStatus
 from brokers.messages.queue_limits import QueueFullError
 from brokers.messages.queue_lock import QueueBusyError
+from brokers.messages.safety_copies import describe_new_copies
 from brokers.messages.spool import Spool
 from brokers.messages.streams import Start
 from brokers.rabbitmq.amqp.raw_message import RawMessage
@@ -93,7 +94,9 @@ def archive_messages(
     with _audit_message_action(actor, "take", Permission.PEEK, broker, vhost, queue, letters=max_count) as done:
         check_no_active_replay(broker, vhost, queue)
         archived = archiving.archive_messages(broker, vhost, queue, max_count, actor.who, at_most_s=at_most_s)
-        done.detail = f"Archived {format_message_count(len(archived.ids))}."
+        done.detail = (
+            f"Archived {format_message_count(len(archived.ids))}. {describe_new_copies(archived.again)}".strip()
+        )
     return archived
 
 
@@ -130,7 +133,8 @@ def export_queue_messages(
             archive_if_needed=archive_if_needed,
             archive=archive,
         )
-        done.detail = _describe_read_and_archived_counts(report.read, report.archived)
+        counts = _describe_read_and_archived_counts(report.read, report.archived)
+        done.detail = f"{counts} {describe_new_copies(report.safety_copies)}".strip()
     return report
 
 

@@ -11,7 +11,7 @@ from pydantic import Field
 from brokers.content.decoding.body import BodyForm
 from brokers.messages.content import Content, ContentReader
 from brokers.messages.export import to_peeked_message
-from brokers.messages.models import ArchivedMessage
+from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.peek_descriptions import describe_peek
 from brokers.messages.peek_planning import PeekPlan, QueueProperties
 from brokers.messages.peeking import PeekedMessage
@@ -142,7 +142,7 @@ class Taken(Schema):
 
     ids: list[int] = Field(description="The archive IDs, in queue order.")
     again: int = Field(
-        description="Messages that were archived before a crash and have now been removed from the queue."
+        description="Messages that seem to have been handled before a crash. They are now safety copies."
     )
     doubtful: int = Field(description="The `ids` that may be duplicates because of a crash.")
     fewer: str
@@ -195,6 +195,7 @@ class InboxQuery(PageQuery):
     queue: Text = Field(description="The source queue.")
     text: Text = Field("", max_length=1000, description="Text to find in the body or headers.")
     group: Text = Field("", max_length=64, description="A failure group's key.")
+    safety_copies: bool = Field(False, description="List the queue's safety copies instead.")
 
 
 class InboxMessage(Envelope, ContentDetails):
@@ -207,6 +208,8 @@ class InboxMessage(Envelope, ContentDetails):
     taken_by: str
     group: str = Field(description="The failure group's key.")
     note: str = Field(description="Why the message was archived or could not be sent.")
+    safety_copy: bool
+    replay_id: int | None = Field(description="The replay that kept this copy, or last tried to send the message.")
 
 
 class Chosen(StrictSchema):
@@ -221,6 +224,16 @@ class Chosen(StrictSchema):
 
 class Discard(Chosen, Confirmable):
     """Archived messages to delete."""
+
+    safety_copies: bool = Field(
+        False, strict=True, description="Delete safety copies instead. Requires `expected_messages` or `confirmation`."
+    )
+
+
+class MovedCopies(Schema):
+    """The number of safety copies that became ordinary archived messages."""
+
+    moved: int
 
 
 class PurgeQuery(Confirmable):
@@ -286,6 +299,8 @@ def serialize_archived_message(
         "taken_by": row.archived_by,
         "group": row.group_key,
         "note": row.note,
+        "safety_copy": row.place == Place.COPY,
+        "replay_id": row.job_id,
     }
 
 

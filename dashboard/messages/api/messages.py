@@ -190,9 +190,11 @@ def list_archived_messages(request: HttpRequest, broker_id: int, query: Query[sh
     person = get_api_rights(request)
     broker = get_broker_or_404(person, broker_id)
     require_permission(person, Permission.PEEK, broker, query.vhost)
-    messages = archiving.search_archive(
-        archiving.get_archived_messages(broker, query.vhost, query.queue), query.text, group=query.group
-    )
+    if query.safety_copies:
+        messages = archive.open_safety_copies(get_api_actor(request), broker, query.vhost, query.queue)
+    else:
+        messages = archiving.get_archived_messages(broker, query.vhost, query.queue)
+    messages = archiving.search_archive(messages, query.text, group=query.group)
     total = messages.count()
     rows = messages.defer("body")[query.page_slice]
     reader = load_content_reader(query.queue)
@@ -210,12 +212,12 @@ def list_archived_messages(request: HttpRequest, broker_id: int, query: Query[sh
 def get_archived_message(
     request: HttpRequest, broker_id: int, letter_id: int, query: Query[shapes.RevealQuery]
 ) -> HttpResponse:
-    """Return an archived message with its full body. Requires the permission to peek."""
+    """Return an archived message or safety copy with its full body. Requires the permission to peek."""
     if query.reveal:
         _reject_cross_site_request(request)
     person = get_api_rights(request)
     broker = get_broker_or_404(person, broker_id)
-    row = ArchivedMessage.objects.filter(broker=broker, pk=letter_id, place=Place.HERE).first()
+    row = ArchivedMessage.objects.filter(broker=broker, pk=letter_id, place__in=[Place.HERE, Place.COPY]).first()
     if row is None or not person.can_see_vhost(broker.pk, row.vhost):
         raise Http404("Archived message not found, or you don't have access to it.")
     require_permission(person, Permission.PEEK, broker, row.vhost)
@@ -247,13 +249,26 @@ def delete_archived_messages(
     request: HttpRequest, broker_id: int, body: shapes.Discard
 ) -> shapes.Deleted | shapes.Previewed:
     """Delete archived messages permanently. Requires the permission to purge."""
-    broker, selection = _parse_archive_selection(request, broker_id, body)
+    broker, selection = _parse_archive_selection(request, broker_id, body, is_copies=body.safety_copies)
     user = get_api_actor(request)
     if body.dry_run:
         return shapes.Previewed(
             preview=PreviewOut.from_preview(user, archive.preview_archived_message_deletion(user, broker, selection))
         )
-    return shapes.Deleted(deleted=archive.delete_archived_messages(user, broker, selection, body.to_consent()))
+    consent = body.to_consent(required=body.safety_copies)
+    return shapes.Deleted(deleted=archive.delete_archived_messages(user, broker, selection, consent))
+
+
+@router.post(
+    f"{_ARCHIVE}/move-copies",
+    operation_id="move_safety_copies",
+    response=shapes.MovedCopies,
+    summary="Move safety copies to the archive",
+)
+def move_safety_copies(request: HttpRequest, broker_id: int, body: shapes.Chosen) -> shapes.MovedCopies:
+    """Turn safety copies into ordinary archived messages, without sending them. Requires the permission to replay."""
+    broker, selection = _parse_archive_selection(request, broker_id, body, is_copies=True)
+    return shapes.MovedCopies(moved=archive.move_safety_copies(get_api_actor(request), broker, selection))
 
 
 def _get_broker_vhost_and_name(request: HttpRequest, broker_id: int, vhost: str, name: str) -> tuple[Broker, str, str]:
@@ -268,12 +283,13 @@ def _get_broker_vhost_and_name(request: HttpRequest, broker_id: int, vhost: str,
 
 
 def _parse_archive_selection(
-    request: HttpRequest, broker_id: int, body: shapes.Chosen
+    request: HttpRequest, broker_id: int, body: shapes.Chosen, *, is_copies: bool = False
 ) -> tuple[Broker, archive.ArchiveSelection]:
     person = get_api_rights(request)
     broker = get_broker_or_404(person, broker_id)
     require_vhost_access(person, broker, body.vhost)
-    return broker, archive.ArchiveSelection(body.vhost, body.queue, ids=None if body.ids is None else tuple(body.ids))
+    ids = None if body.ids is None else tuple(body.ids)
+    return broker, archive.ArchiveSelection(body.vhost, body.queue, ids, is_copies=is_copies)
 
 
 def _publish_messages_from_request(

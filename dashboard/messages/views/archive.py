@@ -13,8 +13,8 @@ from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers.jobs.services import JobError
 from brokers.messages.archive_notes import count_restored_messages
+from brokers.messages.archive_storage import get_messages_with_content
 from brokers.messages.content import load_content_reader
-from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.scans.store import ScanUnavailableError
 from brokers.nul_characters import remove_nul_characters
 from brokers.registry.models import Broker
@@ -35,6 +35,7 @@ from dashboard.messages.actions.replays import start_audited_replay
 from dashboard.messages.queries.archive import get_archive_url, list_queues_with_archived_messages
 from dashboard.messages.queries.message_view import encode_message_as_json
 from dashboard.messages.queries.messages_page import convert_archive_row_to_raw_message
+from dashboard.messages.queries.safety_copies import list_copy_sets
 from dashboard.messages.queries.selected import ScanSelection, find_selected_messages, read_param
 from dashboard.messages.views.scans import get_queue_or_404, render_archived_groups_page
 from dashboard.messages.views.selection_actions import render_action_error
@@ -47,16 +48,22 @@ def archive_page(request: HttpRequest, broker_id: int | None = None) -> HttpResp
     broker = None if broker_id is None else get_broker_or_404(rights, broker_id)
     if broker is not None and "name" in request.GET:
         return _show_archived_messages(request, broker)
-    queues = list_queues_with_archived_messages(rights, broker_id, remove_nul_characters(request.GET.get("vhost", "")))
-    total = sum(queue.count for queue in queues)
-    return render(request, "messages/archive.html", {"broker": broker, "queues": queues, "total": total})
+    vhost = remove_nul_characters(request.GET.get("vhost", ""))
+    queues = list_queues_with_archived_messages(rights, broker_id, vhost)
+    context = {
+        "broker": broker,
+        "queues": queues,
+        "total": sum(queue.count for queue in queues),
+        "copy_sets": list_copy_sets(rights, broker_id, vhost),
+    }
+    return render(request, "messages/archive.html", context)
 
 
 @require_safe
 def download_archived_message(request: HttpRequest, archive_id: int) -> HttpResponse:
     """Download an archived message as a line of JSON."""
     rights = get_request_rights(request)
-    row = get_object_or_404(ArchivedMessage.objects.select_related("broker"), pk=archive_id, place=Place.HERE)
+    row = get_object_or_404(get_messages_with_content().select_related("broker"), pk=archive_id)
     require_permission(rights, Permission.PEEK, row.broker, row.vhost)
     exported = load_content_reader(row.queue).read(convert_archive_row_to_raw_message(row)).export()
     return build_download_response(encode_message_as_json(exported), "application/json", f"message-{row.pk}.json")
@@ -100,9 +107,7 @@ def act_on_archive(request: HttpRequest, broker_id: int, permission: Permission)
     rights, query = get_request_rights(request), request.GET.copy()
     broker, vhost = get_broker_or_404(rights, broker_id), read_param(query, "vhost")
     require_permission(rights, permission, broker, vhost)
-    verb, run = (
-        ("Delete", _delete_archived_messages) if permission is Permission.PURGE else ("Put back", _put_messages_back)
-    )
+    verb = "Delete" if permission is Permission.PURGE else "Put back"
     query["archived"], back_url = "1", get_archive_url(broker.pk, vhost, read_param(query, "name"))
     try:
         found = find_selected_messages(rights, broker, query)
@@ -110,7 +115,10 @@ def act_on_archive(request: HttpRequest, broker_id: int, permission: Permission)
             return render_action_error(request, verb, "These messages are no longer in the archive.", back_url)
         ids = tuple(found.selected.index.records["origin"][found.selected.rows].tolist())
         notes = tuple(f"{label}: {value}" for label, value in found.filters)
-        return run(request, found, archive.ArchiveSelection(vhost, found.scan.queue, ids, notes))
+        listed = archive.ArchiveSelection(vhost, found.scan.queue, ids, notes)
+        if permission is Permission.PURGE:
+            return confirm_and_delete(request, broker, listed, found.back_url)
+        return _put_messages_back(request, found, listed)
     except (ScanUnavailableError, ActionRefusedError) as error:
         return render_action_error(request, verb, str(error), back_url)
 
@@ -131,19 +139,20 @@ def _put_messages_back(request: HttpRequest, found: ScanSelection, listed: archi
     return redirect(found.back_url)
 
 
-def _delete_archived_messages(
-    request: HttpRequest, found: ScanSelection, listed: archive.ArchiveSelection
+def confirm_and_delete(
+    request: HttpRequest, broker: Broker, listed: archive.ArchiveSelection, back_url: str
 ) -> HttpResponse:
-    actor, consent, broker = get_request_actor(request), parse_posted_confirmation(request), found.scan.broker
+    actor = get_request_actor(request)
+    consent = parse_posted_confirmation(request)
     if not consent.token:
         preview = archive.preview_archived_message_deletion(actor, broker, listed)
-        return render_confirmation_page(request, preview, found.back_url)
+        return render_confirmation_page(request, preview, back_url)
     try:
         count = archive.delete_archived_messages(actor, broker, listed, consent)
     except ConfirmationRequiredError as error:
-        return render_confirmation_page(request, error, found.back_url)
-    messages.success(request, f"Deleted {format_message_count(count)} from the archive.")
-    return redirect(found.back_url)
+        return render_confirmation_page(request, error, back_url)
+    messages.success(request, listed.describe_deletion(count))
+    return redirect(back_url)
 
 
 urlpatterns: list[URLPattern] = [

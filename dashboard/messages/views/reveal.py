@@ -14,7 +14,7 @@ from django.views.decorators.debug import sensitive_variables
 from django.views.decorators.http import require_http_methods
 
 from brokers import clock
-from brokers.messages import archiving
+from brokers.messages.archive_storage import get_messages_with_content
 from brokers.messages.scans import store
 from brokers.messages.scans.segments import find_message
 from brokers.messages.streams import parse_stream_offset
@@ -72,11 +72,8 @@ def reveal_message(request: HttpRequest, broker_id: int) -> HttpResponse:
 def _find_message(request: HttpRequest, broker: Broker, vhost: str, queue: str, digest: str) -> tuple[RawMessage, bool]:
     """Return the message with the given digest, and whether its body is complete."""
     if "archived" in request.GET:
-        row = (
-            archiving.get_archived_messages(broker, vhost, queue)
-            .filter(pk=parse_whole_number(request.GET["archived"]) or 0)
-            .first()
-        )
+        rows = get_messages_with_content().filter(broker=broker, vhost=vhost, queue=queue)
+        row = rows.filter(pk=parse_whole_number(request.GET["archived"]) or 0).first()
         if row is None or bytes(row.digest).hex() != digest:
             raise ActionRefusedError("This message is no longer in the archive.")
         return convert_archive_row_to_raw_message(row), True

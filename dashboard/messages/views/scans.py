@@ -43,6 +43,7 @@ from dashboard.messages.queries.breakdown import build_breakdown
 from dashboard.messages.queries.group_list import build_group_rows
 from dashboard.messages.queries.group_page import split_field_into_label_and_source
 from dashboard.messages.queries.peek_callout import PeekNotice, fetch_peek_notice
+from dashboard.messages.queries.safety_copies import list_copy_sets
 from dashboard.messages.queries.scan_messages import get_allowed_actions, load_messages_for_display
 from dashboard.messages.queries.scan_status import ScanStatus, get_scan_progress, get_scan_status
 from dashboard.messages.queries.selected import (
@@ -118,6 +119,7 @@ def render_archived_groups_page(request: HttpRequest, broker: Broker, vhost: str
     context = build_scan_context(broker, vhost, name, status) | {
         "queue_url": build_queue_url(broker.pk, vhost, name),
         "unscanned": max(0, rows.count() - status.remaining_count),
+        "copy_sets": list_copy_sets(get_request_rights(request), broker.pk, vhost, name),
         "restored": count_restored_messages(rows),
         "may_replay": get_request_rights(request).has_permission(Permission.REPLAY, broker.pk, vhost),
         "polled_depth": None,

@@ -15,7 +15,7 @@ from brokers.messages.peek_planning import CrashProtection, PeekMethod
 from brokers.messages.publish import PublishOutcome, PublishStatus
 from brokers.messages.reader import ConsumerChannel, Reader
 from brokers.rabbitmq.amqp.address import Address
-from brokers.rabbitmq.amqp.channel import Delivery
+from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.properties import Properties, decode_headers, edit_properties, encode_properties
@@ -38,8 +38,8 @@ def address(broker: TestBroker, vhost: str) -> Address:
     return build_amqp_address(broker, vhost)
 
 
-def list_archived_bodies() -> list[bytes]:
-    return [bytes(one.body) for one in ArchivedMessage.objects.order_by("id")]
+def list_archived_bodies(place: Place = Place.HERE) -> list[bytes]:
+    return [bytes(one.body) for one in ArchivedMessage.objects.filter(place=place).order_by("id")]
 
 
 @pytest.mark.parametrize("queue_type", ["classic", "quorum"])
@@ -81,6 +81,7 @@ def test_recognizes_messages_archived_before_a_crash(
     archived = archiving.archive_messages(here, vhost, "dlq", 200, "")
     assert (archived.again, archived.doubtful, len(archived.ids)) == (stored - gone, 0, 200)
     assert list_archived_bodies() == BODIES[: stored + 200]
+    assert list_archived_bodies(Place.COPY) == BODIES[gone:stored]
 
 
 @pytest.mark.parametrize("queue_type", ["classic", "quorum"])
@@ -307,6 +308,28 @@ def test_messages_stay_archived_if_their_queue_is_gone(broker: TestBroker, vhost
     assert archiving.republish_archived_messages(here, vhost, "dlq", ArchivedMessage.objects.all()) == 0
     [message] = archiving.get_archived_messages(here, vhost, "dlq")
     assert (bytes(message.body), message.note) == (b"1", "The message was not routed to any queue.")
+
+
+def test_put_back_keeps_the_returned_one_of_two_equal_bodies(
+    broker: TestBroker, vhost: str, address: Address, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    here = register_test_broker(broker)
+    ids = [b"%d" % number for number in range(60)]
+    messages = [Delivery(1, False, b"", b"dlq", encode_properties(Properties(message_id=one)), b"{}") for one in ids]
+    rows = archive_storage.store_messages(here, vhost, "dlq", messages, "")
+    publish = Channel.publish
+
+    def misroute_last(channel: Channel, exchange: bytes, key: bytes, properties: bytes, body: bytes) -> int:
+        # The broker returns this message with other properties than Warren expects.
+        if properties == messages[-1].properties:
+            return publish(channel, b"amq.direct", key, b"\0\0", body)
+        return publish(channel, exchange, key, properties, body)
+
+    with connect(address, "Warren tests") as connection:
+        connection.channel().declare_queue(b"dlq", ((b"x-queue-type", string_field("quorum")),))
+    monkeypatch.setattr(Channel, "publish", misroute_last)
+    assert archiving.republish_archived_messages(here, vhost, "dlq", ArchivedMessage.objects.all()) == 59
+    assert list(archiving.get_archived_messages(here, vhost, "dlq")) == rows[-1:]
 
 
 def store_messages(*bodies: bytes) -> tuple[Broker, list[ArchivedMessage]]:

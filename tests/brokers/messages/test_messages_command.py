@@ -11,7 +11,10 @@ from typing import Any
 import pytest
 from django.core.management import CommandError, call_command
 
+from brokers.messages import export
+from brokers.messages.memory_budget import REORDERED
 from brokers.messages.models import ArchivedMessage
+from brokers.messages.peeking import PeekReport, peek_queue
 from dashboard.accounts.models import AuditEntry
 from tests.brokers.messages.test_peek_planning_real import dead_letter_by_delivery_limit
 from tests.support.brokers import TestBroker
@@ -119,3 +122,17 @@ def test_a_stream_is_read_from_an_offset(broker: TestBroker, vhost: str, shop: S
         assert (status, [one["body"] for one in found]) == (0, ["12", "13", "14", "15", "16"])
         assert [one["offset"] for one in found] == [12, 13, 14, 15, 16]
     assert len(run("export", "shop", vhost, "log")[1].splitlines()) == 30
+
+
+def test_partly_archived_export_warns_about_reordering(
+    vhost: str, shop: Shop, run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def peek_out_of_order(*arguments: Any, **options: Any) -> PeekReport:
+        report = peek_queue(*arguments[:3], 1, **options)
+        report.must_archive = True
+        report.order_kept = False
+        return report
+
+    shop.dead_letter([b"1", b"2"])
+    monkeypatch.setattr(export, "peek_queue", peek_out_of_order)
+    assert REORDERED in run("export", "shop", vhost, "dead", "--take")[2]

@@ -253,6 +253,9 @@ def test_archived_messages_are_flagged_if_they_may_have_been_sent(broker, vhost)
     # Duplicates remain only if Warren can't peek at the target.
     assert len(doubles) == (0 if broker.release < (4, 0) else under_way)
     assert {one.doubt for one in doubles} <= {Doubt.SENT}
+    copies = [bytes(one.body) for one in ArchivedMessage.objects.filter(place=Place.COPY)]
+    assert sorted(copies) == sorted(bodies[: under_way - len(doubles)])
+    assert job.counts.get("safety_copies", 0) == len(copies)
     assert {*arrived, *(bytes(one.body) for one in archived_messages), *shop.bodies("dead")} == set(bodies)
     shop.close()
 

@@ -82,6 +82,19 @@ def test_restoring_keeps_newer_archived_messages(empty: str, tmp_path: Path) -> 
         assert list_archived() == expected
 
 
+def test_safety_copies_survive_a_restore(empty: str, tmp_path: Path) -> None:
+    with use_database(empty):
+        broker = Broker.objects.create(name="prod")
+        archive(broker, "older")
+        ArchivedMessage.objects.update(place=Place.COPY)
+        write_backup_file(tmp_path / "backup")
+        archive(Broker.objects.create(name="other"), "newer")
+        ArchivedMessage.objects.update(place=Place.COPY)
+        restore_backup_from_file(tmp_path / "backup", replace=True)
+        restored = [(bytes(row.body), row.place) for row in ArchivedMessage.objects.order_by("pk")]
+        assert restored == [(b"older", Place.COPY), (b"newer", Place.COPY)]
+
+
 def test_restored_messages_are_marked_as_possibly_sent(filled: str, empty: str, tmp_path: Path) -> None:
     columns = [field.attname for field in ArchivedMessage._meta.concrete_fields if field.name not in {"note", "doubt"}]
     with use_database(filled):

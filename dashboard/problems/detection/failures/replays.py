@@ -65,7 +65,7 @@ def _list_emptied_groups(job: Job, spec: Spec) -> list[FailureGroup]:
     later = GroupEvent.objects.filter(group=OuterRef("pk"), job__gt=job, kind__in=[Kind.REPLAYED, Kind.ARCHIVED])
     remaining |= Q(Exists(later))
     if spec.from_archive:  # The archive may have no scan.
-        archived = ArchivedMessage.objects.filter(place).values("group_key")
+        archived = ArchivedMessage.objects.filter(place).exclude(place=Place.COPY).values("group_key")
         replayed |= Q(key__in=archived.filter(place=Place.REPLAYED, job=job))
         remaining |= Q(key__in=archived.filter(Q(place=Place.HERE) | Q(job__gt=job)))
     groups = FailureGroup.objects.filter(place, replayed, ~remaining, state_ms__lt=job.created_ms)
