@@ -91,7 +91,7 @@ def test_pages_are_accessible_and_have_a_stable_layout(
         f"/brokers/1/exchange?{there}&name=orders",
         f"/brokers/1/publish?{there}&queue=work",
         f"/brokers/1/publish/file?{there}&queue=work",
-        f"/brokers/1/replay?{there}&queue=dead",
+        f"/brokers/1/dead-letters/replay?{there}&name=dead",
         messages,
         f"/brokers/1/dead-letters/messages?{queue}",
         "/dead-letters/search?q=a",

@@ -151,10 +151,7 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
     where = target or broker, spec.vhost if spec.target.vhost is None else spec.target.vhost
     if plan.method is not PeekMethod.RETURN:
         why = "No messages were read, because reading would remove them from the queue."
-        lost = describe_rejection_risk(spec.target.queue, fetch_topology(*where)) if spec.target.kind == "queue" else ""
-        return DryRun(
-            total, 0, why=why, lost_if_rejected=lost, full=_predict_overflow_from_message_count(spec, total, *where)
-        )
+        return forecast_replay_without_reading(spec, where, total, why)
     if facts.queue_type == "classic" and not spec.select.selects_all:
         # Reading a classic queue is harmless at any length.
         max_count = SEARCHED_AT_MOST
@@ -185,6 +182,15 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
     return replace(
         report, examined=report.examined + archived, stay=(*report.stay, HeldBackCount(_IN_ARCHIVE, archived))
     )
+
+
+def forecast_replay_without_reading(spec: Spec, where: tuple[Broker, str], total: int, why: str) -> DryRun:
+    """Report what is known from the number of messages alone. Raises BrokerError."""
+    lost = ""
+    if spec.target.kind == "queue" and not spec.target.keep_routing_key:
+        lost = describe_rejection_risk(spec.target.queue, fetch_topology(*where))
+    full = _predict_overflow_from_message_count(spec, total, *where)
+    return DryRun(total, 0, why=why, lost_if_rejected=lost, full=full)
 
 
 def forecast_replay_of_messages(

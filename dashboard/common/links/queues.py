@@ -39,7 +39,7 @@ def build_dead_letters_url(broker_id: int, vhost: str, name: str) -> str:
 
 
 def build_replay_form_url(broker_id: int, vhost: str, name: str) -> str:
-    return f"{reverse('pages:new_replay', args=[broker_id])}?{urlencode({'vhost': vhost, 'queue': name})}"
+    return f"{reverse('pages:replay_selection', args=[broker_id])}?{urlencode({'vhost': vhost, 'name': name})}"
 
 
 def build_exchange_url(broker_id: int, vhost: str, name: str) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
+from datetime import timedelta
 from typing import Literal
 
 import msgspec
@@ -34,8 +35,9 @@ from brokers.messages.replay.replay_job import build_queue_lock_key, describe_ta
 from brokers.messages.replay.spec import parse_replay_spec
 from brokers.registry.models import Broker
 from brokers.units.plurals import format_count_with_noun
-from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
+from dashboard.accounts.audit import ActionOutcome, ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.guards import PermissionTarget, require_permission
+from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Permission
 from dashboard.common import failures
 from dashboard.common.confirmations.contract import UNCHECKED, Consent, require_confirmation
@@ -58,6 +60,7 @@ VERBS: tuple[Verb, ...] = ("pause", "resume", "cancel")
 
 # A running replay checks for a stop request twice a second, then waits for publisher confirms.
 _STOPPING_S = 3.0
+_DRY_RUN_AUDIT_INTERVAL = timedelta(minutes=10)
 
 
 def simulate_replay(actor: Actor, broker: Broker, request: ReplayRequest) -> DryRun:
@@ -83,6 +86,32 @@ def simulate_replay(actor: Actor, broker: Broker, request: ReplayRequest) -> Dry
     return _hide_forbidden_values(actor, broker, request, report)
 
 
+def refresh_dry_run(actor: Actor, broker: Broker, request: ReplayRequest) -> DryRun:
+    """Like `simulate_replay`, but a user's repeated dry runs of a queue share one audit entry for a while."""
+    request, ready = check_replay(actor, broker, request)
+    recent = AuditEntry.objects.filter(
+        at__gte=clock.now() - _DRY_RUN_AUDIT_INTERVAL,
+        who=actor.who,
+        action="letters.dry_run",
+        broker=broker,
+        vhost=request.vhost,
+        subject=request.queue,
+        outcome=ActionOutcome.DONE,
+    )
+    if not recent.exists():
+        return simulate_replay(actor, broker, request)
+    with failures.convert_broker_errors(actor.rights, request.to_broker or broker):
+        return _hide_forbidden_values(actor, broker, request, _perform_dry_run(actor, broker, request, ready))
+
+
+def check_replay(actor: Actor, broker: Broker, request: ReplayRequest) -> tuple[ReplayRequest, int | None]:
+    """Return the normalized request and the number of ready messages. Raises the same errors as starting the replay."""
+    require_permission(actor.rights, Permission.REPLAY, broker, request.vhost)
+    request = _validate_request(actor, broker, request)
+    with failures.convert_broker_errors(actor.rights, request.to_broker or broker):
+        return request, check_source_and_target(actor.rights, broker, request)
+
+
 def _hide_forbidden_values(actor: Actor, broker: Broker, request: ReplayRequest, report: DryRun) -> DryRun:
     """Remove the example values, which are message content, unless the user may peek."""
     if actor.rights.has_permission(Permission.PEEK, broker.pk, request.vhost):
@@ -100,10 +129,9 @@ def forecast_replay_from_stored_scan(actor: Actor, broker: Broker, request: Repl
     No messages are read from the queue, so no audit log entry is written. Raises the same errors as starting the
     replay.
     """
-    require_permission(actor.rights, Permission.REPLAY, broker, request.vhost)
-    request = _validate_request(actor, broker, request)
+    request, ready = check_replay(actor, broker, request)
     with failures.convert_broker_errors(actor.rights, request.to_broker or broker):
-        return _perform_dry_run(actor, broker, request, check_source_and_target(actor.rights, broker, request))
+        return _perform_dry_run(actor, broker, request, ready)
 
 
 def _perform_dry_run(actor: Actor, broker: Broker, request: ReplayRequest, ready: int | None) -> DryRun:

@@ -116,7 +116,7 @@ def start_replay(
     except UnavailableSourceOrTargetError as error:
         field = "to_broker_id" if error.field == "to_broker" else error.field
         raise ProblemError(422, errors={field: str(error)}) from error
-    except JobError as error:
+    except (JobError, ScanUnavailableError) as error:
         raise ProblemError(409, error.detail) from error
     response.headers["Location"] = f"{API_ROOT}/replays/{job.pk}"
     return Status(HTTPStatus.CREATED, serialize_replay(_get_replay_or_404(request, job.pk)))

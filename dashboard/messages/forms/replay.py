@@ -4,31 +4,47 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from typing import Any, Final
+from dataclasses import replace
+from typing import Final
+from urllib.parse import unquote
 
 from django import forms
 from django.http import QueryDict
 
-from brokers.messages.replay.spec import DEFAULT_BACKLOG, FAILURE_PERCENT, MessageSelection
+from brokers.messages.replay.spec import DEFAULT_BACKLOG, FAILURE_PERCENT, HeaderAction, MessageSelection
 from brokers.nul_characters import remove_nul_characters
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.core.forms.base import Form
-from dashboard.core.forms.fields import Checkbox, Name, Number, Text, WholeNumber
+from dashboard.core.forms.fields import Checkbox, Choice, Name, Number, Text, WholeNumber
 from dashboard.messages.actions.replay_request import (
     INVALID_RATE_DETAIL,
     LONGEST_NAME,
     LONGEST_TEXT,
     MOST_A_SECOND,
     Away,
+    HeaderChoice,
     ReplayRequest,
 )
+from dashboard.messages.queries.selected import is_archive_requested, parse_message_selection, read_param
 
-_MOST_MESSAGES: Final = 10_000
-_TARGETS: Final = frozenset({"own_queue", "origin", "queue", "exchange", "inbox", "nowhere"})
-_FILTERS: Final = ("reason", "routing_key", "source_queue", "header", "text")
-# The values of a form that the user hasn't submitted yet.
-PROTECTION: Final = {"pause_on_failures": "on", "limit_backlog": "on"}
+HEADER_FIELD_PREFIX: Final = "header:"
+_HEADER_EDITS_TO_SAVE: Final[dict[str, HeaderAction]] = {"save_reset": "reset", "save_remove": "remove"}
+_HEADER_EDITS: Final[dict[str, HeaderChoice]] = {
+    "keep": "keep",
+    "reset": "reset",
+    "remove": "remove",
+    **_HEADER_EDITS_TO_SAVE,
+}
+_TARGETS: Final = (
+    ("own_queue", "Source queue"),
+    ("origin", "Original exchange"),
+    ("queue", "Another queue"),
+    ("exchange", "Another exchange"),
+)
+_FILTERS: Final = ("reason", "routing_key", "source_queue", "header", "header_value", "text")
+_MORE_OPTIONS: Final = (*_FILTERS, "first", "rate", "canary", "stop_after", "to_broker", "to_vhost", "often")
+_DEFAULTS: Final = {"keep_routing_key": "on", "pause_on_failures": "on", "limit_backlog": "on"}
 
 
 def _build_name_field(label: str, hint: str = "", **attrs: str) -> Name:
@@ -41,126 +57,140 @@ def _build_count_field(label: str, hint: str) -> WholeNumber:
 
 
 class ReplayForm(Form):
-    """The form for starting a replay.
+    """The replay dialog's form. It is always bound, because the dialog previews its defaults too."""
 
-    Pass the request data through `parse_replay_params` first. Some inputs are written directly in the template: the
-    radio buttons for the target, and the hidden inputs that list the selected messages.
-    """
-
-    vhost = Name(widget=forms.HiddenInput)
-    queue = Name(widget=forms.HiddenInput)
-    inbox = Text(widget=forms.HiddenInput)  # if set, replay the queue's archived messages
-    first = _build_count_field("Maximum messages", "Oldest first. Leave blank for all.")
-    reason = _build_name_field(
-        "Dead-letter reason", "rejected, expired, maxlen or delivery_limit", placeholder="rejected"
-    )
-    routing_key = _build_name_field("Routing key")
-    source_queue = _build_name_field("Source queue", list="queues")
+    to = Choice("Send to", choices=_TARGETS)
+    keep_routing_key = Checkbox("Keep the routing key")
+    include_unscanned = Checkbox("Include unscanned messages, without a preview")
+    first = _build_count_field("Maximum messages", "Oldest first.")
+    reason = _build_name_field("Dead-letter reason", "rejected, expired, maxlen or delivery_limit")
+    routing_key = _build_name_field("Original routing key")
+    source_queue = _build_name_field("Failed in queue", list="queues")
     header = _build_name_field("Header")
     header_value = Name("Header value", attrs={"maxlength": 1000})
     text = Name("Text in body or headers", max_length=LONGEST_TEXT)
     to_queue = _build_name_field("Queue", list="queues")
     to_exchange = _build_name_field("Exchange", "Leave blank for the default exchange, which routes by queue name.")
     key = _build_name_field("Routing key", "Leave blank to keep each message's routing key.")
-    to_broker = Text("Broker", widget=forms.Select)
-    to_vhost = _build_name_field("Vhost", "Leave blank for the same vhost.", list="vhosts")
-    canary = _build_count_field(
-        "Test batch (optional)", "Warren sends this many messages first, then pauses until you choose to continue."
-    )
+    to_broker = Text("Target broker", widget=forms.Select)
+    to_vhost = _build_name_field("Target vhost", list="vhosts")
+    canary = _build_count_field("Test batch", "Send this many first, then wait for you.")
     rate = Number(
         "Rate limit",
-        "Messages per second. Leave blank for no limit.",
+        "Messages per second.",
         implied_unit="/s",
         error_messages={"invalid": INVALID_RATE_DETAIL},
     )
-    stop_after = _build_count_field(
-        "Failure limit",
-        "The replay stops when the number of failed deliveries reaches this limit. Leave blank for no limit.",
-    )
+    stop_after = _build_count_field("Failure limit", "Stop after this many failed deliveries.")
     pause_on_failures = Checkbox(f"Pause if {FAILURE_PERCENT}% of the messages fail again")
     limit_backlog = Checkbox(f"Keep pace with the consumers: at most {DEFAULT_BACKLOG} replayed messages waiting")
-    often = Checkbox(
-        "Include messages already replayed 3 times",
-        "By default, Warren skips messages that keep failing after a replay.",
-    )
+    often = Checkbox("Include messages already replayed 3 times")
+
+    def __init__(self, params: QueryDict, away: Away = "", *, has_dead_letters: bool = True) -> None:
+        self._params = params
+        self._away = away
+        self.selection = parse_message_selection(params)
+        self.is_submitted = "submitted" in params
+        # A message that was never dead-lettered has no source queue.
+        self.targets = _TARGETS if has_dead_letters else _TARGETS[1:]
+        data = {name: remove_nul_characters(str(value)) for name, value in params.items()}
+        if data.get("to") not in dict(self.targets):
+            data["to"] = "own_queue" if has_dead_letters else "queue"
+        super().__init__(data if self.is_submitted else _DEFAULTS | data)
 
     def set_target_broker_choices(self, broker: Broker, brokers: Iterable[tuple[str, str]]) -> None:
         """Set the choices of the target broker dropdown.
 
         `broker` is the broker that the messages come from. `brokers` lists the possible targets as (ID, name) pairs.
         """
-        self.fields["to_vhost"].widget.attrs["placeholder"] = self["vhost"].value()
+        self.fields["to_vhost"].widget.attrs["placeholder"] = self.data["vhost"]
         others = [(key, name) for key, name in brokers if key != str(broker.pk)]
         self.fields["to_broker"].widget = forms.Select(choices=[("", f"{broker.name} (same broker)"), *others])
 
     @property
-    def has_content_filters(self) -> bool:
-        """Whether messages are selected by their content."""
+    def target_kind(self) -> str:
+        return self._away or str(self.data["to"])
+
+    @property
+    def has_filters(self) -> bool:
         return any(self[name].value() for name in _FILTERS)
 
     @property
-    def hidden_and_non_field_errors(self) -> list[str]:
-        """The errors of hidden fields, plus the non-field errors."""
-        return [
-            str(error)
-            for errors in (*(field.errors for field in self.hidden_fields()), self.non_field_errors())
-            for error in errors
-        ]
+    def uses_more_options(self) -> bool:
+        return any(self[name].value() for name in _MORE_OPTIONS)
+
+    @property
+    def header_choices(self) -> dict[str, str]:
+        """The selected option for each header that the user has changed, by path."""
+        return {
+            parse_header_field_name(name): value
+            for name, value in self.data.items()
+            if name.startswith(HEADER_FIELD_PREFIX) and value in _HEADER_EDITS and not self._away
+        }
+
+    @property
+    def header_edits_to_save(self) -> dict[str, HeaderAction]:
+        choices = self.header_choices.items()
+        return {path: _HEADER_EDITS_TO_SAVE[choice] for path, choice in choices if choice in _HEADER_EDITS_TO_SAVE}
 
     def clean(self) -> None:
-        """Validate the target queue, the header filter, the rate and the IDs of the selected messages."""
         values = self.cleaned_data
-        if self.data["to"] == "queue" and not values["to_queue"]:
-            self.add_error("to_queue", "Enter a queue name.")
         if values["header_value"] and not values["header"]:
             self.add_error("header", "Enter a header name.")
         if values.get("rate") is not None and not 0 < values["rate"] <= MOST_A_SECOND:
             self.add_error("rate", INVALID_RATE_DETAIL)
-        if not all(re.fullmatch("[0-9a-f]{32}", digest) for digest in self.data["digests"]):
+        if not all(re.fullmatch("[0-9a-f]{32}", digest) for digest in self.selection.digests):
             self.add_error(None, "These messages can no longer be identified. Select them again.")
 
     def to_replay_request(self, to_broker: Broker | None) -> ReplayRequest:
         """Return the replay request for a valid form."""
-        values, to = self.cleaned_data, self.data["to"]
-        away: Away = to if to in {"inbox", "nowhere"} else ""
-        return ReplayRequest(
-            vhost=values["vhost"],
-            queue=values["queue"],
-            to_queue=values["to_queue"] if to == "queue" else None,
-            to_exchange=values["to_exchange"] if to == "exchange" else None,
-            to_own_queue=to == "own_queue",
-            away=away,
-            key=(values["key"] or None) if to == "exchange" else None,
-            to_vhost=None if away else values["to_vhost"] or None,
-            to_broker=None if away else to_broker,
+        values = self.cleaned_data
+        request = ReplayRequest(
+            vhost=read_param(self._params, "vhost"),
+            queue=read_param(self._params, "name"),
+            from_archive=is_archive_requested(self._params),
+            away=self._away,
             first=values["first"],
             rate=values["rate"],
-            canary=0 if away else values["canary"] or 0,
-            stop_after=values["stop_after"],
             select=MessageSelection(
-                digests=self.data["digests"],
-                groups=self.data["groups"],
+                digests=self.selection.digests,
+                groups=self.selection.groups,
                 headers={values["header"]: values["header_value"]} if values["header"] else {},
                 routing_key=values["routing_key"],
                 reason=values["reason"],
                 source_queue=values["source_queue"],
                 text=values["text"],
             ),
-            from_archive=bool(values["inbox"]),
+        )
+        if self._away:
+            return replace(request, often=True)
+        return replace(
+            self._apply_target(request),
+            to_vhost=values["to_vhost"] or None,
+            to_broker=to_broker,
+            canary=values["canary"] or 0,
+            stop_after=values["stop_after"],
             often=values["often"],
-            pause_on_failures=values["pause_on_failures"] and not away,
-            max_backlog=DEFAULT_BACKLOG if values["limit_backlog"] and not away else None,
+            pause_on_failures=values["pause_on_failures"],
+            max_backlog=DEFAULT_BACKLOG if values["limit_backlog"] else None,
+            header_edits={path: _HEADER_EDITS[choice] for path, choice in self.header_choices.items()},
         )
 
+    def _apply_target(self, request: ReplayRequest) -> ReplayRequest:
+        values = self.cleaned_data
+        match values["to"]:
+            case "own_queue":
+                return replace(request, to_own_queue=True, keep_routing_key=values["keep_routing_key"])
+            case "queue":
+                return replace(request, to_queue=values["to_queue"], keep_routing_key=values["keep_routing_key"])
+            case "exchange":
+                return replace(request, to_exchange=values["to_exchange"], key=values["key"] or None)
+        return request
 
-def parse_replay_params(query: QueryDict) -> dict[str, Any]:
-    """Convert POST data or query parameters to values for the replay form."""
-    return {name: remove_nul_characters(query.get(name, "")) for name in ReplayForm.base_fields} | {
-        **({} if "do" in query or "gone" in query else PROTECTION),
-        "to": query["to"] if query.get("to") in _TARGETS else "own_queue",
-        "groups": tuple(query.getlist("group")[:_MOST_MESSAGES]),
-        "digests": tuple(query.getlist("digest")[:_MOST_MESSAGES]),
-    }
+
+def parse_header_field_name(name: str) -> str:
+    """Return the path of the header that a field edits."""
+    return unquote(name.removeprefix(HEADER_FIELD_PREFIX))
 
 
 def parse_replay_rate(text: str) -> float | None:

@@ -201,13 +201,6 @@ def _render_messages_tab(
     problem: str,
 ) -> HttpResponse:
     replay_off = _get_permission_error(get_request_rights(request), Permission.REPLAY, broker, queue.vhost)
-    new_replay = reverse("pages:new_replay", args=[broker.pk])
-    chosen = {"vhost": queue.vhost, "queue": queue.name}
-    if not queue.detail.is_dead_letter_queue:
-        # A message that wasn't dead-lettered has no source queue to return to.
-        chosen["to"] = "queue"
-    if found is not None and found.text:
-        chosen["text"] = found.text
     read = get_read_progress(broker, queue.vhost, queue.name)
     context = {
         "broker": broker,
@@ -226,8 +219,7 @@ def _render_messages_tab(
         "dead_letters_url": _build_queue_page_url("pages:dead_letter_queue", broker, queue),
         "reading_url": _build_queue_page_url("pages:reading", broker, queue),
         "whole_url": _build_queue_page_url("pages:download_message", broker, queue),
-        "new_replay_url": new_replay,
-        "replay_url": f"{new_replay}?{urlencode(chosen)}",
+        "replay_url": reverse("pages:replay_selection", args=[broker.pk]),
         "may_purge": get_request_rights(request).has_permission(Permission.PURGE, broker.pk, queue.vhost),
         "may_replay": not replay_off and queue.detail.type != "stream" and not queue.detail.exclusive,
         "replay_off": replay_off,

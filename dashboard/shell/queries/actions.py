@@ -102,9 +102,7 @@ OBJECT_ACTIONS = (
         _build_has_permission_predicate(
             Permission.REPLAY, lambda item: get_queue_definition(item).is_dead_letter_queue
         ),
-        ("new_replay",),
-        "queue",
-        dialog=False,
+        ("replay_selection",),
         suggested=True,
     ),
     ObjectAction(

@@ -11,6 +11,7 @@ import "../messages/message_pane.js";
 import "./palette.js";
 import "./pins.js";
 import "../messages/reading.js";
+import "../messages/replay_dialog.js";
 import "./scope.js";
 import "../core/tabs.js";
 import "./theme.js";

@@ -8,7 +8,7 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.properties import Properties, decode_properties, encode_properties
 from dashboard.messages.actions.replay_request import ReplayRequest
-from dashboard.messages.forms.replay import ReplayForm, parse_replay_params
+from dashboard.messages.forms.replay import ReplayForm
 from tests.support.cases import all_cases
 
 DEATH = Field(
@@ -140,7 +140,7 @@ def test_message_of_unknown_origin_is_not_sent():
 
 def test_limit_of_three_replays_per_message_can_be_overridden() -> None:
     assert ReplayRequest("/", "dlq").job_spec.hold_after == 3
-    form = ReplayForm(parse_replay_params(QueryDict("vhost=/&queue=dlq&often=1")))
+    form = ReplayForm(QueryDict("vhost=/&name=dlq&often=1"))
     assert form.is_valid()
     often = form.to_replay_request(None).job_spec.hold_after
     assert preparer().prepare(build_message((*HEADERS, (REPLAYS, Field("l", 3)))), "1-1").held

@@ -68,9 +68,9 @@ def count_archived(_scene: Scene) -> int:
     return archive_storage.get_stored_messages().count()
 
 
-def dry_run_page(scene: Scene, **fields: str) -> Previewed:
-    form = {"vhost": scene.vhost, "queue": QUEUE, "do": "try", **fields}
-    page = Page(scene.client.post(f"/brokers/{scene.broker.pk}/replay", form))
+def dry_run_page(scene: Scene, action: str = "replay", **fields: str) -> Previewed:
+    form = {"vhost": scene.vhost, "name": QUEUE, **fields}
+    page = Page(scene.client.post(f"/brokers/{scene.broker.pk}/dead-letters/{action}", form))
     button = re.search(r"(?:Delete|Replay) (\d+) messages", page.text)
     assert button, page.text
     return int(button[1]), press(page, button[0], QUEUE)
@@ -78,7 +78,7 @@ def dry_run_page(scene: Scene, **fields: str) -> Previewed:
 
 def delete_group(scene: Scene) -> Previewed:
     message = peek_queue(scene.broker, scene.vhost, QUEUE, 1).messages[0].raw
-    return dry_run_page(scene, to="nowhere", group=compute_group(message.properties, message.body).key)
+    return dry_run_page(scene, action="delete", group=compute_group(message.properties, message.body).key)
 
 
 def replay_api(scene: Scene) -> Previewed:
@@ -156,7 +156,7 @@ CASES = [
     Case("purge in the messages API", DestructiveAction.OPERATION, purge_api),
     Case("purge MCP", DestructiveAction.OPERATION, partial(mcp_tool, tool=purge_queue, words="Up to")),
     dead_letters_case(
-        "delete all dead letters", DestructiveAction.DELETE_DEAD_LETTERS, partial(dry_run_page, to="nowhere")
+        "delete all dead letters", DestructiveAction.DELETE_DEAD_LETTERS, partial(dry_run_page, action="delete")
     ),
     dead_letters_case("delete a failure group", DestructiveAction.DELETE_DEAD_LETTERS, delete_group),
     dead_letters_case("replay page", DestructiveAction.REPLAY, partial(dry_run_page, to="own_queue")),

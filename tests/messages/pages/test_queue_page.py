@@ -171,7 +171,7 @@ def test_messages_in_an_ordinary_queue_are_not_grouped(here: Broker, vhost: str,
     assert "{ &quot;order&quot;: 7, &quot;paid&quot;: true }" in page
     assert "Failure groups" not in page
     chosen = urlencode({"vhost": vhost, "queue": "letters.out", "to": "queue"})
-    assert "Move messages from" in read_html(client.get(f"/brokers/{here.pk}/replay?{chosen}"))
+    assert "Move messages from" in read_html(client.get(f"/brokers/{here.pk}/replay?{chosen}", follow=True))
 
 
 def test_page_warns_about_the_delivery_limit_before_peeking(here: Broker, vhost: str, shop: Shop) -> None:

@@ -5,9 +5,11 @@ from __future__ import annotations
 import re
 from html import unescape
 from html.parser import HTMLParser
+from urllib.parse import urlencode
 
 from django.test import Client
 
+from brokers.registry.models import Broker
 from tests.support.pages import read_html
 
 
@@ -22,6 +24,7 @@ class Dialog(HTMLParser):
         self.text = " ".join(unescape(re.sub(r"<[^>]+>", " ", self.html)).split())
         self.fields: dict[str, str] = {}
         self._text_area = ""
+        self._select = ""
         self.feed(self.html)
 
     @property
@@ -36,6 +39,10 @@ class Dialog(HTMLParser):
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
         values = dict(attrs)
         self._text_area = values["name"] if tag == "textarea" else ""
+        if tag == "select":
+            self._select = values["name"]
+        if tag == "option" and "selected" in values:
+            self.fields[self._select] = values["value"]
         is_choice = values.get("type") in {"radio", "checkbox"}
         if tag in {"input", "textarea"} and "name" in values and (not is_choice or "checked" in values):
             self.fields[values["name"]] = values.get("value") or ("on" if is_choice else "")
@@ -46,3 +53,9 @@ class Dialog(HTMLParser):
     def handle_data(self, data: str) -> None:
         if self._text_area:
             self.fields[self._text_area] = data.removeprefix("\n")
+
+
+def open_replay_dialog(client: Client, broker: Broker, vhost: str, action: str = "replay", **query: str) -> Dialog:
+    """Open the dialog for the queue `dead`, and load its preview."""
+    query = {"vhost": vhost, "name": "dead", **query}
+    return Dialog(client, f"/brokers/{broker.pk}/dead-letters/{action}?{urlencode(query)}").submit()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pika
 import pytest
 from playwright.sync_api import Page, expect
 
@@ -17,18 +18,21 @@ def test_user_can_complete_a_replay_after_a_dry_run(
     page: Page, any_broker: TestBroker, vhost: str, shop_dashboard: DashboardServer
 ) -> None:
     shop = Shop(any_broker, vhost)
-    shop.dead_letter([b"%d" % number for number in range(60)])
+    shop.dead_letter([b"%d" % number for number in range(60)], lambda _: pika.BasicProperties(headers={"x-retries": 5}))
     server = shop_dashboard
     try:
         sign_in_page(page, server)
         # Depth is polled before definitions, so wait until the queue is detected as a dead-letter queue.
         page.goto(f"{server.url}/dead-letters")
-        expect(page.locator("tbody tr[data-row]", has_text=vhost)).to_be_visible(timeout=120_000)
-        page.goto(f"{server.url}/brokers/1/replay?vhost={vhost}&queue=dead")
-        page.get_by_label("Test batch (optional)").fill("5")
+        row = page.locator("tbody tr[data-row]", has_text=vhost)
+        row.get_by_role("link", name="Replay dead").click(timeout=120_000)
+        expect(page.get_by_text("Consumers get the routing key order.created")).to_be_visible()
+        page.get_by_label("Header x-retries").select_option("reset")
+        expect(page.get_by_role("list", name="Header edits")).to_contain_text("changed 5 → 0")
+        page.get_by_text("More options").click()
+        page.get_by_label("Test batch").fill("5")
         # Slow enough that the replay is still running when the test opens the cancel dialog.
         page.get_by_label("Rate limit").fill("3")
-        page.get_by_role("button", name="Repeat dry run").click()
         page.get_by_role("button", name="Send test batch of 5").click()
 
         badge = page.locator("h1 .badge")
@@ -47,7 +51,9 @@ def test_user_can_complete_a_replay_after_a_dry_run(
         expect(headline).to_have_text("60 sent, still waiting in the queue", timeout=150_000)
         assert (shop.count("work"), shop.count("dead")) == (60, 0)
         for _ in range(60):
-            shop.channel.basic_reject(shop.channel.basic_get("work")[0].delivery_tag, requeue=False)
+            method, properties, _ = shop.channel.basic_get("work")
+            assert (method.routing_key, properties.headers["x-retries"]) == ("order.created", 0)
+            shop.channel.basic_reject(method.delivery_tag, requeue=False)
         expect(headline).to_have_text("60 of 60 failed again", timeout=60_000)
         page.get_by_role("link", name="Replays").first.click()
         expect(page.locator("tbody tr").first).to_contain_text("60 of 60 failed again")

@@ -88,8 +88,8 @@ def test_no_more_messages_are_deleted_than_were_confirmed(watched_broker, vhost,
             shop.channel.basic_publish("", "dead", f"{prefix} {number}".encode())
 
     publish("bad old", 100)
-    form = {"vhost": vhost, "queue": "dead", "to": "nowhere", "text": "bad", "do": "try"}
-    page = Page(signed_in(admin).post(f"/brokers/{watched_broker.pk}/replay", form))
+    form = {"vhost": vhost, "name": "dead", "text": "bad"}
+    page = Page(signed_in(admin).post(f"/brokers/{watched_broker.pk}/dead-letters/delete", form))
     publish("bad new", 3000)
     page.press(re.search(r"Delete 100 \w+", page.text)[0], typed="dead")
     forget, calls = QueueSource.remove_messages, []

@@ -16,18 +16,11 @@ from tests.support.cases import all_cases
         ((40, 40, 0, 0), {"ticked": 0}, ""),
         ((40, 0, 0, 0), {"first": 5}, "Replay up to 5 messages"),
         ((0, 0, 0, 0), {}, ""),
-        ((40, 40, 40, 0), {"away": "nowhere"}, "Delete 40 messages"),
-        ((40, 9, 9, 0), {"away": "inbox"}, "Archive up to 40 messages"),
+        ((40, 40, 40, 0), {"verb": "Delete"}, "Delete 40 messages"),
+        ((40, 9, 9, 0), {"verb": "Archive"}, "Archive up to 40 messages"),
         ((40, 40, 40, 0), {"canary": 5}, "Send test batch of 5"),
     ],
 )
 def test_button_shows_the_message_count_from_the_dry_run(tried, asked, button):
     total, examined, go, stay = tried
-    plan = DryRunSummary(0, total, examined, go, stay).build_start_button(
-        dead=True, **{"first": None, "canary": 0, **asked}
-    )
-    assert plan.button == button
-
-
-def test_button_says_move_for_an_ordinary_queue():
-    assert DryRunSummary(0, 1, 1, 1, 0).build_start_button(dead=False, first=None, canary=0).button == "Move 1 message"
+    assert DryRunSummary(0, total, examined, go, stay).label_start_button(**{"verb": "Replay", **asked}) == button

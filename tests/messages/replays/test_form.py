@@ -7,12 +7,12 @@ from urllib.parse import urlencode
 from django.http import QueryDict
 
 from dashboard.messages.api.replay_schemas import Filters
-from dashboard.messages.forms.replay import ReplayForm, parse_replay_params
+from dashboard.messages.forms.replay import ReplayForm
 from tests.support.cases import all_cases
 
 
 def submit(**values: str) -> ReplayForm:
-    return ReplayForm(parse_replay_params(QueryDict(urlencode({"vhost": "/", "queue": "dlq", **values}))))
+    return ReplayForm(QueryDict(urlencode({"vhost": "/", "name": "dlq", **values})))
 
 
 def test_form_and_api_share_the_same_filter_limit() -> None:
@@ -23,7 +23,7 @@ def test_form_and_api_share_the_same_filter_limit() -> None:
 
 
 def test_names_keep_their_spaces() -> None:
-    form = submit(queue=" dlq ", to="queue", to_queue=" work ", first=" 1,000 ")
+    form = submit(name=" dlq ", to="queue", to_queue=" work ", first=" 1,000 ")
     assert form.is_valid()
     request = form.to_replay_request(None)
     assert (request.queue, request.to_queue, request.first) == (" dlq ", " work ", 1000)

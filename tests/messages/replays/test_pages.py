@@ -13,7 +13,7 @@ from dashboard.accounts.models import AuditEntry, Grant, Role
 from dashboard.accounts.rights import load_rights
 from dashboard.core.time_zone import parse_time_zone
 from dashboard.shell.live.topics import TOPICS
-from tests.messages.replays.dialogs import Dialog
+from tests.messages.replays.dialogs import Dialog, open_replay_dialog
 from tests.support.builders import make_user
 from tests.support.messages import enqueue_replay, replay, run_job_inline
 from tests.support.pages import read_html
@@ -38,34 +38,22 @@ def words(answer):
     return " ".join(unescape(re.sub(r"<[^>]+>", " ", page[page.index("<main") :])).split())
 
 
-def field(answer, name):
-    return re.search(rf'name="{name}" value="([^"]*)"', read_html(answer))[1]
-
-
-def build_start_fields(answer):
-    """Return the form fields that start the replay shown in a dry run."""
-    return {"tried": field(answer, "tried"), "confirmation": field(answer, "confirmation"), "do": "start"}
-
-
-def test_replay_can_be_started_after_a_dry_run(watched_broker, vhost, shop, admin):
+def test_replay_starts_only_as_previewed(watched_broker, vhost, shop, admin):
     shop.dead_letter([b"a", b"b"])
-    address = f"/brokers/{watched_broker.pk}/replay"
-    asked = {"vhost": vhost, "queue": "dead"}
-    assert "Dry run" in words(admin.get(address, asked))
+    opened = Dialog(admin, f"/brokers/{watched_broker.pk}/dead-letters/replay?vhost={vhost}&name=dead")
     assert not AuditEntry.objects.exists()
-    tried = admin.post(address, asked | {"do": "try"})
-    assert "2 messages will be sent to queue work" in words(tried)
-    assert "Replay 2 messages" in words(tried)
-    # The settings changed after the dry run, so the page shows a new preview.
-    changed = admin.post(address, asked | build_start_fields(tried) | {"canary": "1"})
-    assert "The request has changed since the preview." in words(changed)
-    assert "Send test batch of 1" in words(changed)
+    tried = opened.submit(do="start")
+    assert "2 messages will be sent to queue work" in tried.text
+    assert tried.button == "Replay 2 messages"
+    changed = tried.submit(do="start", canary="1")
+    assert "The request has changed since the preview." in changed.text
+    assert changed.button == "Send test batch of 1"
     assert not Job.objects.exists()
-    started = admin.post(address, asked | build_start_fields(admin.post(address, asked | {"do": "try"})))
+    assert tried.submit().submit(do="start").status == 302
+    assert AuditEntry.objects.filter(action="letters.dry_run").count() == 1
     job = Job.objects.get()
-    assert started.url == f"/replays/{job.pk}"
     run_job_inline(job)
-    page = words(admin.get(started.url))
+    page = words(admin.get(f"/replays/{job.pk}"))
     assert "2 sent, still waiting in the queue" in page
     assert not re.search("Done|100%|Dry run|In doubt", page)
     assert "dead → work" in words(admin.get("/replays"))
@@ -75,41 +63,44 @@ def test_replaying_directly_to_the_original_queue_avoids_duplicates(watched_brok
     shop.channel.queue_declare("audit", durable=True)
     shop.channel.queue_bind("audit", "orders", "#")
     shop.dead_letter([b"a", b"b"])
-    address = f"/brokers/{watched_broker.pk}/replay"
-    asked = {"vhost": vhost, "queue": "dead", "to": "origin"}
-    twice = words(admin.post(address, asked | {"do": "try"}))
-    assert "audit will get 2 duplicates" in twice
-    assert "Send only to work" in twice
-    once = admin.post(address, asked | {"do": "own_queue"})
-    assert "2 messages will be sent to queue work" in words(once)
-    assert "duplicate" not in words(once)
-    signed = build_start_fields(once) | {"to": "own_queue"}
-    run_job_inline(Job.objects.get(pk=int(admin.post(address, asked | signed).url.rsplit("/", 1)[-1])))
+    twice = open_replay_dialog(admin, watched_broker, vhost, to="origin")
+    assert "audit will get 2 duplicates" in twice.text
+    assert "Send only to work" in twice.text
+    once = twice.submit(do="own_queue")
+    assert "2 messages will be sent to queue work" in once.text
+    assert "Warren sends through warren.replay.work" in once.text
+    assert "duplicate" not in once.text
+    once.submit(do="start")
+    run_job_inline(Job.objects.get())
+    assert AuditEntry.objects.get(action="letters.replay").intent["declared_exchanges"] == ["warren.replay.work"]
     assert (shop.count("work"), shop.count("audit")) == (2, 2)
 
 
 def test_invalid_input_shows_field_errors(watched_broker, vhost, shop, admin):
-    address = f"/brokers/{watched_broker.pk}/replay"
-    asked = {"vhost": vhost, "queue": "dead", "do": "try", "to": "queue"}
+    dialog = open_replay_dialog(admin, watched_broker, vhost, to="queue")
     for change, detail in (
         ({"to_queue": ""}, "Enter a queue name."),
         ({"to_queue": "wirk"}, f"shop has no queue wirk in vhost {vhost}."),
         ({"to_queue": "work", "first": "many"}, "Enter a whole number of 1 or more."),
         ({"to_queue": "work", "rate": "-1"}, "The rate must be"),
         ({"to_queue": "dead"}, "The target queue must be different"),
-        ({"to_queue": "work", "queue": "dad"}, f"shop has no queue dad in vhost {vhost}."),
+        ({"to_queue": "work", "name": "dad"}, f"shop has no queue dad in vhost {vhost}."),
         ({"to_queue": "work", "digest": "x"}, "Select them again."),
     ):
-        answer = admin.post(address, asked | change)
-        assert (answer.status_code, detail in words(answer)) == (422, True), words(answer)
+        answer = dialog.submit(do="start", **change)
+        assert (answer.status, detail in answer.text) == (422, True), answer.text
 
 
 def test_replay_pages_enforce_permissions(watched_broker, vhost, shop, admin):
     shop.dead_letter([b"a", b"b"])
     job = replay(watched_broker, vhost, canary=1)
     assert job.state == "waiting"
-    page, steer, new = f"/replays/{job.pk}", f"/replays/{job.pk}/steer", f"/brokers/{watched_broker.pk}/replay"
-    asked = {"vhost": vhost, "queue": "dead"}
+    page, steer, new = (
+        f"/replays/{job.pk}",
+        f"/replays/{job.pk}/steer",
+        f"/brokers/{watched_broker.pk}/dead-letters/replay",
+    )
+    asked = {"vhost": vhost, "name": "dead"}
 
     viewer = client_of(make_user("viewer", (Role.VIEWER, watched_broker, vhost)))
     assert "Needs confirmation" in words(viewer.get(page))
@@ -122,8 +113,8 @@ def test_replay_pages_enforce_permissions(watched_broker, vhost, shop, admin):
     operator = client_of(user)
     assert "Cancel…" in words(operator.get(page))
     assert operator.get(new, asked).status_code == 200
-    assert operator.get(new, {"vhost": "/", "queue": "dead"}).status_code == 404
-    assert operator.post(new, asked | {"do": "try", "to_vhost": "/"}).status_code == 404
+    assert operator.get(new, {"vhost": "/", "name": "dead"}).status_code == 404
+    assert operator.post(new, asked | {"to_vhost": "/"}).status_code == 404
 
     stranger = client_of(make_user("stranger", (Role.ADMINISTRATOR, watched_broker, "another")))
     assert "No replays yet" in words(stranger.get("/replays"))
@@ -149,10 +140,10 @@ def test_archived_messages_can_be_replayed(watched_broker, vhost, shop, admin, w
     shop.dead_letter([b"a", b"b"])
     archiving.archive_messages(watched_broker, vhost, "dead", 2, "mara")
     assert shop.count("dead") == 0
-    asked = {"vhost": vhost, "queue": "dead", "inbox": "1", "first": "1"}
-    tried = admin.post(f"/brokers/{watched_broker.pk}/replay", asked | {"do": "try"})
-    assert "Replay 1 message" in words(tried)
-    page = admin.post(f"/brokers/{watched_broker.pk}/replay", asked | build_start_fields(tried)).url
+    dialog = open_replay_dialog(admin, watched_broker, vhost, archived="1", first="1")
+    assert dialog.button == "Replay 1 message"
+    dialog.submit(do="start")
+    page = f"/replays/{Job.objects.get().pk}"
     wait_until(lambda: Job.objects.get().state == "done", 60, "it is done")
     assert shop.bodies("work") == [b"a"]
     assert "The messages came from the archive." in words(admin.get(page))
@@ -173,24 +164,20 @@ def test_replay_offers_another_target_if_the_original_queue_is_gone(watched_brok
     shop.dead_letter([b"a", b"b"])
     shop.channel.queue_declare("work.v2", durable=True)
     shop.channel.queue_delete("work")
-    address = f"/brokers/{watched_broker.pk}/replay"
-    asked = {"vhost": vhost, "queue": "dead"}
-    tried = words(admin.post(address, asked | {"do": "try"}))
-    assert "The source queue work no longer exists." in tried
-    assert "Was work renamed?" in tried
+    tried = open_replay_dialog(admin, watched_broker, vhost)
+    assert "The source queue work no longer exists." in tried.text
+    assert "Was work renamed?" in tried.text
     # The form asks for the new queue, and selects only messages from the old one.
-    form = read_html(admin.post(address, asked | {"gone": "work"}))
-    assert re.search(r'name="source_queue"[^>]*value="work"', form)
-    assert re.search(r'value="queue" checked', form)
-    asked |= {"to": "queue", "to_queue": "work.v2", "source_queue": "work"}
-    assert "2 messages will be sent to queue work.v2" in words(admin.post(address, asked | {"do": "try"}))
+    form = tried.submit(gone="work")
+    assert (form.fields["source_queue"], form.fields["to"]) == ("work", "queue")
+    assert "2 messages will be sent to queue work.v2" in form.submit(to_queue="work.v2").text
 
 
 def test_protection_is_on_by_default_and_can_be_disabled_when_paused(watched_broker, vhost, shop, admin):
     shop.dead_letter([b"a"])
-    form = Dialog(admin, f"/brokers/{watched_broker.pk}/replay?vhost={vhost}&queue=dead")
-    assert "limit_backlog" not in form.submit(do="try", limit_backlog=None).fields
-    form.submit(do="try").submit(do="start")
+    form = open_replay_dialog(admin, watched_broker, vhost)
+    assert "limit_backlog" not in form.submit(limit_backlog=None).fields
+    form.submit(do="start")
     job = jobs.pause_job(Job.objects.get().pk)
     assert (job.params["pause_on_failures"], job.params["max_backlog"]) == (True, 500)
     assert "Disable protection" in words(admin.get(f"/replays/{job.pk}"))

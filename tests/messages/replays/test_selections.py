@@ -99,7 +99,7 @@ def test_bulk_actions_ignore_messages_that_arrived_after_the_scan(
     assert archive.submit(do="start").status == 302
     assert run_job().detail == "12 archived."
     assert (shop.count("work"), shop.count("dead"), ArchivedMessage.objects.count()) == (44, depth - 77, 12)
-    assert "number of messages has changed" in stale.submit(typed="dead", do="start").text
+    assert "The request has changed" in stale.submit(typed="dead", do="start").text
     actions = AuditEntry.objects.filter(outcome="done", action__startswith="letters.").order_by("pk")
     assert [entry.action for entry in actions] == ["letters.replay", "letters.delete", "letters.archive"]
     assert not JobAttachment.objects.exists()

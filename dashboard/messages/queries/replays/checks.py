@@ -11,8 +11,10 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final, Literal
 
-from brokers.messages.replay.dry_run import Route, convert_route_to_origin
+from brokers import clock
+from brokers.messages.replay.dry_run import DryRun, Route, convert_route_to_origin
 from brokers.messages.replay.sources import SourceFinder
+from brokers.messages.replay.spec import HOLD_AFTER
 from brokers.metrics.current_values import get_metric_value
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
@@ -20,6 +22,8 @@ from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.facts import list_broker_states
 from dashboard.core import formats
 from dashboard.core.wording import format_quantity
+from dashboard.messages.actions.replay_request import ReplayRequest
+from dashboard.messages.queries.selected import ScanSelection
 
 # Failures count as stopped if there was none for this long before the scan.
 _QUIET_MS: Final = 120_000
@@ -72,19 +76,10 @@ def run_replay_checks(
     `sources` maps each original queue to the number of messages that would be sent back to it. `is_partial` is true if
     only part of the dead-letter queue was scanned. Pass `routes` if `sources` comes from the headers alone.
     """
-    targets = [(name, count) for name, count in Counter(sources).most_common() if name]
-    metrics = _read_target_queue_metrics(
-        rights, broker, vhost, [queue, *(name for name, _ in targets[:_NAMED])], now_ms
-    )
-    checks = [
-        check_whether_failures_stopped(last_failure_s, scanned_ms, now_ms, metrics[queue].growth, is_partial=is_partial)
-    ]
-    for name, count in targets[:_NAMED]:
-        checks += check_target_queue(name, count, metrics[name], is_only=len(sources) == 1)
-    if others := targets[_NAMED:]:
-        checks.append(
-            PreReplayCheck("unknown", f"Warren did not check {format_quantity(len(others), 'other target queue')}.")
-        )
+    metrics = _read_target_queue_metrics(rights, broker, vhost, [queue, *_rank_queues(sources)[:_NAMED]], now_ms)
+    growth = metrics[queue].growth
+    checks = [check_whether_failures_stopped(last_failure_s, scanned_ms, now_ms, growth, is_partial=is_partial)]
+    checks += _check_target_queues(sources, metrics)
     if unknown := sources.get("", 0):
         messages = format_quantity(unknown, "message")
         if routes:
@@ -92,6 +87,62 @@ def run_replay_checks(
         else:
             text = f"Warren can’t tell where {messages} came from. You choose the target when you replay."
         checks.append(PreReplayCheck("notice", text, needs_routing=bool(routes)))
+    return checks
+
+
+def check_scan_selection(
+    rights: Rights, broker: Broker, found: ScanSelection, targets: Mapping[str, int]
+) -> list[PreReplayCheck]:
+    scan = found.scan
+    checks = run_replay_checks(
+        rights,
+        broker,
+        scan.vhost,
+        scan.queue,
+        targets,
+        found.find_last_failure_timestamp(),
+        scan.scanned_ms or 0,
+        clock.now_ms(),
+        is_partial=bool(scan.limit_reason),
+    )
+    replay_counts = found.selected.counts_by_times_replayed
+    if often := sum(count for replays, count in replay_counts.items() if replays >= HOLD_AFTER):
+        text = f"{format_quantity(often, 'message')} already failed again after {HOLD_AFTER} or more replays."
+        checks.append(PreReplayCheck("warning", text))
+    return checks
+
+
+def check_planned_replay(
+    rights: Rights, broker: Broker, request: ReplayRequest, report: DryRun, found: ScanSelection | None
+) -> list[PreReplayCheck]:
+    """Return the checks that a previewed replay doesn't pass."""
+    if not report.go:
+        return []
+    targets: Counter[str] = Counter()
+    for way in report.go:
+        targets.update(dict.fromkeys(way.queues, way.count))
+    checks = check_scan_selection(rights, broker, found, {}) if found else []
+    metrics = _read_target_queue_metrics(
+        rights, request.to_broker or broker, request.target_vhost, _rank_queues(targets)[:_NAMED], clock.now_ms()
+    )
+    checks += _check_target_queues(targets, metrics)
+    if not report.duplicates:
+        checks += check_for_duplicate_deliveries(targets, sum(way.count for way in report.go))
+    return [check for check in checks if check.tone != "ok"]
+
+
+def _rank_queues(counts: Mapping[str, int]) -> list[str]:
+    return [name for name, _ in Counter(counts).most_common() if name]
+
+
+def _check_target_queues(counts: Mapping[str, int], metrics: Mapping[str, QueueMetrics]) -> list[PreReplayCheck]:
+    names = _rank_queues(counts)
+    checks = []
+    for name in names[:_NAMED]:
+        checks += check_target_queue(name, counts[name], metrics[name], is_only=len(counts) == 1)
+    if others := names[_NAMED:]:
+        text = f"Warren did not check {format_quantity(len(others), 'other target queue')}."
+        checks.append(PreReplayCheck("unknown", text))
     return checks
 
 

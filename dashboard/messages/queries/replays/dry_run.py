@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
 
 import msgspec
@@ -37,11 +36,6 @@ class Way(msgspec.Struct, frozen=True):
     queues: tuple[str, ...]
     count: int
 
-    @property
-    def default_exchange_target_queue(self) -> str:
-        """The target queue if the messages use the default exchange, otherwise ""."""
-        return self.queues[0] if not self.exchange and len(self.queues) == 1 else ""
-
 
 class SkippedMessages(msgspec.Struct, frozen=True):
     """A reason why a replay would skip messages, and the number of messages skipped for that reason."""
@@ -55,17 +49,6 @@ class DuplicateDeliveries(msgspec.Struct, frozen=True):
 
     queue: str
     count: int
-
-
-@dataclass(frozen=True, slots=True)
-class StartButton:
-    """The text for a replay's start button.
-
-    `button` is the label, which is empty if there is nothing to send. `detail` is the help text.
-    """
-
-    button: str
-    detail: str
 
 
 class DryRunSummary(msgspec.Struct, frozen=True):
@@ -151,14 +134,13 @@ class DryRunSummary(msgspec.Struct, frozen=True):
             stays=tuple(SkippedMessages(mask(stay.reason), stay.count) for stay in stays),
         )
 
-    def build_start_button(
-        self, *, dead: bool, first: int | None, canary: int, ticked: int | None = None, away: str = ""
-    ) -> StartButton:
-        """Return the label and help text for the button that starts a replay, archive or delete job.
+    def label_start_button(
+        self, verb: str, *, first: int | None = None, canary: int = 0, ticked: int | None = None
+    ) -> str:
+        """Return the label of the button that starts the job, or "" if the job would do nothing.
 
-        - `away` is "inbox" for an archive job, "nowhere" for a delete job, and empty for a replay.
-        - `ticked` is the number of messages that the user selected individually. It is 0 if the user chose messages
-          with a filter, and None if the user chose the whole queue.
+        `ticked` is the number of messages that the user selected individually. It is 0 if the user chose messages with
+        a filter, and None if the user chose the whole queue.
         """
         most = min(self.total, first or self.total, ticked or self.total)
         # The unread part of the queue may contain more matches.
@@ -166,17 +148,10 @@ class DryRunSummary(msgspec.Struct, frozen=True):
         most = self.go if exact else most
         amount = format_quantity(most, "message") if exact else f"up to {format_quantity(most, 'message')}"
         if not most:
-            return StartButton("", f"There are no messages to {get_action_verb(away)}.")
-        if away == "nowhere":
-            return StartButton(f"Delete {amount}", "You cannot undo this.")
-        if away:
-            detail = "The messages leave the queue. You can replay, put back or delete them from the archive later."
-            return StartButton(f"Archive {amount}", detail)
+            return ""
         if canary and canary < most:
-            detail = f"Sends {formats.format_count(canary)} of {amount} first. The rest are sent after you confirm."
-            return StartButton(f"Send test batch of {formats.format_count(canary)}", detail)
-        detail = "Each message leaves its queue only after the broker has confirmed it."
-        return StartButton(f"{'Replay' if dead else 'Move'} {amount}", detail)
+            return f"Send test batch of {formats.format_count(canary)}"
+        return f"{verb} {amount}"
 
     def describe_result(self, target: str = "") -> str:
         """Summarize the result: `4,790 to send, 22 skipped`."""

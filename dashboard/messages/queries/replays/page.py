@@ -358,23 +358,6 @@ def _get_expected_message_count(replay: Replay, dry_run: DryRunSummary | None) -
     return dry_run.go + dry_run.stay if dry_run is not None and dry_run.has_read_all_messages else None
 
 
-def build_progress_steps_for_form(dry_run: DryRunSummary | None, target: str) -> tuple[ReplayStep, ...]:
-    """Return the progress steps shown on the replay form before the job starts."""
-    summary = dry_run.describe_result(target) if dry_run else "preview the result"
-    steps = (
-        ReplayStep("Select", "messages and target", "is-done" if dry_run else "is-now"),
-        ReplayStep("Dry run", summary, "is-now" if dry_run else "is-todo"),
-    )
-    if target in {"inbox", "nowhere"}:
-        return (*steps, ReplayStep(get_action_verb(target).capitalize(), "after you confirm", "is-todo"))
-    return (
-        *steps,
-        ReplayStep("Test batch", "optional", "is-todo"),
-        ReplayStep("Replay", "remaining messages", "is-todo"),
-        ReplayStep("Watch", "for new failures", "is-todo"),
-    )
-
-
 def _build_progress_steps_for_job(
     replay: Replay, progress: ReplayProgress, dry_run: DryRunSummary | None
 ) -> Iterable[ReplayStep]:

@@ -1,0 +1,135 @@
+"""Chooses what the replay dialog previews: a scan, the messages themselves, or only their number.
+
+The dialog refreshes its preview while the user types, so it reads messages only if that uses up no redeliveries.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from itertools import islice
+from typing import Final
+
+import msgspec
+import numpy as np
+from django.http import QueryDict
+
+from brokers.messages.content import load_content_reader
+from brokers.messages.peeking import prepare_peek
+from brokers.messages.replay.dry_run import DryRun, forecast_replay_without_reading
+from brokers.messages.replay.queue_source import describe_replay_refusal
+from brokers.messages.replay.selection_filter import ReplayFilter
+from brokers.messages.scans.segments import iter_messages
+from brokers.messages.scans.selection import SelectedMessages
+from brokers.messages.scans.store import ScanUnavailableError, count_remaining_messages
+from brokers.rabbitmq.amqp.channel import Delivery
+from brokers.registry.models import Broker
+from dashboard.accounts.audit import ActionRefusedError, Actor
+from dashboard.accounts.rights import Permission, Rights
+from dashboard.common.failures import convert_broker_errors
+from dashboard.messages.actions import replays
+from dashboard.messages.actions.replay_request import ReplayRequest, check_source_and_target
+from dashboard.messages.actions.scan_selections import limit_to_selection
+from dashboard.messages.actions.scans import record_scan_view_in_audit_log
+from dashboard.messages.queries.selected import ScanSelection, find_selected_messages, is_archive_requested, read_param
+
+# The parameters that have a meaning only in a scan.
+SCAN_PARAMS: Final = ("scan", "field", "value", "came_back", "variant", "q")
+
+
+@dataclass(frozen=True, slots=True)
+class ReplaySource:
+    """With `found`, the job takes exactly those scanned messages. Otherwise it filters the queue or the archive."""
+
+    found: ScanSelection | None = None
+    # The user selected the messages in the scan, rather than asking for the queue.
+    is_explicit: bool = False
+    is_free_to_read: bool = False
+    ready: int = 0
+    # How many more messages the queue has than its scan.
+    unscanned: int = 0
+
+    @property
+    def has_preview(self) -> bool:
+        return self.found is not None or self.is_free_to_read
+
+    def limit_request(self, request: ReplayRequest) -> ReplayRequest:
+        """Resolve the request's filters to scanned messages, if a scan is used. Raises ScanUnavailableError."""
+        if self.found is None:
+            return request
+        limited = limit_to_selection(request, self.found.scan, _apply_filters(self.found, request))
+        return replace(limited, first=None, often=request.often or self.is_explicit)
+
+    def preview(self, actor: Actor, broker: Broker, request: ReplayRequest) -> DryRun:
+        """Raises the same errors as starting the replay."""
+        if self.is_free_to_read:
+            return replays.refresh_dry_run(actor, broker, request)
+        if self.found is None:
+            request, _ = replays.check_replay(actor, broker, request)
+            target = request.to_broker or broker
+            why = "No messages were read." if self.ready else ""
+            with convert_broker_errors(actor.rights, target):
+                return forecast_replay_without_reading(
+                    request.job_spec, (target, request.target_vhost), self.ready, why
+                )
+        if not request.away:
+            record_scan_view_in_audit_log(actor, self.found.scan)
+        return replays.forecast_replay_from_stored_scan(actor, broker, request)
+
+
+def find_replay_source(rights: Rights, broker: Broker, params: QueryDict) -> ReplaySource:
+    """Raises RefusedError, ActionRefusedError and ScanUnavailableError."""
+    if any(name in params for name in SCAN_PARAMS):
+        return ReplaySource(find_selected_messages(rights, broker, params), is_explicit=True)
+    if is_archive_requested(params):
+        return ReplaySource(is_free_to_read=True)
+    request = ReplayRequest(read_param(params, "vhost"), read_param(params, "name"))
+    request.validate()
+    with convert_broker_errors(rights, broker):
+        ready = check_source_and_target(rights, broker, request)
+        info, plan = prepare_peek(broker, request.vhost, request.queue, 1, raise_limit=False)
+    if refusal := describe_replay_refusal(plan, info.facts, request.queue):
+        raise ActionRefusedError(refusal)
+    if ready is None:
+        ready = info.facts.ready or 0
+    if info.facts.queue_type == "classic":
+        return ReplaySource(is_free_to_read=True, ready=ready)
+    found = _find_usable_scan(rights, broker, params) if ready else None
+    if found is None:
+        return ReplaySource(ready=ready)
+    unscanned = 0 if "digest" in params else max(0, ready - count_remaining_messages(found.scan))
+    if unscanned and "include_unscanned" in params:
+        found = None
+    return ReplaySource(found, ready=ready, unscanned=unscanned)
+
+
+def _find_usable_scan(rights: Rights, broker: Broker, params: QueryDict) -> ScanSelection | None:
+    if not rights.has_permission(Permission.PEEK, broker.pk, read_param(params, "vhost")):
+        return None
+    try:
+        found = find_selected_messages(rights, broker, params)
+    except ScanUnavailableError:
+        return None  # the dialog offers a scan
+    # A peek can show messages that arrived after the scan.
+    if found.selected.count < len(found.selection.digests) or not count_remaining_messages(found.scan):
+        return None
+    return found
+
+
+def _apply_filters(found: ScanSelection, request: ReplayRequest) -> SelectedMessages:
+    """Apply the maximum count, and the filters that the scan's index hasn't applied."""
+    selected = found.selected
+    filters = msgspec.structs.replace(request.select, digests=(), groups=())
+    if filters.text == found.selection.text:
+        filters = msgspec.structs.replace(filters, text="")
+    rows = selected.rows.tolist()
+    if not filters.selects_all:
+        matcher = ReplayFilter(filters, load_content_reader(request.queue))
+        messages = (stored.raw for stored in iter_messages(found.scan, selected.index, rows))
+        rows = (
+            row
+            for row, raw in zip(rows, messages, strict=True)
+            if matcher.is_selected(Delivery(0, False, raw.exchange, raw.routing_key, raw.properties, raw.body))
+        )
+    mask = np.zeros_like(selected.mask)
+    mask[list(islice(rows, request.first))] = True
+    return replace(selected, mask=mask)

@@ -1,0 +1,303 @@
+"""The dialog that replays, moves, archives or deletes the messages of a queue, a selection or the archive."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from http import HTTPStatus
+from typing import Final
+
+import msgspec
+from django.core import signing
+from django.http import Http404, HttpRequest, HttpResponse, QueryDict
+from django.shortcuts import redirect, render
+from django.urls import path, reverse
+from django.urls.resolvers import URLPattern
+from django.views.decorators.http import require_http_methods
+
+from brokers import clock
+from brokers.jobs.services import JobError
+from brokers.messages.groups.titles import find_group_title
+from brokers.messages.replay.dry_run import DryRun
+from brokers.messages.scans.store import MAX_MESSAGES, ScanUnavailableError
+from brokers.registry.models import Broker
+from dashboard.accounts.audit import ActionRefusedError, get_request_actor
+from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
+from dashboard.accounts.rights import Permission, get_request_rights
+from dashboard.common.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.views import (
+    ConfirmationPrompt,
+    create_confirmation_prompt,
+    parse_posted_confirmation,
+)
+from dashboard.common.links.queues import build_dead_letters_url, build_queue_url
+from dashboard.common.queues.visible_queue import find_queue
+from dashboard.core.ids import parse_id
+from dashboard.core.wording import format_quantity
+from dashboard.messages.actions import replays, saved_header_edits, scans
+from dashboard.messages.actions.replay_confirmation import preview_replay
+from dashboard.messages.actions.replay_request import Away, ReplayRequest, UnavailableSourceOrTargetError
+from dashboard.messages.actions.replay_sources import SCAN_PARAMS, ReplaySource, find_replay_source
+from dashboard.messages.forms.replay import ReplayForm, parse_header_field_name
+from dashboard.messages.queries.archive import get_archive_url
+from dashboard.messages.queries.peek_callout import PeekNotice, fetch_peek_notice
+from dashboard.messages.queries.replays.checks import PreReplayCheck, check_planned_replay
+from dashboard.messages.queries.replays.dry_run import DryRunSummary, summarize_dry_run
+from dashboard.messages.queries.replays.message_changes import build_message_changes
+from dashboard.messages.queries.replays.replay_targets import get_replay_target_choices, list_target_queue_names
+from dashboard.messages.queries.scan_status import ScanStatus, get_scan_status
+from dashboard.messages.queries.selected import is_archive_requested, read_param
+from dashboard.messages.views.selection_actions import render_action_error
+
+_SALT: Final = "dry run summary"
+_SELECTION_PARAMS: Final = ("vhost", "name", "archived", "group", "digest", *SCAN_PARAMS)
+_LISTED_GROUPS: Final = 4
+
+
+@dataclass(frozen=True, slots=True)
+class _Preview:
+    report: DryRun
+    summary: DryRunSummary
+    button: str
+    prompt: ConfirmationPrompt
+    checks: list[PreReplayCheck]
+
+    @property
+    def has_findings(self) -> bool:
+        return bool(self.report.examined or self.report.full or self.report.lost_if_rejected)
+
+    @property
+    def signed_summary(self) -> str:
+        return signing.dumps(msgspec.to_builtins(self.summary), salt=_SALT, compress=True)
+
+
+class _ReplayDialog:
+    """Handles one request. The template reads the public attributes."""
+
+    def __init__(self, request: HttpRequest, broker: Broker, params: QueryDict, away: Away) -> None:
+        self._request = request
+        self._actor = get_request_actor(request)
+        self._rights = self._actor.rights
+        self._broker = broker
+        self._params = params
+        self._step = request.POST.get("do", "")
+        self.away = away
+        self.vhost = read_param(params, "vhost")
+        self.queue = read_param(params, "name")
+        self.is_archive = is_archive_requested(params)
+        self.may_peek = self._rights.has_permission(Permission.PEEK, broker.pk, self.vhost)
+        self.may_purge = self._rights.has_permission(Permission.PURGE, broker.pk, self.vhost)
+        polled = find_queue(self._rights, broker.pk, self.vhost, self.queue, clock.now_ms())
+        self.has_dead_letters = polled is None or polled.detail.is_dead_letter_queue or "scan" in params
+        self.form = ReplayForm(params, away, has_dead_letters=self.has_dead_letters)
+        self.source = ReplaySource()
+        self.scan_status = ScanStatus()
+        self.read_notice: PeekNotice | None = None
+        self.preview: _Preview | None = None
+        self.is_loading = False
+        self.hint = ""
+        self.problem = ""
+
+    @property
+    def verb(self) -> str:
+        if self.away:
+            return {"inbox": "Archive", "nowhere": "Delete"}[self.away]
+        return "Replay" if self.has_dead_letters else "Move"
+
+    @property
+    def back_url(self) -> str:
+        if self.source.found:
+            return self.source.found.back_url
+        if self.is_archive:
+            return get_archive_url(self._broker.pk, self.vhost, self.queue)
+        if self.has_dead_letters:
+            return build_dead_letters_url(self._broker.pk, self.vhost, self.queue)
+        return build_queue_url(self._broker.pk, self.vhost, self.queue)
+
+    @property
+    def can_scan(self) -> bool:
+        return self.may_peek and self.has_dead_letters and self.read_notice is not None and self.read_notice.can_peek
+
+    @property
+    def offers_dry_run(self) -> bool:
+        """A dry run reads the queue for one preview only, so it is for when a scan doesn't help."""
+        if self.source.has_preview:
+            return False
+        return not self.can_scan or bool(self.problem or self.scan_status.error or self.source.unscanned)
+
+    def respond(self) -> HttpResponse:
+        if "ticked" in self._params and not {"digest", "group"} & set(self._params):
+            return self._render_error("Nothing was selected. Select at least one message or failure group.")
+        try:
+            self._run_side_action()
+            self._load_source()
+            if response := self._preview_or_start():
+                return response
+        except ScanUnavailableError as error:
+            if not self.form.is_submitted:
+                return self._render_error(error.detail)
+            self.problem = error.detail
+        except UnavailableSourceOrTargetError as error:
+            self.form.add_errors({error.field: str(error)})
+        except (ActionRefusedError, JobError) as error:
+            self.problem = str(error)
+        return self._render()
+
+    def _run_side_action(self) -> None:
+        place = self._broker, self.vhost, self.queue
+        if field_name := self._request.POST.get("forget"):
+            saved_header_edits.delete_header_edit(self._actor, *place, parse_header_field_name(field_name))
+        if self._step == "scan":
+            scans.start_scan(self._actor, *place, MAX_MESSAGES)
+
+    def _load_source(self) -> None:
+        place = self._broker, self.vhost, self.queue
+        if self.may_peek and not self.is_archive and "scan" not in self._params:
+            self.scan_status = get_scan_status(self._rights, *place)
+        if self.scan_status.progress:
+            return  # the scan is holding the messages, so the queue looks empty
+        self.source = find_replay_source(self._rights, self._broker, self._params)
+        if self.source.unscanned or (self.source.ready and not self.source.has_preview):
+            sees_all = self._rights.can_see_whole_broker(self._broker.pk)
+            self.read_notice = fetch_peek_notice(*place, MAX_MESSAGES, "", sees_all_vhosts=sees_all)
+
+    def _preview_or_start(self) -> HttpResponse | None:
+        if self.scan_status.progress or not self.form.is_valid():
+            return None
+        replay = self.source.limit_request(self.form.to_replay_request(self._find_target_broker()))
+        if replay.select.count == 0:
+            self.hint = "These messages were already replayed, archived or deleted."
+            if self.form.has_filters:
+                self.hint = "No scanned messages match the filters."
+        elif replay.to_queue == "":
+            self.hint = "Enter a queue name."
+        elif self.source.is_free_to_read and self._request.method == "GET":
+            self.is_loading = True
+        elif self._step == "start" and "confirmation" in self._request.POST:
+            try:
+                return self._start(replay)
+            except ConfirmationRequiredError as error:
+                self.preview = self._build_preview(replay, error.reason)
+        else:
+            self.preview = self._build_preview(replay)
+        return None
+
+    def _find_target_broker(self) -> Broker | None:
+        if broker_id := self.form.cleaned_data["to_broker"]:
+            return get_broker_or_404(self._rights, parse_id(broker_id))
+        return None
+
+    def _start(self, replay: ReplayRequest) -> HttpResponse:
+        consent = parse_posted_confirmation(self._request)
+        job = replays.start_audited_replay(self._actor, self._broker, replay, _load_summary(self._request), consent)
+        for header, action in self.form.header_edits_to_save.items():
+            saved_header_edits.save_header_edit(self._actor, self._broker, self.vhost, self.queue, header, action)
+        return redirect("pages:replay", job.pk)
+
+    def _build_preview(self, replay: ReplayRequest, reason: str = "") -> _Preview:
+        if self._step == "try":
+            report = replays.simulate_replay(self._actor, self._broker, replay)
+        else:
+            report = self.source.preview(self._actor, self._broker, replay)
+        is_filtered = not replay.select.selects_all
+        summary = summarize_dry_run(report, clock.now_ms(), first=None if is_filtered else replay.first)
+        ticked = len(replay.select.digests) if is_filtered else None
+        button = summary.label_start_button(self.verb, first=replay.first, canary=replay.canary, ticked=ticked)
+        prompt = create_confirmation_prompt(self._request, preview_replay(self._broker, replay, report))
+        checks = check_planned_replay(self._rights, self._broker, replay, report, self.source.found)
+        return _Preview(report, summary, button, replace(prompt, reason=reason, offers_new=False), checks)
+
+    def _list_facts(self) -> list[tuple[str, str]]:
+        if self.source.found:
+            return self.source.found.facts
+        facts = [("Archived from" if self.is_archive else "Queue", self.queue)]
+        groups = self.form.selection.groups
+        if self.may_peek and len(groups) <= _LISTED_GROUPS:
+            titles = [find_group_title(self._broker.pk, self.vhost, self.queue, key) for key in groups]
+            facts += [("Failure group", title or "Unknown group") for title in titles]
+        elif groups:
+            facts.append(("Selected", format_quantity(len(groups), "failure group")))
+        if digests := self.form.selection.digests:
+            facts.append(("Selected", format_quantity(len(digests), "message")))
+        return facts
+
+    def _render(self) -> HttpResponse:
+        targets = get_replay_target_choices(self._rights)
+        self.form.set_target_broker_choices(self._broker, targets.brokers)
+        report = self.preview.report if self.preview else DryRun(0, 0)
+        saved = saved_header_edits.load_header_edits(self._broker, self.vhost, self.queue)
+        context = {
+            "broker": self._broker,
+            "replay": self,
+            "form": self.form,
+            "preview": self.preview,
+            "facts": self._list_facts(),
+            "selection": [(name, value) for name in _SELECTION_PARAMS for value in self._params.getlist(name)],
+            "changes": build_message_changes(report, self.form.header_choices, saved),
+            "queues": list_target_queue_names(self._broker.pk, self.vhost, self.queue),
+            "vhosts": targets.vhosts,
+        }
+        status = HTTPStatus.UNPROCESSABLE_ENTITY if self._step == "start" else HTTPStatus.OK
+        return render(self._request, "messages/replays/dialog.html", context, status=status)
+
+    def _render_error(self, problem: str) -> HttpResponse:
+        return render_action_error(self._request, self.verb, problem, self.back_url)
+
+
+@require_http_methods(["GET", "POST"])
+def replay_dialog(request: HttpRequest, broker_id: int, away: Away) -> HttpResponse:
+    """Preview the job, and start it once the user confirms that preview. A GET never reads the queue."""
+    rights = get_request_rights(request)
+    broker = get_broker_or_404(rights, broker_id)
+    params = _read_params(request)
+    vhost = read_param(params, "vhost")
+    require_vhost_access(rights, broker, vhost)
+    require_permission(rights, Permission.REPLAY, broker, vhost)
+    if away == "nowhere":
+        require_permission(rights, Permission.PURGE, broker, vhost)
+    if not vhost or not params.get("name"):
+        raise Http404("This URL names no queue.")
+    return _ReplayDialog(request, broker, params, away).respond()
+
+
+@require_http_methods(["GET", "POST"])
+def redirect_to_replay_dialog(request: HttpRequest, broker_id: int) -> HttpResponse:
+    """Keep links to Warren 1.1's replay page working."""
+    broker = get_broker_or_404(get_request_rights(request), broker_id)
+    params = (request.POST or request.GET).copy()
+    params["name"] = read_param(params, "queue")
+    if params.get("inbox"):
+        params["archived"] = "1"
+    page = {"inbox": "archive_selection", "nowhere": "delete_selection"}.get(read_param(params, "to"))
+    for name in ("queue", "inbox", "do", "tried", "confirmation", "csrfmiddlewaretoken"):
+        params.pop(name, None)
+    return redirect(reverse(f"pages:{page or 'replay_selection'}", args=[broker.pk], query=params))
+
+
+def _read_params(request: HttpRequest) -> QueryDict:
+    """Return the dialog's values, changed by the button that the user pressed in the preview."""
+    params = (request.POST or request.GET).copy()
+    if "gone" in params:
+        params["to"] = "queue"
+        params["to_queue"] = ""
+        params["source_queue"] = read_param(params, "gone")
+    if params.get("do") == "own_queue":
+        params["to"] = "own_queue"
+    params.pop(read_param(params, "forget"), None)
+    return params
+
+
+def _load_summary(request: HttpRequest) -> DryRunSummary | None:
+    """Return the summary that the user saw, or None if its signature is invalid."""
+    try:
+        return msgspec.convert(signing.loads(request.POST.get("tried", ""), salt=_SALT), DryRunSummary)
+    except signing.BadSignature:
+        return None
+
+
+_BASE: Final = "brokers/<id:broker_id>/dead-letters"
+urlpatterns: list[URLPattern] = [
+    path(f"{_BASE}/replay", replay_dialog, {"away": ""}, name="replay_selection"),
+    path(f"{_BASE}/archive", replay_dialog, {"away": "inbox"}, name="archive_selection"),
+    path(f"{_BASE}/delete", replay_dialog, {"away": "nowhere"}, name="delete_selection"),
+    path("brokers/<id:broker_id>/replay", redirect_to_replay_dialog, name="new_replay"),
+]
