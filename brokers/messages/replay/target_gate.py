@@ -76,13 +76,14 @@ class TargetAvailabilityGuard:
             return True
         route = self._routes.get_route(message.outgoing)
         if route in self._running and not route.queues_needing_capacity_check:
-            message.route, self.waits_for = route, ""
+            self._admit(message, route)
+            self.waits_for = ""
             return True
         may_go = (
             route not in self._closed
             and clock.monotonic() >= self._recheck_at
             and self._is_route_available(route, idle=idle)
-            and self._reserve_queue_capacity(route, len(message.body), idle=idle)
+            and self._has_capacity(route, len(message.body), idle=idle)
         )
         if route in self._closed:
             message.outcome, message.entry.note = MessageOutcome.HELD, self._closed[route]
@@ -90,7 +91,7 @@ class TargetAvailabilityGuard:
         elif not may_go:
             return False
         else:
-            message.route = route
+            self._admit(message, route)
         self.waits_for = ""
         return True
 
@@ -103,6 +104,13 @@ class TargetAvailabilityGuard:
         self._nacked.add(route)
         self.doubts += 1
         return MessageOutcome.DOUBT
+
+    def _admit(self, message: ReplayMessage, route: Route) -> None:
+        message.route = route
+        # A route that needs no check still uses up the space that other routes count on.
+        for queue in route.queues:
+            if queue.name in self._rooms:
+                self._rooms[queue.name].reserve(1, len(message.body))
 
     def _is_route_available(self, route: Route, *, idle: bool) -> bool:
         if route in self._running:
@@ -128,8 +136,8 @@ class TargetAvailabilityGuard:
         )
         return False
 
-    def _reserve_queue_capacity(self, route: Route, size: int, *, idle: bool) -> bool:
-        """Reserve space for a message in each target queue that has a length limit. Return whether that succeeded."""
+    def _has_capacity(self, route: Route, size: int, *, idle: bool) -> bool:
+        """Return whether a message fits in each target queue that has a length limit."""
         queues = route.queues_needing_capacity_check
         for queue in queues:
             if queue.name in self._rooms and self._rooms[queue.name].count_messages_that_fit(1, size):
@@ -142,8 +150,7 @@ class TargetAvailabilityGuard:
                 until = self._full_since + (FULL_AT_MOST_S if room.may_grow else 0)
                 self._schedule_route_recheck_or_give_up(route, describe_full_queue(queue), until, _RECHECK_FULL_S)
                 return False
-        for queue in queues:
-            self._rooms[queue.name].reserve(1, size)
+        if queues:
             self._full_since = None
         return True
 
