@@ -191,6 +191,10 @@ class SourceFinder:
 
     def _narrow_candidates(self, claims: Claims, origin: Origin | None) -> set[str]:
         candidates = self._list_candidates(origin)
+        is_inferred = origin is None or not origin.queue
+        if is_inferred and claims.sent_to and claims.sent_to not in self._topology.queues and not self._namesakes:
+            # The bindings no longer show the deleted queue that the last replay was meant for.
+            candidates = candidates | {claims.sent_to}
         # Spring Cloud Stream republishes with the queue's name as the routing key.
         exchange, key = claims.arrival
         is_renamed = origin is not None and key != origin.routing_key
@@ -204,7 +208,8 @@ class SourceFinder:
             return {origin.queue}
         receivers = set(self.paths.find_receivers((origin.exchange, origin.routing_key))) - {self._queue}
         if not receivers:
-            return self._related
+            # The source queue was unbound or deleted, so another queue that dead-letters here is no substitute.
+            return self._namesakes if origin.died and origin.certain else self._related
         if not origin.exchange:
             return receivers
         if self._related:

@@ -19,7 +19,8 @@ CASES = {
     "name and settings disagree": ("ship.dlq", "ship bill", "bill", ""),
     "source was unbound": ("error", "bill", "ship", ""),
     "source was deleted": ("ship.dlq", "bill", "", ""),
-    "no subscriber": ("error", "", "ship", "ship"),
+    "no subscriber": ("error", "", "ship", ""),
+    "no subscriber, but named after one": ("ship.dlq", "", "ship", "ship"),
     "one of many": ("error", "ship bill", f"{MANY} ship", "ship"),
     "two of many": ("error", "ship a0", f"{MANY} ship", ""),
 }
