@@ -65,6 +65,12 @@ GATE = (
         (OLDEST,),
     ),
     Stage(
+        "conservation",
+        "Five generated replay histories, one with a broker kill",
+        (*_pytest("soak/test_conservation.py", workers=0), "-k", "seeds"),
+        (OLDEST,),
+    ),
+    Stage(
         "upgrade",
         "An upgrade from the latest release",
         _pytest("releases/test_upgrade.py::test_upgrade_keeps_data_and_credentials[a53e2333-sqlite]", workers=0),
@@ -96,6 +102,7 @@ _WORKERS = {"charts": 2, "apps": 0, "tour": 0}
 _WITHOUT_OWN_STAGES = (
     "--ignore=tests/apps/scorecard",
     "--ignore=tests/apps/permissions",
+    "--ignore=tests/soak/test_conservation.py",
     "--ignore=tests/soak/test_open_dashboard.py",
 )
 _ALL_EXAMPLES = {"WARREN_TEST_ALL_EXAMPLES": "1"}
@@ -215,6 +222,14 @@ RELEASE = (
             (version,),
         )
         for version in VERSIONS
+    ),
+    Stage(
+        "conservation",
+        "200 generated replay histories, 50 of them with kills",
+        # Each version has its own worker, and -rP prints the totals.
+        (*_pytest("soak/test_conservation.py", workers=2), "--dist=loadgroup", "-raP"),
+        (OLDEST, NEWEST),
+        {"WARREN_TEST_SOAK": "full"},
     ),
     Stage(
         "open-dashboard",

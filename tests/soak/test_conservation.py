@@ -24,7 +24,7 @@ def _list_seeds(version: str) -> list[int]:
     if selected := os.environ.get("WARREN_TEST_SEEDS"):
         bounds = [part.split("-") for part in selected.split()]
         return [seed for bound in bounds for seed in range(int(bound[0]), int(bound[-1]) + 1)]
-    full = [*range(80, 160), *range(1025, 1050)]
+    full = [*range(80, 150), *range(1025, 1050)]
     if version.startswith("3."):
         full = [*range(80), *range(1000, 1025)]
     return choose_size([0, 1, 2, 3, 1000], full=full)

@@ -9,6 +9,7 @@ import pika
 from pika.adapters.blocking_connection import BlockingChannel
 
 from tests.soak.conservation.scenario import build_body
+from tests.soak.kills.messages import count_ready
 from tests.soak.kills.warren import Warren
 from tests.support.waiting import wait_until
 
@@ -57,13 +58,6 @@ def take_census(channel: BlockingChannel, warren: Warren, vhost: str, dlqs: Iter
 
 def _peek(channel: BlockingChannel, dlq: str) -> list[Stored]:
     """Read and requeue all messages. A nack uses up no redelivery on 3.10 and 4.3."""
-
-    def count_if_unused() -> list[int]:
-        # Warren also peeks, to find the messages that failed again.
-        counts = channel.queue_declare(dlq, passive=True).method
-        return [] if counts.consumer_count else [counts.message_count]
-
-    wait_until(count_if_unused, 60, f"{dlq} has no consumer")
     found = []
     while (delivery := channel.basic_get(dlq))[0]:
         method, properties, body = delivery
@@ -72,7 +66,7 @@ def _peek(channel: BlockingChannel, dlq: str) -> list[Stored]:
         else:
             found.append(_identify(properties, body, dlq, "queue"))
     channel.basic_nack(0, multiple=True)
-    wait_until(lambda: sum(count_if_unused()) >= len(found), 60, f"{dlq} has its messages back")
+    wait_until(lambda: count_ready(channel, dlq) >= len(found), 60, f"{dlq} has its messages back")
     return found
 
 

@@ -143,6 +143,9 @@ class Judge:
             return Counter()
         scenario = self.scenario
         replaced = [one for one in self.before if scenario.replaces_key(scenario.get_service(one.owner))]
+        if not self.step.keep_routing_key:
+            # An exchange target uses the key of the last failure, which an earlier replay may have replaced.
+            replaced += [one for one in self.before if not one.exchange]
         excused = self._count_by_consumer(replaced)
         return Counter(copy for copy in self.activity.with_other_key.elements() if copy not in excused)
 

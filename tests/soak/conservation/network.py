@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
+import re
 import selectors
 import socket
 import socketserver
 import threading
-from contextlib import suppress
+from collections import defaultdict
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from urllib.parse import urlsplit
+
+from tests.support.waiting import wait_until
 
 # The class and method IDs of connection.open, which the vhost follows.
 _OPEN = b"\x00\x0a\x00\x28"
+# Those of basic.consume and basic.get.
+_READ = re.compile(b"\x00\x3c\x00[\x14\x46]")
 
 
 class Network(socketserver.ThreadingTCPServer):
@@ -25,26 +32,37 @@ class Network(socketserver.ThreadingTCPServer):
         self.url = f"amqp://127.0.0.1:{self.server_address[1]}"
         self.is_up = True
         self.relays: set[_Relay] = set()
+        self.read_locks: dict[str, threading.Lock] = defaultdict(threading.Lock)
         threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    @contextmanager
+    def exclude_readers(self, vhost: str) -> Iterator[None]:
+        """Wait for the connections that read messages in a vhost to end, and delay new reads."""
+        with self.read_locks[vhost]:
+            wait_until(lambda: not any(one.has_read for one in self._list_relays(vhost)), 90, "Warren stops reading")
+            yield
 
     def stall(self, vhost: str, *, loses_publishes: bool) -> None:
         """From a vhost's next publish on, drop the broker's replies on that connection, as a crash would."""
-        for relay in self.relays.copy():
-            if relay.vhost == vhost.encode():
-                relay.loses_publishes = loses_publishes
-                relay.should_stall = True
+        for relay in self._list_relays(vhost):
+            relay.loses_publishes = loses_publishes
+            relay.should_stall = True
 
     def is_stalled(self, vhost: str) -> bool:
-        return any(relay.is_stalled and relay.vhost == vhost.encode() for relay in self.relays.copy())
+        return any(relay.is_stalled for relay in self._list_relays(vhost))
 
     def close(self) -> None:
         self.shutdown()
         self.server_close()
 
+    def _list_relays(self, vhost: str) -> list[_Relay]:
+        return [relay for relay in self.relays.copy() if relay.vhost == vhost]
+
 
 class _Relay(socketserver.BaseRequestHandler):
     server: Network
-    vhost = b""
+    vhost = ""
+    has_read = False
     should_stall = False
     is_stalled = False
     loses_publishes = False
@@ -74,7 +92,10 @@ class _Relay(socketserver.BaseRequestHandler):
 
     def _send_to_broker(self, broker: socket.socket, data: bytes) -> None:
         if not self.vhost and (arguments := data.partition(_OPEN)[2]):
-            self.vhost = arguments[1 : 1 + arguments[0]]
+            self.vhost = arguments[1 : 1 + arguments[0]].decode()
+        if not self.has_read and _READ.search(data):
+            with self.server.read_locks[self.vhost]:
+                self.has_read = True
         if self.should_stall and b"x-warren-replay" in data:
             self.is_stalled = True
         if not (self.is_stalled and self.loses_publishes):

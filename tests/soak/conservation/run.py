@@ -69,8 +69,9 @@ class Run:
 
     def prepare_kill(self) -> None:
         """Get the existing dead letters written to disk, so that no crash excuses their loss."""
-        for dlq in self.scenario.dlqs:
-            publish_marker(self._application.channel, dlq)
+        for dlq, queue_type in self.scenario.dlqs.items():
+            if queue_type == "classic":
+                publish_marker(self._application.channel, dlq)
         # A census removes the markers.
         self._take_census()
         self._follows_kill = True
@@ -119,13 +120,21 @@ class Run:
                     self._replay(Step(dlq, "queue", named_queue=SPARE, from_archive=place == "here"))
         self.totals["safety copies"] = sum(message.place == "copy" for message in self._stored)
         self._application.connection.close()
+        self.clean()
+
+    def clean(self) -> None:
+        """Delete the vhost. Warren would watch its replays for five more minutes, and slow down the next scenarios."""
+        self._warren.query_database("UPDATE jobs_job SET follow_up_ms = NULL WHERE instr(params, ?)", self.vhost)
+        self._broker.delete_vhost(self.vhost)
 
     def _connect(self) -> None:
         self._application.connect(self._broker, self.vhost)
         self._channel = self._application.connection.channel()
 
     def _take_census(self) -> list[Stored]:
-        return take_census(self._channel, self._warren, self.vhost, self.scenario.dlqs)
+        """Count while Warren isn't reading, because its own peeks would hide messages."""
+        with self._network.exclude_readers(self.vhost):
+            return take_census(self._channel, self._warren, self.vhost, self.scenario.dlqs)
 
     def _replay(self, step: Step) -> None:
         if any(message.dlq == step.dlq for message in self._stored):
@@ -223,7 +232,7 @@ class Run:
         while not is_done():
             if time.monotonic() > end:
                 raise self._build_error([f"Not within {seconds} s: {what}."])
-            self._application.connection.sleep(0.15)
+            self._application.connection.sleep(0.2)
 
     def _fetch_ledger(self, job_id: int) -> list[dict[str, Any]]:
         return self._warren.call_api("GET", f"replays/{job_id}/letters?page_size=500")["items"]

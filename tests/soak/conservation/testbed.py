@@ -49,7 +49,7 @@ class Testbed:
             _advance_all(runs, Run.play_history, Run.finish)
         for run in runs:
             if run.vhost:
-                self._broker.delete_vhost(run.vhost)
+                run.clean()
         return runs
 
     def _kill_during_replays(self, runs: list[Run]) -> None:
@@ -73,7 +73,7 @@ class Testbed:
 @contextmanager
 def start_testbed(folder: Path, version: str) -> Iterator[Testbed]:
     with ExitStack() as stack:
-        config = "cluster_name = conservation\ncollect_statistics_interval = 2000"
+        config = "cluster_name = conservation"
         node = OwnBroker(folder / "rabbitmq", version=version, config=config)
         stack.callback(node.stop)
         broker = node.start()

@@ -1,4 +1,4 @@
-"""Runs `manage.py up` in a separate folder, and controls Warren only through its API."""
+"""Runs `manage.py up` in a separate folder, and controls Warren through its API."""
 
 from __future__ import annotations
 
@@ -7,9 +7,10 @@ import io
 import os
 import signal
 import sqlite3
+import threading
 import time
 from collections.abc import Iterator
-from contextlib import closing, suppress
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -47,6 +48,8 @@ class Warren:
         self._server = self._start_server()
         self._api = self._server.api(self._server.token(seconds=STARTS_WITHIN_S))
         self._api.trust_env = False
+        self._database = sqlite3.connect(folder / DATABASE, timeout=60, isolation_level=None, check_same_thread=False)
+        self._database_lock = threading.Lock()
         self.log = ""
         # The user that docs/dead-letters.md recommends.
         password = "kills-acting"
@@ -87,6 +90,7 @@ class Warren:
 
     def stop(self) -> None:
         """Shut down gracefully."""
+        self._database.close()
         self._server.stop()
         self.log += self._server.log
 
@@ -132,9 +136,9 @@ class Warren:
             page = page + 1 if answer["next"] else 0
 
     def query_database(self, sql: str, *values: object) -> list[Any]:
-        """Read what Warren has committed, without using its code."""
-        with closing(sqlite3.connect(f"file:{self._folder / DATABASE}?mode=ro", uri=True, timeout=60)) as database:
-            return database.execute(sql, values).fetchall()
+        """Run a statement on Warren's database, without using its code."""
+        with self._database_lock:
+            return self._database.execute(sql, values).fetchall()
 
     def _start_server(self) -> DashboardServer:
         server = start_dashboard(self._folder, environment=self._environment, wait=False, root=self._root)
