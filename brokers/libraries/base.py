@@ -122,6 +122,8 @@ class Library:
     marks_retries: bool = False
     # The library republishes a failed message without its headers.
     drops_headers: bool = False
+    # The body field that still identifies such a message.
+    id_field: str = ""
     # The library rejects a message that has a header of any type other than string.
     requires_text_headers: bool = False
 

@@ -57,6 +57,7 @@ LIBRARY: Final = Library(
     error_queue_suffixes=(".XQ",),
     retry_queues=r"{queue}\.DQ",
     drops_headers=True,
+    id_field="message_id",
     list_needs=_list_needs,
     sends_only_to_peers=True,
 )

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import replace
 from functools import lru_cache
+from hashlib import blake2b
 from typing import Final
 
 from brokers.libraries import catalog, generic
@@ -15,10 +16,12 @@ from brokers.libraries.base import (
     Message,
     Payload,
     UnreplayableError,
+    get_text,
 )
 from brokers.libraries.traces import complete_failure
 from brokers.rabbitmq.amqp.fields import CodecError, Table, decode_value, find_field
 from brokers.rabbitmq.amqp.properties import (
+    NONE,
     get_text_property,
     replace_headers,
     split_headers,
@@ -178,6 +181,15 @@ def may_drop_headers(properties: bytes, body: bytes) -> bool:
     message = catalog.read_message(properties, body)
     known = [library for library in message.libraries if library is not generic.LIBRARY]
     return any(library.drops_headers for library in known) or not (known or DEATH in message.headers)
+
+
+def hash_body_id(body: bytes) -> bytes:
+    """Return a hash of the message ID that a library keeps in the body, or empty bytes."""
+    message = catalog.read_message(NONE, body)
+    for library in message.libraries:
+        if library.id_field and (text := get_text(message.document, library.id_field)):
+            return blake2b(text.encode(), digest_size=8).digest()
+    return b""
 
 
 def exclude_received_reports(message: Message, origin: Origin | None) -> Message:

@@ -64,8 +64,6 @@ APPS = {
         {"ValidationError: … validation error for Parcel": 3, "CustomerError: Customer … not found": 2},
         ("shipping.DQ",),
         "in handle",
-        # A retry drops the header that identifies the replay.
-        "Up to 5 of 5 failed again",
     ),
     "rascal": App([("node", "tests/apps/rascal/app.js")], "shipping.dlq", 3, {"invalid sku": 3, "db timeout": 2}),
     "symfony": SYMFONY,

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from django.db import transaction
 
 from brokers.jobs.models import Job, JobState
+from brokers.libraries import read_message
+from brokers.libraries.base import Message
+from brokers.libraries.failures import is_rejection
+from brokers.messages.replay.claims import read_claims
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY
-from brokers.rabbitmq.amqp.fields import CodecError
-from brokers.rabbitmq.amqp.properties import get_raw_headers
-from brokers.rabbitmq.deaths import SENT_BY
+from brokers.rabbitmq.deaths import SENT_BY, SENT_TO
 
 
 def describe_test_batch(counts: Mapping[str, int]) -> str:
@@ -41,16 +43,27 @@ def describe_replay_result(counts: Mapping[str, int]) -> str:
     return f"{', '.join([f'{counts.get(done, 0):,} {done}', *others])}."
 
 
-def read_replay_id(properties: bytes) -> str:
-    """Return the identifier of the last replay that sent a message, or an empty string."""
+def read_replay_id(properties: bytes, reached: Collection[str] | None = None) -> str:
+    """Return the identifier of the last replay that sent a message, or an empty string.
+
+    A message that was rejected only in queues that the replay didn't reach has inherited the header. Without
+    `reached`, those queues are judged from the headers. If it is empty, the replay may have reached any queue.
+    """
     if SENT_BY not in properties:
         return ""
-    try:
-        raw = get_raw_headers(properties, frozenset({SENT_BY})).get(SENT_BY)
-    except CodecError:
-        return ""
-    # Skip the type tag and length.
-    return "" if raw is None else raw[5:].decode(errors="replace")
+    message = read_message(properties)
+    return "" if _has_inherited_id(message, reached) else message.get_text(SENT_BY)
+
+
+def _has_inherited_id(message: Message, reached: Collection[str] | None) -> bool:
+    queues = {message.get_text(SENT_TO)} - {""} if reached is None else reached
+    if not queues or message.get_text(b"x-first-death-queue") in queues:
+        return False
+    claims = read_claims(message)
+    rejections = [death for death in claims.deaths if is_rejection(death.queue, death.reason)]
+    # The original exchange can deliver copies to further queues.
+    addresses = {claims.first_address, *(death.route for death in claims.history)} if reached is None else set()
+    return bool(rejections) and not any(death.queue in queues or death.route in addresses for death in rejections)
 
 
 def record_repeated_failure_counts(tokens: Counter[str], broker_id: int, vhost: str, queue: str) -> None:

@@ -124,6 +124,8 @@ class Entry(msgspec.Struct, array_like=True, gc=False):
     # Empty in a ledger from 1.1 or earlier.
     publish_id: bytes = b""
     repeat: Repeat = Repeat.NO
+    # Identifies a repeated failure if the consumer's library drops headers.
+    body_id: bytes = b""
 
 
 @dataclass(frozen=True, slots=True)

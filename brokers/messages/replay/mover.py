@@ -318,6 +318,7 @@ class MessageMover:
             last_name_rule=self._filter.last_name_rule,
             publish_id=outgoing.publish_id,
             repeat=verdict.repeat,
+            body_id=outgoing.body_id,
         )
         body = incoming.raw.body if outgoing.edited_body is None else outgoing.edited_body
         return ReplayMessage(incoming, entry, outgoing, outcome, body, len(body) >= LARGE)

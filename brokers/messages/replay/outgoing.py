@@ -23,7 +23,7 @@ from typing import Final
 from brokers.libraries import UnreplayableError, read_message, records_origin, restore_message
 from brokers.libraries.base import Message, Payload
 from brokers.libraries.catalog import LIBRARY_BODY, REPLAY_HEADERS, has_marker
-from brokers.libraries.failures import ResetHeaders, exclude_received_reports
+from brokers.libraries.failures import ResetHeaders, exclude_received_reports, hash_body_id
 from brokers.messages.content import ContentReader
 from brokers.messages.death_history import DEATH, DEATHS
 from brokers.messages.replay.claims import Address, read_claims
@@ -98,6 +98,7 @@ class Outgoing:
     publish_id: bytes = b""
     source: Source = _NO_SOURCE
     destination: Destination = _NO_DESTINATION
+    body_id: bytes = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,6 +174,7 @@ class MessagePreparer:
     def _build_outgoing_message(self, message: Delivery, number: str, key: str) -> Outgoing:
         properties = message.properties
         body = None
+        body_id = b""
         earlier_key = None
         try:
             table, failure_headers = split_headers(properties, _REPLACED, _PLANNED_FROM)
@@ -184,6 +186,7 @@ class MessagePreparer:
             if plan is None or LIBRARY_BODY.match(message.body):
                 plan, restored = self._plan_library_message(message)
                 properties = restored.properties
+                body_id = hash_body_id(restored.body)
                 body = None if restored.body == message.body else restored.body
                 earlier_key = earlier_key or get_raw_headers(properties, _KEY).get(REPLAY_KEY)
                 table, _ = split_headers(properties, _REPLACED)
@@ -213,6 +216,7 @@ class MessagePreparer:
             publish_id[5:],
             plan.source,
             plan.destination,
+            body_id,
         )
 
     def _plan_from_headers(self, failure_headers: bytes, exchange: bytes, routing_key: bytes) -> _PublishPlan | None:

@@ -145,6 +145,20 @@ def test_messages_in_a_long_retry_ladder_are_no_success(shop, watched_broker, vh
     assert check_result(job).headline == "6 sent, some waiting for a retry"
 
 
+def test_downstream_failure_that_inherited_the_header_is_not_counted(shop, watched_broker, vhost):
+    shop.channel.queue_declare("invoices", durable=True, arguments=TO_DEAD)
+    expire_numbers(shop, 3)
+    job = replay(watched_broker, vhost, target=SOURCE)
+    with Application(shop, lambda _: True, queue="invoices"):
+        for _ in range(3):
+            method, properties, body = shop.channel.basic_get("work")
+            shop.channel.basic_publish("", "invoices", body, properties)
+            shop.channel.basic_ack(method.delivery_tag)
+        shop.wait("dead", 3)
+    assert [(one.count, one.came_back) for one in scan(watched_broker, vhost).groups.all()] == [(3, 0)]
+    wait_for_headline(job, "3 sent, none failed again")
+
+
 def test_requeue_loop_is_reported(shop, watched_broker, vhost):
     expire_numbers(shop, 5)
     with Application(shop, lambda _: True, requeue=True, work_s=0.02):

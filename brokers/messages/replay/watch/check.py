@@ -10,7 +10,7 @@ from brokers import clock
 from brokers.jobs.models import Job
 from brokers.messages import queue_lock
 from brokers.messages.replay.disk_write import has_rested
-from brokers.messages.replay.watch.failures import FailureCounter, read_failure_queue
+from brokers.messages.replay.watch.failures import FailureCounter, SentMessages, read_failure_queue
 from brokers.messages.replay.watch.queues import QueueMeter, count_removed_messages
 from brokers.messages.replay.watch.state import MAX_WATCH_MS, QUIET_MS, STATS_LAG_MS, FailureQueue, QueueSample, Watch
 from brokers.rabbitmq.structs import Queue
@@ -89,7 +89,7 @@ def check_failure_queues(
         is_readable = queue.is_readable or name == source_queue
         if queue.verified_ms < now_ms and is_readable and (is_running or _is_peek_due(watch, queue, depth, now_ms)):
             with suppress(queue_lock.QueueBusyError):
-                counter = FailureCounter(queue, job, depth, depth + removed)
+                counter = FailureCounter(queue, SentMessages(job, watch), depth, depth + removed)
                 read_failure_queue(
                     broker, vhost, name, counter, is_running=is_running, raise_limit=name == source_queue
                 )

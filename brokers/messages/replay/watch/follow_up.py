@@ -65,6 +65,8 @@ def check_replay(job: Job) -> None:
         watch.error = "The broker was removed from Warren."
         save_watch(job, watch, None)
         return
+    if detect_possible_loss(job, broker, load_state(job.progress), watch):
+        job.counts["possible_loss"] = 1
     with closing(QueueMeter(broker, spec.target_vhost, job.pk)) as meter:
         try:
             # Targets come first, so that a message that has left one is already in its failure queue.
@@ -80,8 +82,7 @@ def check_replay(job: Job) -> None:
     if began_ms < watch.get_end_ms() and not is_settled:
         interval_ms = min(max(_MIN_INTERVAL_MS, (began_ms - watch.sent_ms) // 5), _MAX_INTERVAL_MS)
         next_ms = min(clock.now_ms() + interval_ms, watch.get_end_ms())
-    has_possible_loss = detect_possible_loss(job, broker, load_state(job.progress), watch)
-    save_watch(job, watch, next_ms, has_possible_loss=has_possible_loss)
+    save_watch(job, watch, next_ms)
     replay_checked.send(Job, job_id=job.pk)
 
 

@@ -8,15 +8,18 @@ from brokers.jobs.models import ACTIVE, Job, JobState
 from brokers.messages.models import Scan
 from brokers.messages.replay.dead_lettered_again import describe_test_batch
 from brokers.messages.replay.replay_job import build_queue_lock_key
-from brokers.messages.replay.watch.failures import FailureCounter
+from brokers.messages.replay.watch.failures import FailureCounter, SentMessages
 from brokers.messages.replay.watch.queues import count_removed_messages
 from brokers.messages.replay.watch.state import MAX_WATCH_MS, Watch, load_watch, serialize_watch
 from brokers.messages.scans.segments import iter_scanned_messages
 
 
 @transaction.atomic
-def save_watch(before: Job, watch: Watch, follow_up_ms: int | None, *, has_possible_loss: bool = False) -> None:
-    """Save a watch that was loaded from `before`, unless the job has run or the watch has changed since."""
+def save_watch(before: Job, watch: Watch, follow_up_ms: int | None) -> None:
+    """Save a watch that was loaded from `before`, unless the job has run or the watch has changed since.
+
+    A possible loss that the caller has recorded on `before` is saved too.
+    """
     job = Job.objects.select_for_update().filter(pk=before.pk).first()
     if job is None:
         return
@@ -27,7 +30,7 @@ def save_watch(before: Job, watch: Watch, follow_up_ms: int | None, *, has_possi
         job.progress |= serialize_watch(watch)
         if watch.failed > job.counts.get("came_back", 0):
             job.counts["came_back"] = watch.failed
-        if has_possible_loss:
+        if before.counts.get("possible_loss"):
             job.counts["possible_loss"] = 1
         if job.state == JobState.WAITING:
             job.detail = describe_test_batch(job.counts)
@@ -46,7 +49,7 @@ def classify_arrivals_in_scan(scan: Scan) -> None:
         if queue is None or queue.is_readable or not queue.unread or scan.scanned_ms < watch.sent_ms:
             continue
         removed = count_removed_messages(*place, queue.since_ms) - count_removed_messages(*place, scan.scanned_ms + 1)
-        counter = FailureCounter(queue, job, scan.count, scan.count + removed)
+        counter = FailureCounter(queue, SentMessages(job, watch), scan.count, scan.count + removed)
         for message in iter_scanned_messages(scan):
             counter.add(message.raw)
         counter.save(*place, scan.scanned_ms)

@@ -161,6 +161,13 @@ class Watch(msgspec.Struct):
         return sum(queue.unread for queue in self.failure_queues.values())
 
     @property
+    def reached_queues(self) -> set[str]:
+        """The queues in which a replayed message can be rejected. Empty if they aren't all known."""
+        if self.blind_spot or not self.targets:
+            return set()
+        return {*self.targets, *self.retry_queues, *self.failure_queues}
+
+    @property
     def max_failures(self) -> int:
         """The number of arrivals in the failure queues that are not known to be unrelated."""
         return sum(queue.failed + queue.suspected + queue.unread for queue in self.failure_queues.values())
