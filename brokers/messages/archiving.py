@@ -25,10 +25,11 @@ from brokers.messages.content import load_content_reader
 from brokers.messages.durable_commits import durable_commits
 from brokers.messages.errors import DiskFullError
 from brokers.messages.facts import QueueInfo
-from brokers.messages.groups import compute_group
+from brokers.messages.groups import VERSION, compute_group
+from brokers.messages.groups.former_keys import load_key_versions
 from brokers.messages.identity import hash_message
 from brokers.messages.memory_budget import REPLAY_SHARE
-from brokers.messages.models import ArchivedMessage, Place
+from brokers.messages.models import ArchivedMessage, FailureGroup, Place
 from brokers.messages.peek_planning import CrashProtection, PeekMethod, PeekPlan, QueueProperties
 from brokers.messages.peek_planning import build_peek_plan as plan_of
 from brokers.messages.publish import PublishStatus, publish_messages
@@ -101,7 +102,7 @@ def search_archive(
 
     The search runs on the decoded content after personal data has been masked.
     """
-    messages = messages.filter(group_key=group) if group else messages
+    messages = _filter_by_group(messages, group) if group else messages
     if not text:
         return messages
     readers, ids = cache(load_content_reader), []
@@ -113,6 +114,24 @@ def search_archive(
         if is_match and (not reader.has_masking_rules or reader.read(message).contains_text(text)):
             ids.append(pk)
     return filter_by_ids(messages, ids)
+
+
+def _filter_by_group(messages: QuerySet[ArchivedMessage], key: str) -> QuerySet[ArchivedMessage]:
+    """Filter one queue's messages. Their stored keys can be older or newer than the requested one."""
+    place = messages.values_list("broker_id", "vhost", "queue").first()
+    if place is None:
+        return messages
+    broker_id, vhost, queue = place
+    key_versions = load_key_versions(broker_id, vhost, queue, [key])
+    reader = load_content_reader(queue)
+    others = messages.exclude(group_key=key)
+    if key_versions[key] == VERSION:
+        # Stay fast in a large archive: a message that is listed under another current key remains there.
+        current = FailureGroup.objects.filter(broker_id=broker_id, vhost=vhost, queue=queue, grouping_version=VERSION)
+        others = others.exclude(group_key__in=current.values("key"))
+    rows = others.values_list("pk", "exchange", "routing_key", "properties", "body").iterator(chunk_size=50)
+    ids = [pk for pk, *parts in rows if reader.read(RawMessage(*map(bytes, parts))).is_in_groups(key_versions)]
+    return messages.filter(group_key=key) | filter_by_ids(messages, ids)
 
 
 def filter_by_ids(messages: QuerySet[ArchivedMessage], ids: Sequence[int]) -> QuerySet[ArchivedMessage]:

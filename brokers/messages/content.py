@@ -6,7 +6,7 @@ they publish the original bytes.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
@@ -22,8 +22,7 @@ from brokers.content.settings import NO_RULES, ContentSettings, load_settings
 from brokers.libraries import find_origin, read_message
 from brokers.libraries.catalog import TYPE_HEADERS
 from brokers.libraries.mapping import NOT_MAPPED, FieldPaths, MappedValues, read_mapped_values
-from brokers.messages.groups import Group, compute_group
-from brokers.messages.groups.former_keys import compute_former_key, find_equivalent_former_key
+from brokers.messages.groups import Group, compute_group, version_2, version_3
 from brokers.messages.text_search import build_search_variants
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError, Field
@@ -167,19 +166,25 @@ class Content:
             key=self.group_key,
         )
 
-    def is_in_groups(self, keys: Container[str]) -> bool:
-        """Return whether one of these group keys selects the message. Programs store keys from earlier releases."""
-        if self.group_key in keys:
+    def is_in_groups(self, key_versions: Mapping[str, int]) -> bool:
+        """Return whether a current or former group key selects the message. See `groups.former_keys`."""
+        if self.group_key in key_versions:
             return True
-        if self.mapped_values != NOT_MAPPED:
-            return False
-        former = find_equivalent_former_key(self._unmasked_failure_group, *self._get_parts_for_grouping())
-        return bool(former) and former in keys
+        parts = self._get_parts_for_grouping()
+        keys = {key for key, version in key_versions.items() if version <= 3}
+        if keys and version_3.compute_key(*parts, self.mapped_values) in keys:
+            return True
+        keys = {key for key in keys if key_versions[key] <= 2}
+        return bool(keys) and version_2.compute_key(*parts) in keys
 
     def list_former_group_keys(self) -> set[str]:
         """Return the message's group keys without its queue's failure mapping, and under earlier grouping versions."""
         parts = self._get_parts_for_grouping()
-        return {compute_group(*parts).key, compute_former_key(*parts)}
+        return {
+            compute_group(*parts).key,
+            version_2.compute_key(*parts),
+            version_3.compute_key(*parts, self.mapped_values),
+        }
 
     @cached_property
     def mapped_values(self) -> MappedValues:

@@ -1,7 +1,7 @@
 """Groups failed messages by source queue, reason, message type and exception.
 
 Variable parts of the exception text, such as IDs and dates, are ignored. Group keys are stored with their notes and
-history. If a change gives some messages another key, increase `VERSION` and add their old key to `former_keys`.
+history. If a change gives some messages another key, increase `VERSION` and keep a way to compute the old key.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from brokers.libraries.traces import LONGEST
 from brokers.rabbitmq.amqp.properties import get_text_property
 from brokers.rabbitmq.deaths import DEATH, FAILED_IN
 
-VERSION: Final = 3
+VERSION: Final = 4
 _QUEUE, _REASON = b"x-first-death-queue", b"x-first-death-reason"
 _COMPRESSED: Final = {b"\x1f\x8b": "gzip", b"\x28\xb5\x2f\xfd": "zstd", b"\x78\x9c": "zlib"}
 _WORD: Final = re.compile(r"[^\W\d_]+(?:['’-][^\W\d_]{2,})*")
@@ -70,8 +70,6 @@ def compute_group(properties: bytes, body: bytes, decoded: object = None, mapped
     If the body is in a format other than JSON, pass its decoded value as `decoded`.
     """
     message = read_message(properties, body, decoded)
-    failure = mapped.apply_to_failure(read_failure(message))
-    cause = failure if failure.evidence else find_invalid_json(message) or failure
     queue, reason = message.get_text(_QUEUE), message.get_text(_REASON)
     if FAILED_IN in message.headers and DEATH not in message.headers:
         reason, _, queue = message.get_text(FAILED_IN).partition(":")
@@ -80,12 +78,19 @@ def compute_group(properties: bytes, body: bytes, decoded: object = None, mapped
         origin = find_origin(message, with_history=False)
         if origin is not None or is_delay_queue(queue):
             queue, reason = (origin.queue, origin.reason) if origin else ("", "")
+    return group_failure(message, read_failure(message), queue, reason, mapped)
+
+
+def group_failure(message: Message, failure: Failure, queue: str, reason: str, mapped: MappedValues) -> Group:
+    """Return the group of a message that failed in `queue`, and was dead-lettered for `reason`."""
+    failure = mapped.apply_to_failure(failure)
+    cause = failure if failure.evidence else find_invalid_json(message) or failure
     return build_failure_group(
         (mapped.source_queue or queue or failure.source)[:LONGEST],
         reason,
         " · ".join(filter(None, (clean_type_name(failure.message_type[:LONGEST]), mapped.group_by))),
         cause.exception[:LONGEST],
-        _hide_names(normalize_exception_text(cause.message[:LONGEST]), body, decoded),
+        _hide_names(normalize_exception_text(cause.message[:LONGEST]), message.body, message.decoded),
         cause.evidence,
     )
 

@@ -15,6 +15,7 @@ from brokers.messages import peeking
 from brokers.messages.content import load_content_reader
 from brokers.messages.errors import ReplayError
 from brokers.messages.facts import get_api_as_management_user
+from brokers.messages.groups.former_keys import load_key_versions
 from brokers.messages.identity import hash_message
 from brokers.messages.memory_budget import REORDERED
 from brokers.messages.peek_planning import PeekMethod
@@ -260,7 +261,9 @@ def _open_forecast(
         if spec.target.requires_publishing and _accepts_publishers(target):
             connection = stack.enter_context(connect(get_amqp_address(target, vhost), "Warren: dry run"))
             exchanges = TargetExchanges(connection, topology)
-        yield _Forecast(spec, sources.target_paths, build_message_preparer(spec, target, sources, exchanges), departed)
+        yield _Forecast(
+            source, spec, sources.target_paths, build_message_preparer(spec, target, sources, exchanges), departed
+        )
 
 
 def _accepts_publishers(broker: Broker) -> bool:
@@ -275,7 +278,9 @@ def _accepts_publishers(broker: Broker) -> bool:
 class _Forecast:
     """Builds a dry run's report by predicting where each message would be routed."""
 
-    def __init__(self, spec: Spec, paths: MessagePaths, preparer: MessagePreparer, departed: RedeliveryTracker) -> None:
+    def __init__(
+        self, source: Broker, spec: Spec, paths: MessagePaths, preparer: MessagePreparer, departed: RedeliveryTracker
+    ) -> None:
         # Tracks the messages that may have left the queue before.
         self._departed = departed
         self._spec = spec
@@ -287,7 +292,8 @@ class _Forecast:
         self._replay_exchanges: set[str] = set()
         self._safety_copies = 0
         self._rejection_risk = ""
-        self._filter = ReplayFilter(spec.select, self._reader)
+        key_versions = load_key_versions(source.pk, spec.vhost, spec.queue, spec.select.groups)
+        self._filter = ReplayFilter(spec.select, self._reader, key_versions)
         self._ways: Counter[_WayKey] = Counter()
         self._stays: Counter[str] = Counter()
         self._changes = ChangeCounter(self._reader)

@@ -7,6 +7,7 @@ from brokers.jobs.running_job import RunningJob
 from brokers.messages.content import load_content_reader
 from brokers.messages.errors import ReplayError
 from brokers.messages.facts import get_api_as_management_user
+from brokers.messages.groups.former_keys import load_key_versions
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay import attachment, doubt_log, ledger
 from brokers.messages.replay.batch import MessageSource
@@ -168,7 +169,10 @@ class ReplayAttempt:
         """
         reader = load_content_reader(self.spec.queue)
         selection = attachment.resolve_selection(self.spec, self._attachment)
-        message_filter, keys, extra = ReplayFilter(selection, reader), PreviousReplayKeys(self.spec.keys), 0
+        key_versions = load_key_versions(self.source.pk, self.spec.vhost, self.spec.queue, selection.groups)
+        message_filter = ReplayFilter(selection, reader, key_versions)
+        keys = PreviousReplayKeys(self.spec.keys)
+        extra = 0
         for line in ledger.iter_logged_messages(self.running.job.pk):
             message_filter.try_claim_digest(line.entry.digest)
             keys.discard_key(line.entry.digest, line.entry.key)

@@ -24,8 +24,12 @@ class ReplayFilter:
     twice selects the first two of them.
     """
 
-    def __init__(self, selection: MessageSelection, reader: ContentReader) -> None:
-        """Create a filter that sees only masked content, so that users can't use it to guess masked values."""
+    def __init__(self, selection: MessageSelection, reader: ContentReader, key_versions: Mapping[str, int]) -> None:
+        """Create a filter that sees only masked content, so that users can't use it to guess masked values.
+
+        `key_versions` is the result of `load_key_versions` for the selected groups.
+        """
+        self._key_versions = key_versions
         self._reader = reader
         self.last_name_rule = reader.settings.last_name_rule
         if selection.from_scan is not None:
@@ -66,8 +70,7 @@ class ReplayFilter:
     def is_selected(self, message: Delivery, group_key: str = "") -> bool:
         """Return whether a message is selected for replay.
 
-        Pass `group_key` if the message's failure group is already known, as it is for archived messages. Otherwise the
-        group is computed from the message.
+        `group_key` is the key that an archived message was stored with, which also selects it.
         """
         chosen = self._selection
         if self._selects_all:
@@ -80,7 +83,7 @@ class ReplayFilter:
         by_death = chosen.reason, chosen.source_queue, chosen.died_after, chosen.died_before
         if any((chosen.headers, chosen.routing_key, *by_death)) and not self._matches_headers(content):
             return False
-        return not chosen.groups or (group_key in chosen.groups if group_key else content.is_in_groups(chosen.groups))
+        return not chosen.groups or group_key in chosen.groups or content.is_in_groups(self._key_versions)
 
     def _match_digest(self, message: Delivery) -> bool:
         digest = hash_message(message)

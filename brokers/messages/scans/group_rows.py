@@ -12,6 +12,7 @@ from django.db.models.fields.json import KT
 
 from brokers.jobs.models import Job
 from brokers.messages.content import ContentReader
+from brokers.messages.groups import VERSION
 from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanGroup
 from brokers.messages.replay import dead_lettered_again
 from brokers.messages.replay.replay_job import build_queue_lock_key
@@ -78,7 +79,8 @@ def save_scan_groups(scan: Scan, index: ScanIndex, groups: Sequence[ScanGroup], 
         group.title = remove_nul_characters(summary.name) if summary.exception or not summary.message else ""
         group.read_ms = max(group.read_ms, scan.scanned_ms or 0)
         group.first_failure_s = min(filter(None, (group.first_failure_s, scanned.first_failure_s)), default=None)
-        group.save(update_fields=["title", "read_ms", "first_failure_s"])
+        group.grouping_version = VERSION
+        group.save(update_fields=["grouping_version", "title", "read_ms", "first_failure_s"])
         scanned.group, scanned.growth = group, growth.get(key, 0)
     scan.groups.all().delete()
     ScanGroup.objects.bulk_create(groups, 100)

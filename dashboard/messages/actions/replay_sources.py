@@ -123,7 +123,7 @@ def _apply_filters(found: ScanSelection, request: ReplayRequest) -> SelectedMess
         filters = msgspec.structs.replace(filters, text="")
     rows = selected.rows.tolist()
     if not filters.selects_all:
-        matcher = ReplayFilter(filters, load_content_reader(request.queue))
+        matcher = ReplayFilter(filters, load_content_reader(request.queue), key_versions={})
         messages = (stored.raw for stored in iter_messages(found.scan, selected.index, rows))
         rows = (
             row

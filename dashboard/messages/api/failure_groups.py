@@ -17,12 +17,13 @@ from pydantic import Field
 from brokers import clock
 from brokers.messages.archiving import get_archived_messages
 from brokers.messages.content import ContentReader, load_content_reader
-from brokers.messages.models import FailureGroup, Scan
+from brokers.messages.models import FailureGroup, Scan, ScanGroup
 from brokers.messages.scans.export import ScanExport
 from brokers.messages.scans.job import refresh_scan
 from brokers.messages.scans.segments import iter_messages
-from brokers.messages.scans.selection import select_messages
+from brokers.messages.scans.selection import SelectedMessages, select_messages
 from brokers.messages.scans.store import ScanUnavailableError, StoredMessage, find_latest_scan
+from brokers.messages.scans.successors import list_successors
 from brokers.messages.scans.values import ValueCounts
 from brokers.messages.scans.variants import count_variants
 from brokers.rabbitmq.amqp.fields import CodecError
@@ -48,7 +49,7 @@ from dashboard.messages.queries.group_list import (
     list_all_failure_groups,
     sort_rows,
 )
-from dashboard.messages.queries.group_page import DeadLetterGroupDetails, get_failure_group_or_404
+from dashboard.messages.queries.group_page import DeadLetterGroupDetails, get_current_groups_or_404
 from dashboard.messages.queries.scan_status import get_scan_status
 from dashboard.messages.queries.visible_scans import ScanScope, load_visible_scans
 
@@ -207,17 +208,18 @@ def get_failure_group(
     request: HttpRequest, broker_id: int, vhost: str, name: str, key: str, query: Query[shapes.ArchiveQuery]
 ) -> HttpResponse:
     """Return one group of failed messages from the queue's latest scan. Requires the permission to peek."""
-    group = _get_group_or_404(request, broker_id, vhost, name, key)
+    key = decode_path_segment(key)
     with _open_latest_scan(request, broker_id, vhost, name, query) as scan:
-        scanned = scan.groups.filter(group=group).first()
-        if scanned is None:
+        groups = list_successors(scan, key)
+        if not groups:
             raise Http404("The queue's current scan has no messages in this failure group.")
-        details = DeadLetterGroupDetails(scan, scanned, group)
+        scanned = groups[0]
+        details = DeadLetterGroupDetails(scan, scanned, key)
         row = DeadLetterGroupRow(
             scan, scanned, details.summary, find_group_owner(load_owners(), scan, details.summary).team, ""
         )
-        history = build_group_history(group, details.events, details.list_chart_notes(get_api_rights(request)))
-        body = {
+        history = build_group_history(scanned.group, details.events, details.list_chart_notes(get_api_rights(request)))
+        body: dict[str, Any] = {
             "stack_trace": details.failure.trace,
             "variants": list(
                 map(asdict, count_variants(details.selected_messages.index, details.selected_messages.mask))
@@ -227,7 +229,10 @@ def get_failure_group(
                 {"name": one.name, "values": [asdict(value) for value in one.values]} for one in details.field_summaries
             ],
             "history": [shapes.serialize_history_entry(entry) for entry in history],
+            "successors": [],
         }
+        if scanned.group.key != key:
+            body |= _serialize_former_group(key, groups, details.selected_messages)
     return build_json_response(shapes.serialize_failure_group(row) | body)
 
 
@@ -238,9 +243,8 @@ def change_failure_group(
     request: HttpRequest, broker_id: int, vhost: str, name: str, key: str, body: shapes.GroupSettings
 ) -> shapes.GroupSettings:
     """Silence or unsilence a group of failed messages. Requires the permission to peek."""
-    acting.set_group_silenced(
-        get_api_actor(request), _get_group_or_404(request, broker_id, vhost, name, key), silenced=body.silenced
-    )
+    for group in _get_groups_or_404(request, broker_id, vhost, name, key):
+        acting.set_group_silenced(get_api_actor(request), group, silenced=body.silenced)
     return body
 
 
@@ -254,9 +258,8 @@ def add_failure_group_note(
     request: HttpRequest, broker_id: int, vhost: str, name: str, key: str, body: shapes.GroupNote
 ) -> Status[dict[str, Any]]:
     """Add a note to a group of failed messages. Requires the permission to peek."""
-    note = acting.add_note(
-        get_api_actor(request), _get_group_or_404(request, broker_id, vhost, name, key), body.text.strip()
-    )
+    for group in _get_groups_or_404(request, broker_id, vhost, name, key):
+        note = acting.add_note(get_api_actor(request), group, body.text.strip())
     return Status(201, shapes.serialize_history_entry(HistoryEntry(note.kind, note.at_ms, note.by_whom, note.text)))
 
 
@@ -266,8 +269,8 @@ def _get_broker_vhost_and_queue(request: HttpRequest, broker_id: int, vhost: str
     return broker, place, decode_path_segment(name)
 
 
-def _get_group_or_404(request: HttpRequest, broker_id: int, vhost: str, name: str, key: str) -> FailureGroup:
-    return get_failure_group_or_404(
+def _get_groups_or_404(request: HttpRequest, broker_id: int, vhost: str, name: str, key: str) -> list[FailureGroup]:
+    return get_current_groups_or_404(
         get_api_rights(request), *_get_broker_vhost_and_queue(request, broker_id, vhost, name), decode_path_segment(key)
     )
 
@@ -316,6 +319,19 @@ def _serialize_message(message: StoredMessage, reader: ContentReader, *, with_bo
         "digest": message.digest,
         "size": message.size,
         "body_omitted": omitted,
+    }
+
+
+def _serialize_former_group(key: str, successors: list[ScanGroup], selected: SelectedMessages) -> dict[str, Any]:
+    first_s, last_s = selected.index.get_failure_time_range(selected.mask)
+    return {
+        "key": key,
+        "successors": [scanned.group.key for scanned in successors],
+        "count": selected.count,
+        "came_back": selected.failed_again_count,
+        "growth": min(selected.count, sum(scanned.growth for scanned in successors)),
+        "first_failure_at": format_timestamp(first_s and first_s * 1000),
+        "last_failure_at": format_timestamp(last_s and last_s * 1000),
     }
 
 

@@ -27,6 +27,7 @@ from brokers.messages.scans.job import get_scan_jobs
 from brokers.messages.scans.removals import get_last_replay_ms
 from brokers.messages.scans.selection import Selection, select_messages
 from brokers.messages.scans.store import MAX_MESSAGES, retry_if_rescanned
+from brokers.messages.scans.successors import list_successors
 from brokers.messages.scans.variants import count_variants
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_request_actor
@@ -219,10 +220,10 @@ def scanned_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     selected = select_messages(scan, selection)
     index, page = selected.index, Paginator(range(selected.count), PAGE_SIZE).get_page(request.GET.get("page"))
     messages = load_messages_for_display(scan, index, load_content_reader(name), selected.rows[list(page)])
-    groups = scan.groups.filter(group__key__in=selection.groups).select_related("group")
+    groups = [group for key in selection.groups for group in list_successors(scan, key)]
     names = [load_summary(scan, group).name for group in groups]
     filters = [
-        (", ".join(names) or "Unknown group", replace(selection, groups=())),
+        (", ".join(dict.fromkeys(names)) or "Unknown group", replace(selection, groups=())),
         (
             f"{split_field_into_label_and_source(selection.field)[0]} = {describe_values(selection.values)}",
             replace(selection, field="", values=()),

@@ -11,8 +11,7 @@ from hypothesis import strategies as st
 
 from brokers.libraries import find_origin, find_retry_queues, may_drop_headers, php, read_message
 from brokers.messages.failure_time import read_failure_time
-from brokers.messages.groups import compute_group
-from brokers.messages.groups.former_keys import compute_former_key
+from brokers.messages.groups import compute_group, version_2, version_3
 from brokers.messages.replay.outgoing import REPLAYS, MessagePreparer, Outgoing
 from brokers.messages.replay.sources import SourceFinder
 from brokers.messages.replay.spec import Edit, Target
@@ -82,7 +81,7 @@ def test_failure_is_read(name: str) -> None:
 @all_cases(("name", "key"), RELEASED_KEYS.items())
 def test_released_group_key_can_still_be_found(name: str, key: str) -> None:
     message = (SAMPLES | MISREAD)[name].message
-    assert compute_former_key(message.properties, message.body) == key
+    assert version_2.compute_key(message.properties, message.body) == key
 
 
 def test_actors_without_a_traceback_have_their_own_groups() -> None:
@@ -171,7 +170,8 @@ def test_malformed_wrappers_never_raise(value: Any, kind: int) -> None:
         {"actor_name": value, "options": value},
     ):
         body = json.dumps(fields).encode()
-        assert len(compute_group(NONE, body).key) == len(compute_former_key(NONE, body))
+        assert len(compute_group(NONE, body).key) == len(version_2.compute_key(NONE, body))
+        assert version_3.compute_key(NONE, body) == compute_group(NONE, body).key
         assert (read_failure_time(NONE, body) or 1) > 0
         out = prepare(NONE, body)
         assert out.held or decode_headers(out.properties)

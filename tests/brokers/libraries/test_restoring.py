@@ -18,7 +18,6 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import decode_headers
 from brokers.rabbitmq.structs import Queue
 from tests.brokers.libraries.samples import SAMPLES, Sample, build_deaths, wrap_as_easynetq
-from tests.brokers.libraries.test_messages import MISREAD, RELEASED_KEYS
 from tests.support.cases import all_cases
 from tests.support.topologies import build_topology
 
@@ -130,17 +129,6 @@ def test_unwrapped_message_is_not_copied_to_other_queues() -> None:
 )
 def test_source_queue_does_not_replace_the_routing_key(sample: Sample) -> None:
     assert send(sample, Target("exchange", exchange="orders")).routing_key == b"order.created"
-    assert ReplayFilter(MessageSelection(routing_key="order.created"), ContentReader()).is_selected(deliver(sample))
+    assert ReplayFilter(MessageSelection(routing_key="order.created"), ContentReader(), {}).is_selected(deliver(sample))
     out, scanned = send(sample, Target("origin")), extract_index_entry(ContentReader(), sample.message).route
     assert (out.exchange, out.routing_key) == convert_route_to_origin(scanned).route == (b"", b"shop.shipping")
-
-
-def test_released_group_key_selects_its_messages_unless_it_could_mean_others() -> None:
-    missed = {
-        name
-        for name, sample in (SAMPLES | MISREAD).items()
-        if not ReplayFilter(MessageSelection(groups=(RELEASED_KEYS[name],)), ContentReader()).is_selected(
-            deliver(sample)
-        )
-    }
-    assert missed == {"actor", "Rascal", "Wolverine", "Moleculer", "Sneakers", "Sneakers, wrapped"}
