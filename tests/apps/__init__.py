@@ -1,7 +1,9 @@
 """Small real applications, one for each client library that can run here.
 
 Each connects to `APP_BROKER` and publishes five orders to two subscribers. `billing` always succeeds. `shipping` fails
-until the file `FIXED` exists in `APP_DIRECTORY`. Each handler call adds a line to the file `calls` there.
+until the file `FIXED` exists in `APP_DIRECTORY`. Each handler call adds a line to the file `calls` there. The
+file `routes` gets the subscriber, exchange and routing key of each delivery.
 
 To share a vhost, set `APP_OBJECTS` to other names for the exchange and the two queues: "orders shipping billing".
+The Java and Go applications ignore this variable.
 """

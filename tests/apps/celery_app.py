@@ -8,7 +8,7 @@ import sys
 from celery import Celery
 from kombu import Exchange, Queue
 
-from tests.apps.handlers import BILLING, EXCHANGE, NAMES, QUEUES, SHIPPING, handle
+from tests.apps.handlers import BILLING, EXCHANGE, NAMES, QUEUES, SHIPPING, handle, record_route
 
 app = Celery(broker=os.environ["APP_BROKER"])
 orders = Exchange(EXCHANGE, "topic")
@@ -27,6 +27,8 @@ app.conf.update(
     retry_kwargs={"countdown": 0, "queue": Queue(SHIPPING, no_declare=True)},
 )
 def process(order: int, customer: str) -> None:
+    delivery = process.request.delivery_info
+    record_route(sys.argv[1], delivery["exchange"], delivery["routing_key"])
     handle(sys.argv[1], order, customer)
 
 

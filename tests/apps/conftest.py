@@ -12,20 +12,10 @@ from urllib.parse import urlsplit
 import pytest
 
 from brokers.registry.models import Broker
+from tests.apps.builds import ROOT, prepare_program
 from tests.support.brokers import TestBroker
+from tests.support.downloads import UnavailableError, skip_unavailable
 from tests.support.messages import Shop, register_test_broker
-from tests.support.npm import install_npm_packages
-
-ROOT = Path(__file__).parents[2]
-_SYMFONY = "messenger amqp-messenger dependency-injection error-handler event-dispatcher property-access serializer"
-
-
-def install_libraries(program: str) -> None:
-    if program == "node":
-        install_npm_packages(ROOT / "tests/apps/rascal")
-    if program == "php":
-        packages = ["php-cli", "php-amqp", *(f"php-symfony-{name}" for name in _SYMFONY.split())]
-        subprocess.run(["bash", ".ci/install-packages", *packages], cwd=ROOT, check=True)
 
 
 @pytest.fixture
@@ -36,9 +26,13 @@ def start_app(broker: TestBroker, vhost: str, tmp_path: Path) -> Iterator[Callab
     environment = os.environ | {"APP_BROKER": url, "APP_DIRECTORY": str(tmp_path)}
     environment.pop("DJANGO_SETTINGS_MODULE", None)
     (tmp_path / "calls").touch()
+    (tmp_path / "routes").touch()
 
-    def start(*command: str) -> None:
-        install_libraries(command[0])
+    def start(program: str, *arguments: str) -> None:
+        try:
+            command = [*prepare_program(program), *arguments]
+        except UnavailableError as error:
+            skip_unavailable(str(error))
         processes.append(subprocess.Popen(command, env=environment, cwd=ROOT, start_new_session=True))
 
     yield start

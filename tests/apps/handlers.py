@@ -20,6 +20,11 @@ class Parcel(pydantic.BaseModel):
     weight: int
 
 
+def record_route(subscriber: str, exchange: str, routing_key: str) -> None:
+    with Path(os.environ["APP_DIRECTORY"], "routes").open("a") as routes:
+        routes.write(f"{subscriber},{exchange},{routing_key}\n")
+
+
 def handle(subscriber: str, order: int, customer: str) -> None:
     directory = Path(os.environ["APP_DIRECTORY"])
     fails = subscriber == "shipping" and not (directory / "FIXED").exists()

@@ -66,6 +66,12 @@ $bus = new Messenger\MessageBus([
 ]);
 $forShipping = fn (object $service) => new ServiceLocator(['async_shipping' => fn () => $service]);
 $events = new EventDispatcher();
+$events->addListener(Messenger\Event\WorkerMessageReceivedEvent::class, function ($event) {
+    $stamp = $event->getEnvelope()->last(Messenger\Bridge\Amqp\Transport\AmqpReceivedStamp::class);
+    $delivery = $stamp->getAmqpEnvelope();
+    $route = "{$stamp->getQueueName()},{$delivery->getExchangeName()},{$delivery->getRoutingKey()}\n";
+    file_put_contents(getenv('APP_DIRECTORY').'/routes', $route, FILE_APPEND);
+});
 $events->addSubscriber(new EventListener\AddErrorDetailsStampListener());
 $events->addSubscriber(new EventListener\SendFailedMessageForRetryListener(
     $forShipping($transports['async_shipping']),

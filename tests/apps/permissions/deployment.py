@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 
 from pika.exceptions import ChannelClosedByBroker
 
-from tests.apps.conftest import ROOT, install_libraries
+from tests.apps.builds import ROOT, install_libraries
 from tests.apps.permissions.catalog import APPLICATIONS
 from tests.support.brokers import TestBroker
 from tests.support.downloads import UnavailableError, install_once, run_installer, skip_unavailable

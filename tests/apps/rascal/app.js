@@ -25,6 +25,7 @@ async function main() {
     subscription.on("message", (message, { order }, ackOrNack) => {
       const isBroken = name === "shipping" && !fs.existsSync(`${directory}/FIXED`);
       const fails = isBroken || message.fields.routingKey !== "order.created";
+      fs.appendFileSync(`${directory}/routes`, `${name},${message.fields.exchange},${message.fields.routingKey}\n`);
       fs.appendFileSync(`${directory}/calls`, `${name} ${fails ? "failed" : "handled"} ${order}\n`);
       if (fails) ackOrNack(new Error(order % 2 ? "db timeout" : "invalid sku"), recovery);
       else ackOrNack();

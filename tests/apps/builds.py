@@ -1,0 +1,59 @@
+"""Installs the applications' libraries, and compiles the Java and Go applications outside the source tree."""
+
+from __future__ import annotations
+
+import hashlib
+import shutil
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+
+from tests.support import conda
+from tests.support.downloads import install_once
+from tests.support.npm import install_npm_packages
+
+ROOT = Path(__file__).parents[2]
+_SYMFONY = "messenger amqp-messenger dependency-injection error-handler event-dispatcher property-access serializer"
+
+
+def install_libraries(program: str) -> None:
+    if program == "node":
+        install_npm_packages(ROOT / "tests/apps/rascal")
+    if program == "php":
+        _install_packages("php-cli", "php-amqp", *(f"php-symfony-{name}" for name in _SYMFONY.split()))
+
+
+def prepare_program(program: str) -> list[str]:
+    """Return the command that runs an interpreter or a compiled application. Raises UnavailableError."""
+    if program == "spring":
+        if not all(map(shutil.which, ("mvn", "javac"))):
+            _install_packages("maven", "default-jdk-headless")
+        jar = _build_once(program, _run_maven) / "target/shop.jar"
+        # The application starts sooner without the optimizing compiler.
+        return ["java", "-XX:TieredStopAtLevel=1", "-jar", str(jar)]
+    if program == "watermill":
+        return [str(_build_once(program, _run_go) / "shop")]
+    install_libraries(program)
+    return [program]
+
+
+def _build_once(name: str, build: Callable[[Path], None]) -> Path:
+    """Return a cached copy of an application's folder in which `build` has run. A changed source gets a new copy."""
+    source = ROOT / "tests/apps" / name
+    files = sorted(path for path in source.rglob("*") if path.is_file())
+    digest = hashlib.sha256(b"".join(path.read_bytes() for path in files)).hexdigest()
+    return install_once(f"apps/{name}-{digest[:12]}", lambda folder: build(shutil.copytree(source, folder)))
+
+
+def _run_maven(folder: Path) -> None:
+    subprocess.run(["mvn", "--batch-mode", "--quiet", "package"], cwd=folder, check=True)
+
+
+def _run_go(folder: Path) -> None:
+    # Debian 12's Go is too old for Watermill.
+    go = shutil.which("go") or conda.install("go", "go-nocgo") / "bin/go"
+    subprocess.run([go, "build", "-buildvcs=false", "-o", "shop"], cwd=folder, check=True)
+
+
+def _install_packages(*names: str) -> None:
+    subprocess.run(["bash", ".ci/install-packages", *names], cwd=ROOT, check=True)
