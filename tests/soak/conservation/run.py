@@ -110,22 +110,24 @@ class Run:
         self._judge.record_crash(self._take_census())
 
     def finish(self) -> None:
-        """Finish an interrupted replay. Then send all that is left to a named queue, where nothing may be held."""
+        """Finish an interrupted replay. Then send what a kill or a conflict may have left behind to a named queue."""
         if self.scenario.kill:
             self._end_step()
             self._already_sent = frozenset(self._judge.list_deliverable())
-        for dlq in self.scenario.dlqs:
-            for place in ("queue", "here"):
-                if any((one.dlq, one.place) == (dlq, place) for one in self._stored):
-                    self._replay(Step(dlq, "queue", named_queue=SPARE, from_archive=place == "here"))
+        suspects = [one for one in self._stored if self.scenario.kill or self.scenario.messages[one.number].inherits]
+        for dlq, place in sorted({(one.dlq, one.place) for one in suspects if one.place != "copy"}, reverse=True):
+            self._replay(Step(dlq, "queue", named_queue=SPARE, from_archive=place == "here"))
         self.totals["safety copies"] = sum(message.place == "copy" for message in self._stored)
         self._application.connection.close()
         self.clean()
 
     def clean(self) -> None:
-        """Delete the vhost. Warren would watch its replays for five more minutes, and slow down the next scenarios."""
-        self._warren.query_database("UPDATE jobs_job SET follow_up_ms = NULL WHERE instr(params, ?)", self.vhost)
+        self._end_watches()
         self._broker.delete_vhost(self.vhost)
+
+    def _end_watches(self) -> None:
+        """Warren watches each replay for five minutes. With hundreds of them, that would take most of the CPU."""
+        self._warren.query_database("UPDATE jobs_job SET follow_up_ms = NULL WHERE instr(params, ?)", self.vhost)
 
     def _connect(self) -> None:
         self._application.connect(self._broker, self.vhost)
@@ -143,9 +145,10 @@ class Run:
             self._end_step()
 
     def _begin_step(self, step: Step) -> None:
+        self._end_watches()
         self._history.append(step)
         self._job_ids = []
-        if step.from_archive and count_ready(self._channel, step.dlq):
+        if step.from_archive and any((one.dlq, one.place) == (step.dlq, "queue") for one in self._stored):
             self._archive(step.dlq)
         self._application.begin_step(step)
         self._judge = Judge(
@@ -164,7 +167,7 @@ class Run:
 
         before = Counter(message.copy for message in self._stored)
         path = f"brokers/{self._warren.broker_id}/queues/{self.vhost}/{dlq}/messages/take"
-        self._warren.call_api("POST", path, json={"count": count_ready(self._channel, dlq)})
+        self._warren.call_api("POST", path, json={"count": len(self._stored)})
         self._consume_until(has_same_messages, "archiving has kept each message once", _SETTLE_S)
 
     def _start_replay(self, **options: Any) -> None:

@@ -87,7 +87,7 @@ class Kill:
 
 @dataclass(frozen=True)
 class Scenario:
-    """Every message fails once. Then come the steps, the kill, and a last replay of all that is left."""
+    """Every message fails once. Then come the steps and the kill."""
 
     name: str
     services: tuple[Service, ...]
