@@ -80,7 +80,7 @@ DEAD_LETTERS = Section(
             "Failures", "dead_letters", "dead_letter_queue", "download_message", "scan", "scan_*", "failure_group*"
         ),
         _build_list_page("Search", "message_search"),
-        Page("Archive", "archive", "broker_archive", ("archived_*",)),
+        Page("Archive", "archive", "broker_archive", ("archived_*", "safety_copies*")),
         REPLAYS,
     ),
     on_phone=True,

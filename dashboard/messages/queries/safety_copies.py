@@ -27,7 +27,7 @@ class CopySet:
     vhost: str
     queue: str
     replay_id: int | None
-    kept_at: dt.datetime
+    kept_at: dt.datetime | None
     may_peek: bool
     counts_by_reason: list[tuple[str, int]] = field(default_factory=list)
 
