@@ -331,9 +331,10 @@ class QueueReplayAttempt(ReplayAttempt):
                 state.ready_at_start = ready
                 state.unacked_at_start = self._count_initial_unacked_messages(source, ready)
                 state.counted_ms = clock.now_ms()
-                state.can_source_lose_messages = self._can_lose_messages(source)
         self._throttle.disk_write = None
         if self._can_lose_messages(source):
+            with edit_state(running, durable=True) as state:
+                state.can_source_lose_messages = True
             self._throttle.disk_write = self._build_disk_write_wait(source, reading, live)
         self.monitor.begin_pass(self._routes.topology, SourceRead(ready, reading.count_deliveries, redeliveries))
 

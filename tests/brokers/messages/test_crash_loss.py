@@ -58,10 +58,12 @@ def test_new_dead_letters_survive_a_crash_during_a_replay_or_its_watch(node):
     time.sleep(12)  # The backlog is old, and so on disk.
     jobs = [enqueue_replay(row, page.vhost, **PAGE), enqueue_replay(row, rate.vhost, target=SOURCE, rate=15)]
     with ExitStack() as stack:
-        stack.enter_context(ConsumerUntilKill(page, prefetch=10, work_s=0.13))
+        consumer = stack.enter_context(ConsumerUntilKill(page, prefetch=10, work_s=0.13))
         for job in jobs:
             stack.enter_context(running(job))
             wait_for_job(job, lambda found: found.counts.get("sent", 0) >= 100)
+        # By now the burst is too small to trigger the protection, which would give the queue a rest.
+        wait_until(lambda: len(consumer.processed) >= 200, 90, "the consumer is at work")
         ended, safe = (replay(row, shop.vhost, target=SOURCE) for shop in (watched, quorum))
         for shop in (page, rate, watched):
             dead_letter_burst(shop)
