@@ -39,8 +39,6 @@ REPLAY_COUNTS: Final = (
     "missing",
 )
 _ENDINGS: Final = {"failed": "failed", "cancelled": "was canceled", "paused": "is not finished"}
-# Without --wait, a command still reports the messages that a running consumer rejects at once.
-_IMMEDIATE_FAILURES_S: Final = 1.5
 _UNDELIVERED: Final = {
     "in_doubt": "in doubt: sent but not confirmed.",
     "unroutable": "not delivered: unroutable, or rejected by the broker.",
@@ -174,7 +172,7 @@ def _is_outcome_pending(replay: Json, waited_s: float, wait: int | None) -> bool
     """Return whether a command should keep waiting after its replay has ended. `wait` is the value of --wait."""
     outcome, is_watching = replay.get("outcome"), bool(replay.get("watching"))
     if wait is None:
-        return outcome == "processing" and waited_s < _IMMEDIATE_FAILURES_S
+        return False
     return is_watching and outcome in {"waiting", "processing", "unknown"} and waited_s < wait
 
 

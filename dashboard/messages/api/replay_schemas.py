@@ -270,6 +270,9 @@ class Counts(Schema):
     to_inbox: int = Field(description="Archived instead of sent, because requeuing would have destroyed them.")
     sent_before: int = Field(description="Already replayed or archived earlier, but redelivered by the broker.")
     safety_copies: int = Field(description="Copies kept in the archive, because their delivery is not certain.")
+    possible_loss: int = Field(
+        description="1 if a node restarted, and a classic dead-letter queue may have lost new messages. Otherwise 0."
+    )
     missing: int = Field(description="In the queue at the start, but gone when the replay reached them.")
     in_doubt_gone: int = Field(
         description="The minimum number of messages in doubt that had left the queue by the end."

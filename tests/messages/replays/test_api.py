@@ -26,6 +26,7 @@ COUNTS = {"total": None, "left": None} | dict.fromkeys(
         "to_inbox",
         "sent_before",
         "safety_copies",
+        "possible_loss",
         "missing",
         "in_doubt_gone",
     ],

@@ -128,7 +128,7 @@ class ReplayPage:
     @property
     def cause(self) -> str:
         """Why the job stopped or fell short, if its status message adds to the headline."""
-        message = self.replay.status_message
+        message = self.replay.status_without_warnings
         if self.replay.job.state == JobState.DONE or self.result.outcome is Outcome.CANCELED:
             return message.partition(". ")[2]
         return message
