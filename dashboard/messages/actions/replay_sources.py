@@ -45,8 +45,8 @@ class ReplaySource:
     is_explicit: bool = False
     is_free_to_read: bool = False
     ready: int = 0
-    # How many more messages the queue has than its scan.
-    unscanned: int = 0
+    # The number of messages in the queue's scan, if that differs from `ready`.
+    outdated_count: int | None = None
 
     @property
     def has_preview(self) -> bool:
@@ -96,10 +96,12 @@ def find_replay_source(rights: Rights, broker: Broker, params: QueryDict) -> Rep
     found = _find_usable_scan(rights, broker, params) if ready else None
     if found is None:
         return ReplaySource(ready=ready)
-    unscanned = 0 if "digest" in params else max(0, ready - count_remaining_messages(found.scan))
-    if unscanned and "include_unscanned" in params:
+    scanned = count_remaining_messages(found.scan)
+    if scanned == ready or "digest" in params:
+        return ReplaySource(found, ready=ready)
+    if "include_unscanned" in params:
         found = None
-    return ReplaySource(found, ready=ready, unscanned=unscanned)
+    return ReplaySource(found, ready=ready, outdated_count=scanned)
 
 
 def _find_usable_scan(rights: Rights, broker: Broker, params: QueryDict) -> ScanSelection | None:

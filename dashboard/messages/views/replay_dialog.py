@@ -55,6 +55,7 @@ _LISTED_GROUPS: Final = 4
 
 @dataclass(frozen=True, slots=True)
 class _Preview:
+    request: ReplayRequest
     report: DryRun
     summary: DryRunSummary
     button: str
@@ -64,6 +65,10 @@ class _Preview:
     @property
     def has_findings(self) -> bool:
         return bool(self.report.examined or self.report.full or self.report.lost_if_rejected)
+
+    @property
+    def may_declare_exchanges(self) -> bool:
+        return self.request.keep_routing_key and bool(self.report.why)
 
     @property
     def signed_summary(self) -> str:
@@ -122,7 +127,7 @@ class _ReplayDialog:
         """A dry run reads the queue for one preview only, so it is for when a scan doesn't help."""
         if self.source.has_preview:
             return False
-        return not self.can_scan or bool(self.problem or self.scan_status.error or self.source.unscanned)
+        return not self.can_scan or bool(self.problem or self.scan_status.error or self.source.outdated_count)
 
     def respond(self) -> HttpResponse:
         if "ticked" in self._params and not {"digest", "group"} & set(self._params):
@@ -156,7 +161,7 @@ class _ReplayDialog:
         if self.scan_status.progress:
             return  # the scan is holding the messages, so the queue looks empty
         self.source = find_replay_source(self._rights, self._broker, self._params)
-        if self.source.unscanned or (self.source.ready and not self.source.has_preview):
+        if self.source.outdated_count or (self.source.ready and not self.source.has_preview):
             sees_all = self._rights.can_see_whole_broker(self._broker.pk)
             self.read_notice = fetch_peek_notice(*place, MAX_MESSAGES, "", sees_all_vhosts=sees_all)
 
@@ -204,7 +209,7 @@ class _ReplayDialog:
         button = summary.label_start_button(self.verb, first=replay.first, canary=replay.canary, ticked=ticked)
         prompt = create_confirmation_prompt(self._request, preview_replay(self._broker, replay, report))
         checks = check_planned_replay(self._rights, self._broker, replay, report, self.source.found)
-        return _Preview(report, summary, button, replace(prompt, reason=reason, offers_new=False), checks)
+        return _Preview(replay, report, summary, button, replace(prompt, reason=reason, offers_new=False), checks)
 
     def _list_facts(self) -> list[tuple[str, str]]:
         if self.source.found:
