@@ -7,7 +7,6 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
-from typing import Protocol
 
 import msgspec
 
@@ -43,7 +42,6 @@ from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from brokers.rabbitmq.deaths import Origin
 from brokers.rabbitmq.errors import ForbiddenError, NotFoundError, UnreachableError
 from brokers.rabbitmq.structs import Queue
 from brokers.registry.connections import get_amqp_address
@@ -206,27 +204,6 @@ def forecast_replay_of_messages(
         for message, doubt, group_key in messages:
             forecast.add_message(message, doubt, group_key)
     return forecast.build_report(total, *where)
-
-
-class Route(Protocol):
-    """A message's original exchange and routing key, and the queue in which it failed, if known."""
-
-    @property
-    def exchange(self) -> bytes: ...
-    @property
-    def routing_key(self) -> bytes: ...
-    @property
-    def queue(self) -> str: ...
-    @property
-    def masked_key(self) -> bytes | None: ...
-    @property
-    def has_exchange(self) -> bool: ...
-
-
-def convert_route_to_origin(route: Route | None) -> Origin | None:
-    if route is None:
-        return None
-    return Origin(route.exchange, (route.routing_key,), route.queue, "", has_exchange=route.has_exchange)
 
 
 def forecast_replay_from_scan(

@@ -4,19 +4,23 @@ from __future__ import annotations
 
 from dataclasses import dataclass, fields, replace
 
-from brokers.jobs.models import Job
 from brokers.libraries import UnreplayableError, read_message, restore_message
 from brokers.messages.content import load_content_reader
+from brokers.messages.errors import ReplayError
 from brokers.messages.publish import PublishStatus, publish_messages
-from brokers.messages.replay.spec import Edit, MessageSelection
-from brokers.rabbitmq.amqp.properties import decode_properties
+from brokers.messages.replay.claims import Address
+from brokers.messages.replay.header_edits import apply_header_edits, iter_header_paths
+from brokers.messages.replay.route_lookup import set_up_route
+from brokers.messages.replay.spec import Edit, MessageSelection, Spec
+from brokers.rabbitmq.amqp.channel import Delivery
+from brokers.rabbitmq.amqp.properties import decode_headers, decode_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import ActionRefusedError, Actor, act
+from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.rights import Permission
 from dashboard.common import failures
-from dashboard.messages.actions import replays
 from dashboard.messages.actions.replay_request import ReplayRequest
+from dashboard.messages.actions.saved_header_edits import load_header_edits
 
 _NOT_ROUTED = {
     PublishStatus.UNROUTABLE: "The message was not routed to any queue. Check the target.",
@@ -38,14 +42,18 @@ class OriginalMessage:
     raw: RawMessage
     is_archived: bool = False
 
+    @property
+    def delivery(self) -> Delivery:
+        return Delivery(0, False, self.raw.exchange, self.raw.routing_key, self.raw.properties, self.raw.body)
 
-def replace_original_with_edited_message(
-    actor: Actor, broker: Broker, original: OriginalMessage, edited: RawMessage, route: tuple[str, str]
-) -> Job:
-    """Start a replay job that publishes the edited message and then removes the original.
 
-    Nothing is published if the original no longer exists. Raises the same errors as `replays.start_audited_replay`.
-    """
+def build_edit_request(
+    broker: Broker, original: OriginalMessage, edited: RawMessage, route: tuple[str, str], *, keep_routing_key: bool
+) -> ReplayRequest:
+    """Return the replay that publishes the edited message and then removes the original, if that still exists."""
+    saved = load_header_edits(broker, original.vhost, original.queue)
+    before = dict(iter_header_paths(decode_headers(original.raw.properties) or ()))
+    after = dict(iter_header_paths(decode_headers(edited.properties) or ()))
     exchange, key = route
     request = ReplayRequest(
         original.vhost,
@@ -60,8 +68,11 @@ def replace_original_with_edited_message(
         edit=Edit(edited.properties, edited.body),
         edited_parts=_list_changes(original.raw, edited),
         masked_key=_mask_routing_key(original, key) if exchange else None,
+        keep_routing_key=keep_routing_key and not exchange,
+        # A value that the user typed overrides the queue's saved edit.
+        header_edits={path: "keep" for path in saved if before.get(path) != after.get(path)},
     )
-    return replays.start_audited_replay(actor, broker, request)
+    return request.normalize(broker)
 
 
 def _list_changes(original: RawMessage, edited: RawMessage) -> tuple[str, ...]:
@@ -81,28 +92,37 @@ def _mask_routing_key(original: OriginalMessage, key: str) -> str | None:
     return None if shown == key else shown
 
 
-def _restore_for_consumer(message: RawMessage) -> RawMessage:
-    """Undo a client library's changes to a failed message, as a replay does. Raises ActionRefusedError."""
+def _restore_for_consumer(message: RawMessage, spec: Spec) -> RawMessage:
+    """Undo a client library's changes to a failed message, and edit its headers. Raises ActionRefusedError."""
     try:
         properties, body = restore_message(read_message(message.properties, message.body))
     except UnreplayableError as error:
         raise ActionRefusedError(str(error)) from error
-    return replace(message, properties=properties, body=body)
+    return replace(message, properties=apply_header_edits(properties, spec.header_edits), body=body)
+
+
+def _route_copy(broker: Broker, message: Delivery, request: ReplayRequest, done: AuditedAction) -> Address:
+    if request.to_exchange:
+        return request.to_exchange.encode(), (request.key or "").encode()
+    try:
+        return set_up_route(broker, request.job_spec, message, lambda name: done.add_details(declared_exchanges=[name]))
+    except ReplayError as error:
+        raise ActionRefusedError(error.detail) from error
 
 
 def publish_edited_copy(
-    actor: Actor, broker: Broker, original: OriginalMessage, edited: RawMessage, route: tuple[str, str]
+    actor: Actor, broker: Broker, original: OriginalMessage, edited: RawMessage, request: ReplayRequest
 ) -> None:
     """Publish the edited message and keep the original. Raises RefusedError and ActionRefusedError."""
-    exchange, key = route
-    to = f"exchange {exchange}" if exchange else key
+    to = f"exchange {request.to_exchange}" if request.to_exchange else request.to_queue
     intent = {
         "to": to,
         "to_broker_id": broker.pk,
         "to_vhost": original.vhost,
         "digest": original.digest,
-        "edited": _list_changes(original.raw, edited),
+        "edited": request.edited_parts,
         "original": "kept",
+        **request.describe_message_options(),
     }
     with (
         failures.convert_broker_errors(actor.rights, broker),
@@ -117,7 +137,10 @@ def publish_edited_copy(
             intent=intent,
         ) as done,
     ):
-        [outcome] = publish_messages(broker, original.vhost, exchange, [_restore_for_consumer(edited)], key=key)
+        message = _restore_for_consumer(edited, request.job_spec)
+        delivery = replace(original.delivery, properties=edited.properties, body=edited.body)
+        exchange, key = _route_copy(broker, delivery, request, done)
+        [outcome] = publish_messages(broker, original.vhost, exchange.decode(), [replace(message, routing_key=key)])
         if outcome.fate is not PublishStatus.ROUTED:
             shows_reason = outcome.fate is PublishStatus.REFUSED and (
                 actor.rights.can_see_whole_broker(broker.pk) or not outcome.by_broker

@@ -107,6 +107,13 @@ class ReplayRequest:
             return "letters.edit"
         return {"": "letters.replay", "inbox": "letters.archive", "nowhere": "letters.delete"}[self.away]
 
+    def describe_message_options(self) -> dict[str, object]:
+        """Return the options that change a message, for the audit log."""
+        return {
+            "keep_routing_key": self.target.keep_routing_key or None,
+            "header_edits": [f"{action} {path}" for path, action in sorted(self.header_edits.items())] or None,
+        }
+
     def validate(self) -> None:
         """Raise InvalidReplayError for the first invalid option. The request must be normalized."""
         if detail := self._find_target_error() or self._find_error_in_counts_or_rate() or self._find_header_error():

@@ -184,8 +184,7 @@ def start_audited_replay(
         "also_replayed_often": request.often or None,
         "pause_on_failures": request.pause_on_failures or None,
         "max_backlog": request.max_backlog,
-        "keep_routing_key": request.target.keep_routing_key or None,
-        "header_edits": [f"{action} {path}" for path, action in sorted(request.header_edits.items())] or None,
+        **request.describe_message_options(),
     }
     if request.edit is not None:
         intent |= {"digest": request.select.digests[0], "edited": request.edited_parts, "original": "removed"}

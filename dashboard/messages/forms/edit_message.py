@@ -41,6 +41,10 @@ class EditMessageForm(PublishForm):
     properties can't be displayed.
     """
 
+    keep_routing_key = Checkbox(
+        "Keep the routing key",
+        "Warren may declare the exchange warren.replay.<queue> for this. It stays until the queue is deleted.",
+    )
     remove_original = Checkbox(
         "Remove the original", "The original is removed after RabbitMQ confirms the edited message."
     )
@@ -64,11 +68,16 @@ class EditMessageForm(PublishForm):
         )
         self._body, self.body_note = _get_editable_body(original, content)
         self._is_body_masked = content.masked_message.body != original.body
+        shown_queue = source_queue
+        if content.origin and content.unmasked_origin and content.unmasked_origin.queue == source_queue:
+            shown_queue = content.origin.queue
         self._targets = (
             _get_default_target(content.unmasked_origin, source_queue),
-            _get_default_target(content.origin, source_queue),
+            _get_default_target(content.origin, shown_queue),
         )
-        initial = properties_to_form_values(shown) | self._targets[1] | {"remove_original": True}
+        initial = (
+            properties_to_form_values(shown) | self._targets[1] | {"remove_original": True, "keep_routing_key": True}
+        )
         super().__init__(
             data,
             initial=initial | {"body": normalize_newlines_and_nul_characters(self._body.text) if self._body else ""},
@@ -165,7 +174,7 @@ def _get_default_target(origin: Origin | None, source_queue: str) -> dict[str, s
     return {
         # The original exchange could also deliver the message to queues that have processed it.
         "to": "queue",
-        "queue": origin.queue if origin and origin.queue else source_queue,
+        "queue": source_queue,
         "exchange": origin.exchange.decode(errors="replace") if origin else "",
         "key": origin.routing_key.decode(errors="replace") if origin else "",
     }

@@ -15,7 +15,7 @@ from brokers import clock
 from brokers.jobs.services import JobError
 from brokers.messages.content import Content, load_content_reader
 from brokers.messages.models import ArchivedMessage, Place
-from brokers.messages.replay.sources import SourceFinder
+from brokers.messages.replay.route_lookup import count_by_source_queue
 from brokers.messages.scans.segments import find_message
 from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
 from brokers.nul_characters import remove_nul_characters
@@ -24,7 +24,6 @@ from brokers.rabbitmq.amqp.properties import get_text_property
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
-from brokers.topology.reading import get_possibly_stale_topology
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission
 from dashboard.accounts.rights import Permission, get_request_rights
@@ -36,9 +35,11 @@ from dashboard.core.ids import parse_id
 from dashboard.core.in_place import get_dialog_parent_url
 from dashboard.messages.actions.edited_replays import (
     OriginalMessage,
+    build_edit_request,
     publish_edited_copy,
-    replace_original_with_edited_message,
 )
+from dashboard.messages.actions.replays import start_audited_replay
+from dashboard.messages.actions.saved_header_edits import load_header_edits
 from dashboard.messages.actions.scans import record_scan_view_in_audit_log
 from dashboard.messages.forms.edit_message import EditMessageForm
 from dashboard.messages.queries.archive import get_archive_url
@@ -72,7 +73,7 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
             request.POST if request.method == "POST" else None,
             original.raw,
             content,
-            _infer_source_queue(broker, original, content),
+            _infer_source_queue(broker, original),
         )
     except (ScanUnavailableError, ActionRefusedError, CodecError) as error:
         problem = f"This message can’t be edited. {error}" if isinstance(error, CodecError) else str(error)
@@ -85,13 +86,12 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
         form.add_error("body", json_error)
     if form.is_valid():
         actor = get_request_actor(request)
+        keeps_key = form.cleaned_data["keep_routing_key"]
+        replay = build_edit_request(broker, original, form.message, form.route, keep_routing_key=keeps_key)
         try:
             if form.cleaned_data["remove_original"]:
-                return redirect(
-                    "pages:replay",
-                    replace_original_with_edited_message(actor, broker, original, form.message, form.route).pk,
-                )
-            publish_edited_copy(actor, broker, original, form.message, form.route)
+                return redirect("pages:replay", start_audited_replay(actor, broker, replay).pk)
+            publish_edited_copy(actor, broker, original, form.message, replay)
         except (ActionRefusedError, JobError) as error:
             problem = str(error)
         else:
@@ -107,6 +107,7 @@ def edit_message(request: HttpRequest, broker_id: int) -> HttpResponse:
         "problem": problem,
         "back_url": back_url,
         "queues": list_target_queue_names(broker.pk, vhost, original.queue),
+        "saved_edits": load_header_edits(broker, vhost, original.queue).items(),
         "can_remove": original.is_archived or queue is None or queue.detail.type != "stream",
     }
     status = HTTPStatus.UNPROCESSABLE_ENTITY if form.errors or problem else HTTPStatus.OK
@@ -124,17 +125,13 @@ def _summarize_message(original: OriginalMessage, content: Content) -> list[tupl
     ]
 
 
-def _infer_source_queue(broker: Broker, original: OriginalMessage, content: Content) -> str:
-    """Return the topology's source queue for a message that names none, or "" to let the user choose."""
-    origin = content.unmasked_origin
-    if origin and origin.queue:
-        return ""
+def _infer_source_queue(broker: Broker, original: OriginalMessage) -> str:
+    """Return the queue that a replay would choose, or "" to let the user choose."""
     try:
-        return SourceFinder(original.queue, get_possibly_stale_topology(broker, original.vhost)).find_source_queue(
-            origin
-        )
+        [queue] = count_by_source_queue(broker, original.vhost, original.queue, [(original.delivery, 1)])
     except BrokerError:
         return ""
+    return queue
 
 
 def _load_message_from_archive(request: HttpRequest, broker: Broker, vhost: str) -> OriginalMessage:

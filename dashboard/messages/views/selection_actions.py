@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from http import HTTPStatus
 from typing import Final
 
@@ -11,17 +12,16 @@ from django.urls import path
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
-from brokers.messages.replay.sources import SourceFinder
+from brokers.messages.replay.route_lookup import count_by_source_queue
+from brokers.messages.replay.scan_sample import ScanSelectionSummary
 from brokers.messages.scans.store import ScanUnavailableError
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.routing_keys import BudgetSpentError
-from brokers.topology.reading import get_possibly_stale_topology
 from dashboard.accounts.guards import get_broker_or_404, require_permission
 from dashboard.accounts.rights import Permission, get_request_rights
 from dashboard.messages.queries.peek_callout import parse_message_count
 from dashboard.messages.queries.replays.checks import (
     check_scan_selection,
-    count_messages_by_target_queue,
 )
 from dashboard.messages.queries.replays.redeliveries import fetch_redelivery_warning
 from dashboard.messages.queries.selected import find_selected_messages, read_param
@@ -37,10 +37,8 @@ def render_pre_replay_checks(request: HttpRequest, broker_id: int) -> HttpRespon
     broker = get_broker_or_404(rights, broker_id)
     try:
         found = find_selected_messages(rights, broker, request.GET)
-        targets = count_messages_by_target_queue(
-            found.selected.counts_by_route.items(),
-            SourceFinder(found.scan.queue, get_possibly_stale_topology(broker, found.scan.vhost)),
-        )
+        sample = ScanSelectionSummary(found.scan, found.selected).iter_sample(Counter())
+        targets = count_by_source_queue(broker, found.scan.vhost, found.scan.queue, sample)
     except (ScanUnavailableError, BrokerError, BudgetSpentError):
         return HttpResponse(status=HTTPStatus.NO_CONTENT)
     return render(

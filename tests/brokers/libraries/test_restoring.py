@@ -8,12 +8,10 @@ from typing import Any
 
 from brokers.libraries import read_message, restore_message
 from brokers.messages.content import ContentReader
-from brokers.messages.replay.dry_run import convert_route_to_origin
 from brokers.messages.replay.outgoing import MessagePreparer, Outgoing
 from brokers.messages.replay.selection_filter import ReplayFilter
 from brokers.messages.replay.sources import SourceFinder
 from brokers.messages.replay.spec import MessageSelection, Target
-from brokers.messages.scans.extract import extract_index_entry
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.properties import decode_headers
 from brokers.rabbitmq.structs import Queue
@@ -130,5 +128,5 @@ def test_unwrapped_message_is_not_copied_to_other_queues() -> None:
 def test_source_queue_does_not_replace_the_routing_key(sample: Sample) -> None:
     assert send(sample, Target("exchange", exchange="orders")).routing_key == b"order.created"
     assert ReplayFilter(MessageSelection(routing_key="order.created"), ContentReader(), {}).is_selected(deliver(sample))
-    out, scanned = send(sample, Target("origin")), extract_index_entry(ContentReader(), sample.message).route
-    assert (out.exchange, out.routing_key) == convert_route_to_origin(scanned).route == (b"", b"shop.shipping")
+    out = send(sample, Target("origin"))
+    assert (out.exchange, out.routing_key) == (b"", b"shop.shipping")

@@ -14,11 +14,12 @@ from dashboard.accounts.models import AuditEntry, Grant, Role
 from tests.messages.pages.conftest import register_queue
 from tests.messages.replays.dialogs import Dialog, open_replay_dialog
 from tests.messages.replays.test_api import start_by_api
-from tests.messages.replays.test_selections import reads, run_job  # noqa: F401 - a fixture
+from tests.messages.replays.test_selections import reads, run_job, url  # noqa: F401 - a fixture
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
 from tests.support.messages import Shop
 from tests.support.pages import signed_in
+from tests.support.scans import read_messages, scan_queue
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -131,7 +132,7 @@ def test_quorum_queue_is_previewed_from_a_scan(watched_broker, vhost, quorum_sho
     scanned = unread.submit()
     assert "6 messages will be sent to queue work" in scanned.text
     assert "Likely a retry counter" in scanned.text
-    assert "1 more message than its scan" in scanned.text
+    assert "The queue has 7 messages, but its scan has 6" in scanned.text
     assert scanned.submit(include_unscanned="on").button == "Replay up to 7 messages"
     assert "No scanned messages match" in scanned.submit(reason="expired").text
     filtered = scanned.submit(header="tenant", header_value="acme-1", first="2")
@@ -165,3 +166,19 @@ def test_filters_carry_over_to_archiving(watched_broker, vhost, shop, admin):
     archive.submit(do="start")
     run_job()
     assert shop.bodies("dead") == [b"b"]
+
+
+@pytest.mark.slow
+def test_edited_message_keeps_its_routing_key(watched_broker, vhost, shop, admin):
+    shop.dead_letter([b"a"], build_properties)
+    shop.channel.queue_declare("audit", durable=True)
+    shop.channel.queue_bind("audit", "orders", "#")
+    SavedHeaderEdit.objects.create(broker=watched_broker, vhost=vhost, queue="dead", path="x-retries", action="reset")
+    scan = scan_queue(watched_broker, vhost)
+    dialog = Dialog(admin, url(scan, "edit", digest=read_messages(scan, [1])[0].digest))
+    assert "reset x-retries" in dialog.text
+    assert dialog.submit(body="copy", remove_original=None).status == 302
+    assert AuditEntry.objects.get(action="letters.edit").intent["declared_exchanges"] == ["warren.replay.work"]
+    assert dialog.submit(headers=dialog.fields["headers"].replace("5", "4")).status == 302
+    assert run_and_receive(shop) == [("order.created", 0, "acme-0"), ("order.created", 4, "acme-0")]
+    assert shop.count("audit") == 0

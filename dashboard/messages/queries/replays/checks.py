@@ -7,14 +7,14 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Final, Literal
 
 from brokers import clock
-from brokers.messages.replay.dry_run import DryRun, Route, convert_route_to_origin
-from brokers.messages.replay.sources import SourceFinder
+from brokers.messages.replay.dry_run import DryRun
 from brokers.messages.replay.spec import HOLD_AFTER
+from brokers.messages.scans.index import Route
 from brokers.metrics.current_values import get_metric_value
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
@@ -156,17 +156,6 @@ def check_for_duplicate_deliveries(targets: Mapping[str, int], count: int) -> li
         return []
     text = "The replay reaches several queues, so some may get duplicates. To avoid this, replay to a single queue."
     return [PreReplayCheck("warning", text)]
-
-
-def count_messages_by_target_queue(origins: Iterable[tuple[Route | None, int]], sources: SourceFinder) -> Counter[str]:
-    """Count how many messages each queue would receive from a replay to the source queues.
-
-    Messages with an unknown target are counted under "".
-    """
-    targets: Counter[str] = Counter()
-    for route, count in origins:
-        targets[sources.find_source_queue(convert_route_to_origin(route))] += count
-    return targets
 
 
 def check_whether_failures_stopped(

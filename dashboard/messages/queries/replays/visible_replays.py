@@ -62,7 +62,8 @@ class Replay:
             return "a target you can't access"
         if not self.spec.target.requires_publishing:
             return describe_target(self.spec.target)
-        if 0 < len(self.target_queues) <= _QUEUES_NAMED and self.spec.target in {Target(), Target("own_queue")}:
+        is_sent_back = self.spec.target in {Target(), Target("own_queue"), Target("own_queue", keep_routing_key=True)}
+        if is_sent_back and 0 < len(self.target_queues) <= _QUEUES_NAMED:
             return ", ".join(self.target_queues)
         elsewhere = self.spec.target.broker_id is not None
         return describe_target(self.spec.target, self.target if elsewhere else None)
