@@ -1,4 +1,4 @@
-"""Browser test for a replay: dry run, test batch and the remaining messages, with live page updates."""
+"""Browser tests for a replay: preview, test batch and the remaining messages, with live page updates."""
 
 from __future__ import annotations
 
@@ -11,9 +11,10 @@ from tests.support.browser import sign_in_page
 from tests.support.dashboard_server import DashboardServer
 from tests.support.messages import Shop
 
-pytestmark = [pytest.mark.browser, pytest.mark.promise, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.browser, pytest.mark.timeout(400)]
 
 
+@pytest.mark.promise
 def test_user_can_complete_a_replay_after_a_dry_run(
     page: Page, any_broker: TestBroker, vhost: str, shop_dashboard: DashboardServer
 ) -> None:
@@ -57,6 +58,29 @@ def test_user_can_complete_a_replay_after_a_dry_run(
         expect(headline).to_have_text("60 of 60 failed again", timeout=60_000)
         page.get_by_role("link", name="Replays").first.click()
         expect(page.locator("tbody tr").first).to_contain_text("60 of 60 failed again")
+    finally:
+        page.goto("about:blank")
+        shop.close()
+
+
+def test_dialog_scans_a_quorum_queue_and_keeps_the_input(
+    page: Page, any_broker: TestBroker, vhost: str, shop_dashboard: DashboardServer
+) -> None:
+    shop = Shop(any_broker, vhost, "quorum")
+    shop.dead_letter([b"a", b"b", b"c"])
+    try:
+        sign_in_page(page, shop_dashboard)
+        page.goto(f"{shop_dashboard.url}/dead-letters")
+        row = page.locator("tbody tr[data-row]", has_text=vhost)
+        row.get_by_role("link", name="Replay dead").click(timeout=120_000)
+        page.get_by_label("Keep the routing key").uncheck()
+        page.get_by_role("button", name="Scan and preview").click()
+        expect(page.locator("#preview")).to_contain_text("order.created → work", timeout=60_000)
+        page.get_by_text("More options").click()
+        page.get_by_label("Maximum messages").fill("2")
+        expect(page.get_by_role("button", name="Replay 2 messages")).to_be_enabled()
+        page.keyboard.press("Enter")
+        shop.wait("work", 2, 60)
     finally:
         page.goto("about:blank")
         shop.close()
