@@ -22,6 +22,7 @@ from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.rights import Rights
 from dashboard.common.failures import explain_broker_error
 from dashboard.messages.actions.saved_header_edits import load_header_edits
+from dashboard.messages.queries.replays.header_paths import is_editable_header
 
 Away = Literal["", "inbox", "nowhere"]
 HeaderChoice = Literal["reset", "remove", "keep"]
@@ -217,10 +218,6 @@ class ReplayRequest:
         to_broker = None if self.to_broker is not None and self.to_broker.pk == broker.pk else self.to_broker
         to_vhost = None if to_broker is None and self.to_vhost == self.vhost else self.to_vhost
         return replace(self, to_broker=to_broker, to_vhost=to_vhost, header_edits={**saved, **self.header_edits})
-
-
-def is_editable_header(path: str) -> bool:
-    return path not in REQUIRED_HEADERS and 0 < len(path) <= MAX_HEADER_PATH and "\0" not in path
 
 
 def check_source_and_target(rights: Rights, broker: Broker, request: ReplayRequest) -> int | None:

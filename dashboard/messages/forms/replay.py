@@ -6,7 +6,6 @@ import re
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
-from urllib.parse import unquote
 
 from django import forms
 from django.http import QueryDict
@@ -26,9 +25,9 @@ from dashboard.messages.actions.replay_request import (
     HeaderChoice,
     ReplayRequest,
 )
+from dashboard.messages.queries.replays.header_paths import HEADER_FIELD_PREFIX, parse_header_field_name
 from dashboard.messages.queries.selected import is_archive_requested, parse_message_selection, read_param
 
-HEADER_FIELD_PREFIX: Final = "header:"
 _HEADER_EDITS_TO_SAVE: Final[dict[str, HeaderAction]] = {"save_reset": "reset", "save_remove": "remove"}
 _HEADER_EDITS: Final[dict[str, HeaderChoice]] = {
     "keep": "keep",
@@ -186,11 +185,6 @@ class ReplayForm(Form):
             case "exchange":
                 return replace(request, to_exchange=values["to_exchange"], key=values["key"] or None)
         return request
-
-
-def parse_header_field_name(name: str) -> str:
-    """Return the path of the header that a field edits."""
-    return unquote(name.removeprefix(HEADER_FIELD_PREFIX))
 
 
 def parse_replay_rate(text: str) -> float | None:

@@ -37,11 +37,12 @@ from dashboard.messages.actions import replays, saved_header_edits, scans
 from dashboard.messages.actions.replay_confirmation import preview_replay
 from dashboard.messages.actions.replay_request import Away, ReplayRequest, UnavailableSourceOrTargetError
 from dashboard.messages.actions.replay_sources import SCAN_PARAMS, ReplaySource, find_replay_source
-from dashboard.messages.forms.replay import ReplayForm, parse_header_field_name
+from dashboard.messages.forms.replay import ReplayForm
 from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.peek_callout import PeekNotice, fetch_peek_notice
 from dashboard.messages.queries.replays.checks import PreReplayCheck, check_planned_replay
 from dashboard.messages.queries.replays.dry_run import DryRunSummary, summarize_dry_run
+from dashboard.messages.queries.replays.header_paths import parse_header_field_name
 from dashboard.messages.queries.replays.message_changes import build_message_changes
 from dashboard.messages.queries.replays.replay_targets import get_replay_target_choices, list_target_queue_names
 from dashboard.messages.queries.scan_status import ScanStatus, get_scan_status
@@ -208,7 +209,8 @@ class _ReplayDialog:
         ticked = len(replay.select.digests) if is_filtered else None
         button = summary.label_start_button(self.verb, first=replay.first, canary=replay.canary, ticked=ticked)
         prompt = create_confirmation_prompt(self._request, preview_replay(self._broker, replay, report))
-        checks = check_planned_replay(self._rights, self._broker, replay, report, self.source.found)
+        target = replay.to_broker or self._broker
+        checks = check_planned_replay(self._rights, target, replay.target_vhost, report, self.source.found)
         return _Preview(replay, report, summary, button, replace(prompt, reason=reason, offers_new=False), checks)
 
     def _list_facts(self) -> list[tuple[str, str]]:

@@ -43,7 +43,7 @@ PRIVATE = RawMessage(
 
 
 def open_form(original: RawMessage, reader: ContentReader = ContentReader()) -> dict[str, Any]:  # noqa: B008
-    return EditMessageForm(None, original, reader.read(original)).initial
+    return EditMessageForm(None, original, reader.read(original), "work").initial
 
 
 def submit(original: RawMessage, reader: ContentReader = ContentReader(), **changes: str) -> EditMessageForm:  # noqa: B008

@@ -22,7 +22,6 @@ from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.facts import list_broker_states
 from dashboard.core import formats
 from dashboard.core.wording import format_quantity
-from dashboard.messages.actions.replay_request import ReplayRequest
 from dashboard.messages.queries.selected import ScanSelection
 
 # Failures count as stopped if there was none for this long before the scan.
@@ -113,7 +112,7 @@ def check_scan_selection(
 
 
 def check_planned_replay(
-    rights: Rights, broker: Broker, request: ReplayRequest, report: DryRun, found: ScanSelection | None
+    rights: Rights, target: Broker, vhost: str, report: DryRun, found: ScanSelection | None
 ) -> list[PreReplayCheck]:
     """Return the checks that a previewed replay doesn't pass."""
     if not report.go:
@@ -121,10 +120,8 @@ def check_planned_replay(
     targets: Counter[str] = Counter()
     for way in report.go:
         targets.update(dict.fromkeys(way.queues, way.count))
-    checks = check_scan_selection(rights, broker, found, {}) if found else []
-    metrics = _read_target_queue_metrics(
-        rights, request.to_broker or broker, request.target_vhost, _rank_queues(targets)[:_NAMED], clock.now_ms()
-    )
+    checks = check_scan_selection(rights, found.scan.broker, found, {}) if found else []
+    metrics = _read_target_queue_metrics(rights, target, vhost, _rank_queues(targets)[:_NAMED], clock.now_ms())
     checks += _check_target_queues(targets, metrics)
     if not report.duplicates:
         checks += check_for_duplicate_deliveries(targets, sum(way.count for way in report.go))

@@ -6,13 +6,11 @@ from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
-from urllib.parse import quote
 
 from brokers.messages.replay.changes import Change
 from brokers.messages.replay.dry_run import DryRun
 from dashboard.core.wording import format_quantity
-from dashboard.messages.actions.replay_request import is_editable_header
-from dashboard.messages.forms.replay import HEADER_FIELD_PREFIX
+from dashboard.messages.queries.replays.header_paths import build_header_field_name, is_editable_header
 
 _LABELS: Final = {"reset": "Reset to 0", "remove": "Remove"}
 
@@ -32,8 +30,7 @@ class HeaderRow:
 
     @property
     def field_name(self) -> str:
-        # Browsers rewrite line breaks and quotes in a field's name.
-        return HEADER_FIELD_PREFIX + quote(self.name)
+        return build_header_field_name(self.name)
 
     @property
     def is_prominent(self) -> bool:
