@@ -128,6 +128,7 @@ class QueueReplayAttempt(ReplayAttempt):
                 self._missing = max(0, self._missing - source.hold.rescued)
                 running.save_progress(counts={"missing": self._missing})
             self._update_archived_count(0 if source is None else source.hold.rescued + source.stored)
+            self._recount_safety_copies()
 
     def _update_archived_count(self, at_limit: int) -> None:
         """Update the job's count of archived messages at the end of a replay attempt.

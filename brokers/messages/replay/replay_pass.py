@@ -149,6 +149,13 @@ class ReplayAttempt:
                 state.was_target_unavailable |= gate.has_held_back
         return mover
 
+    def _recount_safety_copies(self) -> None:
+        """Include the copies that the queue's lock saved from its safety queue."""
+        stored = get_safety_copies().filter(job=self.running.job).count()
+        if stored > self._safety_copy_count:
+            self._safety_copy_count = stored
+            self.running.save_progress(counts={"safety_copies": stored})
+
     def _store_safety_copies(self, copies: list[tuple[Delivery, str]]) -> None:
         job = self.running.job
         store_safety_copies(self.source, self.spec.vhost, self.spec.queue, copies, job.by_whom, job)
