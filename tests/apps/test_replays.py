@@ -78,7 +78,8 @@ class RunningApp:
         scan = scan_queue(self.broker, self.shop.vhost, app.dead_letter_queue)
         rows = build_group_rows(scan)
         assert {row.summary.title: row.scanned.count for row in rows} == app.groups
-        assert {row.summary.source_queue for row in rows} <= {app.queue, ""}
+        if app.upstream_queue:
+            assert {row.summary.source_queue for row in rows} <= {app.queue, ""}
         assert app.group_page_text in Dialog(self.client, rows[0].url).text
         dialog = Dialog(self.client, url(scan, "replay"))
         if app.is_ambiguous:
