@@ -29,6 +29,12 @@ class Doubt(TextChoices):
         "restored",
         "Possibly already sent: a restored backup doesn't show what happened to this message afterward.",
     )
+    # Stands for any code that a later release wrote.
+    OTHER = "other", "This message may be a duplicate."
+
+    @classmethod
+    def _missing_(cls, _value: object) -> Doubt:
+        return cls.OTHER
 
 
 # Releases up to 1.1 store only the note. The first match applies.
