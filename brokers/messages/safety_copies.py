@@ -24,6 +24,8 @@ from brokers.units.plurals import format_message_count
 REDELIVERED: Final = "RabbitMQ redelivered this message after a crash. Warren had already handled an identical one."
 FOUND_AT_TARGET: Final = "Warren found this message at its target after a crash, but never received a confirm."
 MISSED_SOURCE_QUEUE: Final = "The original exchange no longer routes to the queue in which this message failed."
+UNCONFIRMED_HOP: Final = "This message was sent to a delay queue. RabbitMQ drops it if its source queue is then full."
+UNCERTAIN_SOURCE: Final = "This message doesn't name its source queue. It may have failed in a queue that was deleted."
 
 _BATCH: Final = 500
 

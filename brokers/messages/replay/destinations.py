@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
+from brokers.messages import safety_copies
 from brokers.messages.replay.claims import Address
 from brokers.messages.replay.exchanges import TargetExchanges, name_replay_exchange
 from brokers.messages.replay.sources import Source, SourceFinder
@@ -39,7 +40,8 @@ class Destination:
     queue: str = ""
     held: str = ""
     uses_replay_exchange: bool = False
-    misses_source_queue: bool = False
+    # Why the message may miss its source queue, and so needs a safety copy.
+    safety_note: str = ""
 
     @property
     def address(self) -> Address:
@@ -68,7 +70,21 @@ class DestinationChooser:
             if target.key is not None:
                 key = target.key.encode()
             return self._reach_exchange((target.exchange.encode(), key), source)
-        return self._send_back(source, arrival)
+        destination = self._send_back(source, arrival)
+        if destination.held or not self._sources.is_local:
+            return destination
+        return replace(destination, safety_note=self._explain_possible_miss(destination, source))
+
+    def _explain_possible_miss(self, destination: Destination, source: Source) -> str:
+        if source.queue and destination.queue != source.queue:
+            return safety_copies.MISSED_SOURCE_QUEUE
+        if source.is_uncertain:
+            return safety_copies.UNCERTAIN_SOURCE
+        receivers = self._paths.find_receivers(destination.address)
+        is_delayed = bool(receivers) and source.queue in self._paths.topology.queues and source.queue not in receivers
+        if is_delayed and self._paths.can_reject_when_full(source.queue):
+            return safety_copies.UNCONFIRMED_HOP
+        return ""
 
     def _send_back(self, source: Source, arrival: Address) -> Destination:
         origin = source.origin
@@ -89,8 +105,7 @@ class DestinationChooser:
         receivers = self._paths.find_receivers(address)
         if not receivers or source.queue in self._paths.iter_reachable(address):
             return Destination(*address, source.queue)
-        is_sent_back = self._target.kind == "origin" and self._sources.is_local
-        return Destination(*address, min(receivers), misses_source_queue=is_sent_back and bool(source.queue))
+        return Destination(*address, min(receivers))
 
     def _reach_queue(self, queue: str, source: Source, arrival: Address) -> Destination:
         by_name = Destination(b"", queue.encode(), queue)

@@ -364,7 +364,7 @@ class _Forecast:
             self._rejection_risk = _describe_dead_end(self._paths, queues[0], outgoing.routing_key, key)
         if outgoing.destination.uses_replay_exchange:
             self._replay_exchanges.add(exchange)
-        if outgoing.destination.misses_source_queue:
+        if outgoing.destination.safety_note:
             self._safety_copies += count
         self._record_changes(message, outgoing, count)
 

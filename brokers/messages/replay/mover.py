@@ -412,8 +412,8 @@ class MessageMover:
             for message in batch.messages:
                 if message.outcome is MessageOutcome.SENT_BEFORE:
                     yield message.source.raw, safety_copies.REDELIVERED
-                elif message.outgoing.destination.misses_source_queue and message.outcome is MessageOutcome.SENT:
-                    yield message.source.raw, safety_copies.MISSED_SOURCE_QUEUE
+                elif message.outgoing.destination.safety_note and message.outcome is MessageOutcome.SENT:
+                    yield message.source.raw, message.outgoing.destination.safety_note
 
     def _remove_or_keep_source_messages(self, batch: Batch) -> None:
         self.counts.update([message.outcome for message in batch.messages])

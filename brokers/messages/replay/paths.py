@@ -7,7 +7,9 @@ from collections.abc import Iterator
 from functools import cached_property, lru_cache
 
 from brokers.libraries.catalog import derive_work_queue_name
+from brokers.messages.queue_limits import get_limits_that_reject_messages
 from brokers.messages.replay.claims import Address
+from brokers.messages.vhost_policies import VhostPolicies
 from brokers.rabbitmq.dead_letters import is_named_like_dead_letter_queue
 from brokers.rabbitmq.own_queues import REPLAY_EXCHANGE_PREFIX
 from brokers.rabbitmq.routing_keys import BudgetSpentError, StepBudget, build_literal_routing_key
@@ -48,6 +50,11 @@ class MessagePaths:
                 if following and following not in seen:
                     seen.add(following)
                     pending.append(following)
+
+    def can_reject_when_full(self, queue: str) -> bool:
+        topology = self.topology
+        policies = VhostPolicies(tuple(topology.policies.values()), topology.operator_policies, topology.version)
+        return bool(get_limits_that_reject_messages(policies.apply_to_queue(topology.queues[queue])))
 
     def find_dead_end(self, queue: str, key: bytes) -> tuple[str, Address] | None:
         """Return the queue and the dead-letter address at which RabbitMQ would drop a message that `queue` rejects."""

@@ -12,6 +12,7 @@ from brokers.messages.replay.claims import Address, Claims
 from brokers.messages.replay.paths import MessagePaths
 from brokers.messages.replay.spec import Spec
 from brokers.rabbitmq.deaths import Origin
+from brokers.rabbitmq.own_queues import is_replay_exchange
 from brokers.registry.models import Broker
 from brokers.topology.reading import Topology, fetch_topology
 
@@ -30,6 +31,8 @@ class Source:
     has_inherited_headers: bool = False
     # The consumer published the message to the dead-letter queue itself.
     was_republished: bool = False
+    # The message may belong to another subscriber, whose queue was deleted.
+    is_uncertain: bool = False
 
 
 class _Support(IntEnum):
@@ -120,7 +123,18 @@ class SourceFinder:
             has_conflict,
             has_inherited_headers=self._has_inherited_headers(claims, queue, received),
             was_republished=not by_broker and self.has_failed(origin),
+            is_uncertain=self._is_uncertain(claims, origin, queue),
         )
+
+    def _is_uncertain(self, claims: Claims, origin: Origin | None, queue: str) -> bool:
+        """Return whether only bindings tie a republished message to a queue that has its own dead-letter exchange."""
+        if origin is None or origin.queue or not origin.died or not origin.exchange:
+            return False
+        is_named = bool(self._namesakes) or (bool(queue) and claims.arrival[1] == queue.encode())
+        if is_named or is_replay_exchange(origin.exchange.decode(errors="replace")):
+            return False
+        receivers = self.paths.find_receivers(origin.route)
+        return any(self.paths.get_dead_letter_address(name, origin.routing_key) for name in receivers)
 
     # RabbitMQ's record
 

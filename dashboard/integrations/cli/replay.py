@@ -152,7 +152,7 @@ def _describe_message_changes(report: Json) -> Iterator[str]:
     for exchange in report.get("replay_exchanges", ()):
         yield f"To keep routing keys, Warren would use the exchange {exchange!r}, and declare it if it is missing."
     if copies := report.get("safety_copies"):
-        yield f"{format_message_count(copies)} would not reach the source queue. Warren would archive safety copies."
+        yield f"{format_message_count(copies)} may not reach the source queue. Warren would archive safety copies."
 
 
 def _describe_failed_replay(replay_id: int, state: str, reason: str, counts: Json, url: str) -> list[str]:

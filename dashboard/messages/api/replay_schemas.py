@@ -234,7 +234,7 @@ class DryRunAnswer(Schema):
         description="Exchanges that Warren would use to keep routing keys, and declare if they are missing."
     )
     safety_copies: int = Field(
-        description="Messages that would not reach their source queue, so Warren would keep a copy in the archive."
+        description="Messages that may not reach their source queue, so Warren would keep a copy in the archive."
     )
     lost_if_rejected: str = Field(
         description="A warning if `to_queue` would drop messages that are rejected again. Otherwise empty."

@@ -1,4 +1,4 @@
-"""One scenario for each way in which Warren 1.1 lost or misdelivered messages."""
+"""One scenario for each way in which Warren has lost or misdelivered messages."""
 
 from __future__ import annotations
 
@@ -50,5 +50,20 @@ REGRESSIONS = (
         {"invoices.dlq": "classic"},
         (Message("event.invoices", None, inherits="death"),) * 5,
         (Step("invoices.dlq", "own_queue"),),
+    ),
+    Scenario(
+        "republished-deleted-source",
+        (Service("billing", _DLQ, subscribes=True), Service("mail", _DLQ, "republish", subscribes=True)),
+        {_DLQ: "classic"},
+        _build_messages(3, SHARED_KEY),
+        (Step(_DLQ, "own_queue", deleted="mail"),),
+    ),
+    # The recorded exchange leads to a retry queue, whose dead letters the full queue drops.
+    Scenario(
+        "ladder-full-source",
+        (Service("billing", _DLQ, "ladder"),),
+        {_DLQ: "classic"},
+        _build_messages(6),
+        (Step(_DLQ, "origin", full="billing"),),
     ),
 )

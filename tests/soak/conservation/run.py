@@ -196,6 +196,8 @@ class Run:
         self._wait_for_job()
         if self._follows_kill:
             self._resolve_doubts(self._job_ids[0])
+        # A message that was sent through a retry queue arrives a little later.
+        self._application.connection.sleep(0.2)
         self._application.end_step()
         self._require_no_faults()
         judge = self._judge
