@@ -12,10 +12,10 @@ from tests.soak.conservation.regressions import REGRESSIONS
 from tests.soak.conservation.scenario import Scenario
 from tests.soak.conservation.seeds import FIRST_KILL_SEED, SEEDS_PER_KILL, generate_scenario
 from tests.soak.conservation.testbed import Testbed, start_testbed
-from tests.soak.size import SOAK_MARKS, choose_size
+from tests.soak.size import choose_size
 from tests.support.brokers import list_broker_versions
 
-pytestmark = [*SOAK_MARKS, pytest.mark.faults]
+pytestmark = [pytest.mark.faults, pytest.mark.timeout(1800)]
 
 _SEEDS_PER_TEST = 20
 
