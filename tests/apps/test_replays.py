@@ -109,6 +109,8 @@ def failed(name: str, watched_broker: Broker, shop: Shop, start_app: Callable[..
     running = RunningApp(app, watched_broker, shop, tmp_path, client_of(make_user("maya", Role.ADMINISTRATOR)))
     for command in app.commands:
         start_app(*command)
+    # On a busy machine, Spring can take more than a minute to start.
+    wait_until((tmp_path / "calls").read_text, 240, "the application starts")
     if app.upstream_queue:
         running.recover_first_step()
     running.wait_for_calls(failed_rounds=1)
