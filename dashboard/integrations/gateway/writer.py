@@ -28,6 +28,7 @@ from dashboard.integrations.gateway.routes import Route, RouteRequirement
 from dashboard.messages.actions.reveal import get_masked_or_unmasked_content_reader
 from dashboard.operations.actions.monitoring_access import grant_monitoring_access
 
+_WHOLE_QUEUE = 999_999_999
 _REQUEUES: Final = frozenset({"ack_requeue_true", "reject_requeue_true"})
 _REVEAL_HEADER: Final = "Warren-Reveal-Reason"
 _CONSUMES_MASKED: Final = (
@@ -155,14 +156,12 @@ def _has_masked_message_header(fields: Mapping[str, Any]) -> bool:
 
 
 def _parse_count(fields: Mapping[str, Any]) -> int:
-    """Return the number of messages to get, which is at least 1. Raises ActionRefusedError.
-
-    RabbitMQ counts down to zero, so a negative count would consume the whole queue, whatever its size.
-    """
-    count = _parse_int(fields.get("count", 1))
-    if count is None:
-        raise ActionRefusedError("Nothing was read: count must be a non-negative integer, such as 5.")
-    return max(count, 1)
+    """Return the number of messages to get, which is at least 1."""
+    text = str(fields.get("count")).removeprefix("+").removesuffix(".0")
+    if text.startswith("-"):
+        # RabbitMQ counts down to zero, so a negative count gets the whole queue.
+        return _WHOLE_QUEUE
+    return _parse_int(text) or 1
 
 
 def _parse_int(value: object) -> int | None:

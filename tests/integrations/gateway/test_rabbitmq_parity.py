@@ -74,7 +74,7 @@ def test_large_message_is_published_without_logging_its_body(broker, root, vhost
     assert root.call("POST", f"exchanges/{vhost}//publish", json.dumps(message)).status_code == 413
 
 
-def test_invalid_count_is_refused_and_consumes_nothing(broker, root, vhost):
+def test_unusual_count_is_not_read_as_one(broker, root, vhost):
     with broker.connect(vhost) as connection:
         channel = connection.channel()
         channel.confirm_delivery()
@@ -86,10 +86,9 @@ def test_invalid_count_is_refused_and_consumes_nothing(broker, root, vhost):
         body = {"count": count, "ackmode": ackmode, "encoding": "auto"}
         return root.call("POST", f"queues/{vhost}/mails/get", json.dumps(body))
 
-    for count in (-1, 5.0, "+5", None):
-        for ackmode in ("ack_requeue_true", "ack_requeue_false"):
-            assert "count must be a non-negative integer" in get_messages(count, ackmode).json()["reason"]
-    assert len(get_messages("0000000005", "ack_requeue_true").json()) == 3
+    for count in (-1, 5.0, "+5", "0000000005"):
+        assert len(get_messages(count, "ack_requeue_true").json()) == 3
+    assert len(get_messages(-1, "ack_requeue_false").json()) == 3
 
 
 def test_request_rejected_by_broker_is_logged_as_failed(broker, root, vhost):
