@@ -58,10 +58,6 @@ class SourceFinder:
         self._topology = topology
         self._namesakes = {derive_work_queue_name(queue)} & topology.queues.keys()
 
-    def find_source_queue(self, origin: Origin | None) -> str:
-        """Return the queue that an origin names, or else the only one that fits the topology, or else ""."""
-        return _get_only(self._list_candidates(self._interpret_topic(origin)))
-
     def has_failed(self, origin: Origin | None) -> bool:
         """Return whether a message is a dead letter, as opposed to part of a work queue's backlog."""
         if origin is not None and origin.died and origin.queue != self._queue:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from brokers.messages.replay.claims import Claims
 from brokers.messages.replay.sources import SourceFinder
 from brokers.rabbitmq.deaths import Origin
 from brokers.rabbitmq.structs import Binding, Exchange, Queue
@@ -38,4 +39,5 @@ def test_source_is_the_only_queue_that_fits(dead: str, subscribers: str, feeders
             for name in subscribers.split()
         ],
     )
-    assert SourceFinder(dead, topology).find_source_queue(Origin(b"orders", (b"created",), "", "")) == source
+    claims = Claims((b"", dead.encode()), record=Origin(b"orders", (b"created",), "", ""))
+    assert SourceFinder(dead, topology).check_claims(claims).queue == source

@@ -91,7 +91,7 @@ def test_a_dry_run_sends_nothing(watched_broker, vhost, shop, run):
 def test_dry_run_warns_if_rejected_messages_would_be_lost(watched_broker, vhost, shop, run):
     channel = shop.channel
     channel.exchange_declare("dlx", "direct", durable=True)
-    channel.queue_bind("dead", "dlx", "order.created")
+    channel.queue_bind("dead", "dlx", "other")
     channel.queue_declare("retry", durable=True, arguments={"x-dead-letter-exchange": "dlx"})
     shop.dead_letter([b"a"])
 
