@@ -11,8 +11,8 @@ from typing import Final, Literal
 from brokers.messages.content import ContentReader
 from brokers.messages.replay.header_edits import is_likely_retry_counter, is_number, iter_header_paths
 from brokers.messages.replay.selection_filter import format_header_value
-from brokers.rabbitmq.amqp.fields import Field, encode_value
-from brokers.rabbitmq.amqp.properties import Properties, decode_properties
+from brokers.rabbitmq.amqp.fields import Field, encode_table, encode_value
+from brokers.rabbitmq.amqp.properties import Properties, decode_headers, decode_properties, replace_headers
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 
 Part = Literal["exchange", "routing_key", "property", "header", "body"]
@@ -75,14 +75,15 @@ class ChangeCounter:
         after = _split_message(sent)
         # Masking is slow, and only the first example of each difference needs it.
         masked_before = cache(lambda: self._mask(stored))
-        masked_after = cache(lambda: self._mask(sent))
+        masked_after = cache(lambda: self._mask(_prepend_headers(sent, stored)))
         for key, action in _iter_differences(before, after):
             part, name = key
             if action is not None:
                 self._counts[part, name, action] += count
                 if (part, name, action) not in self._changes and len(self._changes) < _MAX_LISTED:
-                    values = _format_part(masked_before(), key), _format_part(masked_after(), key)
-                    self._changes[part, name, action] = Change(part, name, action, *values)
+                    old = _format_part(masked_before(), key)
+                    new = "" if action == "removed" else _format_part(masked_after(), key)
+                    self._changes[part, name, action] = Change(part, name, action, old, new)
             elif part == "header":
                 self._counts[name] += count
                 is_counter = is_likely_retry_counter(name, before[key])
@@ -98,6 +99,12 @@ class ChangeCounter:
     def _mask(self, message: RawMessage) -> _Parts:
         # Only the body's size is shown, which masking would change.
         return _split_message(replace(self._reader.read(message).masked_message, body=message.body))
+
+
+def _prepend_headers(sent: RawMessage, stored: RawMessage) -> RawMessage:
+    """Masking hides a sensitive header's value everywhere in its message, so it must see the removed headers too."""
+    headers = (*(decode_headers(stored.properties) or ()), *(decode_headers(sent.properties) or ()))
+    return replace(sent, properties=replace_headers(sent.properties, encode_table(headers)))
 
 
 def _split_message(message: RawMessage) -> _Parts:

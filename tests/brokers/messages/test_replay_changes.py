@@ -3,12 +3,17 @@
 import pika
 import pytest
 
+from brokers.content.settings import ContentSettings, Rules
+from brokers.messages.content import ContentReader
 from brokers.messages.replay import scan_sample
+from brokers.messages.replay.changes import ChangeCounter
 from brokers.messages.replay.dry_run import dry_run_replay, forecast_replay_from_scan
 from brokers.messages.replay.header_edits import is_likely_retry_counter
 from brokers.messages.replay.spec import Spec, Target
 from brokers.messages.scans.selection import Selection, select_messages
 from brokers.rabbitmq.amqp.fields import Field
+from brokers.rabbitmq.amqp.properties import Properties, encode_properties
+from brokers.rabbitmq.amqp.raw_message import RawMessage
 from tests.support.messages import Shop, register_test_broker, replay
 from tests.support.scans import scan_queue
 
@@ -49,6 +54,14 @@ def test_previews_match_the_delivered_message(broker, vhost, monkeypatch):
     assert ("user_id" in changed) == (properties.user_id is None)
     assert [(one.name, one.count) for one in report.kept_headers if one.is_retry_counter] == [("requeueCount", 10)]
     shop.close()
+
+
+def test_removing_a_masked_header_does_not_reveal_its_value():
+    stored = encode_properties(Properties(headers=((b"tenant", Field("S", b"acme-secret")), (b"n", Field("I", 3)))))
+    sent = encode_properties(Properties(headers=((b"key", Field("S", b"paid.acme-secret")), (b"n", Field("I", 0)))))
+    counter = ChangeCounter(ContentReader(ContentSettings(rules=Rules([("field", "tenant")]))))
+    counter.add(RawMessage(b"", b"", stored, b"{}"), RawMessage(b"", b"", sent, b"{}"))
+    assert {change.name: change.after for change in counter.changes} == {"tenant": "", "n": "0", "key": "paid.••••••"}
 
 
 def test_retry_counters_are_told_from_settings():
