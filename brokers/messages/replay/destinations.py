@@ -15,7 +15,7 @@ UNKNOWN_SOURCE: Final = "Neither the headers nor the bindings identify one sourc
 UNKNOWN_ORIGIN: Final = "The headers don't record where the message came from. Choose a target queue or exchange."
 CONFLICT: Final = (
     "The headers don't match the queues that send their failures here, so they may be inherited from another message. "
-    "Choose a target queue."
+    "Choose a target queue, for one failure group or routing key at a time."
 )
 _HOW_TO_PERMIT: Final = (
     "Give the management user the configure, write and read permissions on warren.replay.* exchanges, and the write "
@@ -45,6 +45,9 @@ class Destination:
 
     @property
     def address(self) -> Address:
+        """An address that the vhost's topology can route. The replay exchange may not exist yet."""
+        if self.uses_replay_exchange:
+            return b"", self.queue.encode()
         return self.exchange, self.routing_key
 
 
@@ -112,8 +115,6 @@ class DestinationChooser:
         received = source.received
         # With the default exchange, the key is only a queue's name.
         if received is None or not received[0]:
-            return by_name
-        if queue != source.queue and self._sources.is_parking(by_name.address):
             return by_name
         key = received[1]
         must_keep_key = self._would_drop_rejection(queue, key) or (

@@ -6,11 +6,13 @@ from dataclasses import dataclass, replace
 from enum import IntEnum
 from functools import cached_property, lru_cache
 
+from brokers.libraries.base import build_queue_origin
 from brokers.libraries.catalog import derive_work_queue_name, is_delay_queue
 from brokers.libraries.failures import is_rejection
 from brokers.messages.replay.claims import Address, Claims
 from brokers.messages.replay.paths import MessagePaths
 from brokers.messages.replay.spec import Spec
+from brokers.rabbitmq.dead_letters import is_named_like_delay_queue
 from brokers.rabbitmq.deaths import Origin
 from brokers.rabbitmq.own_queues import is_replay_exchange
 from brokers.registry.models import Broker
@@ -78,9 +80,11 @@ class SourceFinder:
     def _check_claims(self, claims: Claims) -> Source:
         death = self._choose_death(claims)
         record = self._interpret_topic(claims.record)
-        if death is None:
-            origin = record or claims.origin
+        if death is None or not death.queue:
+            origin = record or death or claims.origin
             return self._accept(claims, origin, _get_only(self._narrow_candidates(claims, origin)))
+        if self._has_unrelated_last_death(claims, death):
+            return self._build_source(claims, death, death.queue, has_conflict=True)
         if record is None:
             return self._accept(claims, death, death.queue)
         return self._choose_between(claims, death, record)
@@ -88,7 +92,7 @@ class SourceFinder:
     def _choose_between(self, claims: Claims, death: Origin, record: Origin) -> Source:
         """Decide between RabbitMQ's record and the library's. Either can be inherited."""
         candidates = self._narrow_candidates(claims, record)
-        if death.queue in candidates:
+        if death.queue == record.queue or (claims.deaths and death.queue in candidates):
             return self._accept(claims, death, death.queue)
         queue = _get_only(candidates)
         # A replay removes the library's record, so that record is newer than the history.
@@ -99,6 +103,8 @@ class SourceFinder:
             return self._accept(claims, record, queue)  # a consumer got the message after its last retry
         for_death = self._rate(claims, death.queue, death.routing_key)
         for_record = max((self._rate(claims, name, record.routing_key) for name in candidates), default=_Support.NONE)
+        if for_death and not for_record and self._may_have_been_republished_here(record, death.queue):
+            return self._build_source(claims, death, death.queue, has_conflict=True)
         if for_death > for_record or not (for_record or was_published_here):
             return self._accept(claims, death, death.queue)
         is_undecided = for_record == for_death or death.queue not in self._topology.queues
@@ -142,7 +148,9 @@ class SourceFinder:
         secondary = {name for one in failures for name in self._find_next_queues(one) if name != one.queue}
         failures.sort(key=lambda death: death.queue in secondary)
         others = [death for death in reversed(deaths) if not is_rejection(death.queue, death.reason)]
-        candidates = failures[:1] + [self._skip_retry_queue(one) for one in others if not is_delay_queue(one.queue)]
+        candidates = failures[:1] + [
+            self._skip_retry_queue(one, deaths) for one in others if not is_delay_queue(one.queue)
+        ]
         if not candidates:
             return None
         first = candidates[0]
@@ -153,19 +161,36 @@ class SourceFinder:
                 return death
         return first
 
-    def _skip_retry_queue(self, death: Origin) -> Origin:
-        """If a message expired in a queue that dead-letters to a work queue, return its arrival in that work queue."""
-        seen = {death.queue}
+    def _has_unrelated_last_death(self, claims: Claims, chosen: Origin) -> bool:
+        """Return whether the message came here from a work queue that the chosen failure doesn't lead to."""
+        last = next(iter(claims.deaths), chosen)
+        if last.queue in {chosen.queue, self._queue} or self._queue not in self._find_next_queues(last):
+            return False
+        if last.reason != "rejected" and not self._is_work_queue(last.queue):
+            return False
+        address = self.paths.get_dead_letter_address(chosen.queue, chosen.routing_key)
+        return chosen.queue in self._topology.queues and last.queue not in self.paths.iter_reachable(address)
+
+    def _skip_retry_queue(self, death: Origin, deaths: list[Origin]) -> Origin:
+        """If a message expired in a queue that dead-letters to a work queue, return its arrival in that work queue.
+
+        The result names no queue if the retry reached several.
+        """
+        if death.reason != "expired":
+            return death
+        if death.queue not in self._topology.queues and is_named_like_delay_queue(death.queue):
+            return build_queue_origin(_get_only(self._namesakes)) or death
+        seen = {self._queue, death.queue}
         step = death
-        while death.reason == "expired" and (
-            address := self.paths.get_dead_letter_address(step.queue, step.routing_key)
-        ):
-            queue = _get_only(self.paths.find_receivers(address))
-            if queue in {"", self._queue, *seen}:
+        while address := self.paths.get_dead_letter_address(step.queue, step.routing_key):
+            receivers = self.paths.find_receivers(address)
+            if receivers & seen:
                 break
-            seen.add(queue)
-            step = Origin(address[0], (address[1],), queue, "")
-            if self._is_work_queue(queue):
+            seen |= receivers
+            step = Origin(address[0], (address[1],), _get_only(receivers), "")
+            # If RabbitMQ didn't move the message on from a queue that sends its failures here, a consumer did.
+            consumed = (receivers & self._related) - {one.queue for one in deaths}
+            if consumed or any(map(self._is_work_queue, receivers)):
                 return step
         return death
 
@@ -198,6 +223,13 @@ class SourceFinder:
         if len(exchanges) != 1:
             return origin
         return replace(origin, exchange=exchanges[0], routing_keys=(topic,))
+
+    def _may_have_been_republished_here(self, record: Origin, rejected_in: str) -> bool:
+        """Return whether the record's exchange and key lead to another queue that has no known place for failures."""
+        if record.queue or self._namesakes:
+            return False
+        queues = self.paths.find_receivers(record.route) - {rejected_in, self._queue}
+        return any(not self._fails_elsewhere(queue, record.routing_key) for queue in queues)
 
     def _narrow_candidates(self, claims: Claims, origin: Origin | None) -> set[str]:
         candidates = self._list_candidates(origin)
@@ -253,10 +285,13 @@ class SourceFinder:
         if self._namesakes or claims.arrival[1].decode(errors="replace") in self._related:
             return True
         address = self.paths.get_dead_letter_address(queue, origin.routing_key)
-        reached = set(self.paths.iter_reachable(address))
-        fails_elsewhere = queue in self._queues_with_error_queue or (bool(reached) and queue not in reached)
         cannot_dead_letter = bool(origin.reason) and address is None
-        return bool(self._related) and (fails_elsewhere or cannot_dead_letter)
+        return bool(self._related) and (cannot_dead_letter or self._fails_elsewhere(queue, origin.routing_key))
+
+    def _fails_elsewhere(self, queue: str, key: bytes) -> bool:
+        """Return whether an unrelated queue has its own place for failures. A retry loop is none."""
+        reached = set(self.paths.iter_reachable(self.paths.get_dead_letter_address(queue, key)))
+        return queue in self._queues_with_error_queue or (bool(reached) and queue not in reached)
 
     def _is_work_queue(self, name: str) -> bool:
         if name in self._namesakes:
@@ -284,7 +319,9 @@ class SourceFinder:
     def _find_received_address(self, claims: Claims, origin: Origin | None, queue: str) -> Address | None:
         if not self.has_failed(origin):
             was_moved = claims.first_address is not None and claims.sent_to in {"", self._queue}
-            return claims.first_address if was_moved and not claims.arrival[0] else claims.arrival
+            exchange = claims.arrival[0].decode(errors="replace")
+            is_direct = not exchange or is_replay_exchange(exchange)
+            return claims.first_address if was_moved and is_direct else claims.arrival
         direct = b"", queue.encode()
         if origin is not None and origin.has_exchange and origin.died and origin.route != direct:
             return origin.route

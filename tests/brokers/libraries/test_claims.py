@@ -20,6 +20,9 @@ QUEUES = {
     "print.dlq": (("dlx", "print"), None),
     "shared": (("dlx", "mail"), None),
     "later": (None, ("", "billing")),
+    "sms": (("invoices", "sms"), None),
+    "again": (None, ("orders", "order.paid")),
+    "mail.dlq": (None, None),
     "parking": (None, None),
     "error.entry": (None, None),
 }
@@ -82,6 +85,13 @@ CASES = {
     "queue in the routing key": (("shared", b"dlx", b"mail"), spring("orders", "order.paid"), "mail", "order.paid"),
     "parked by the consumer": (PARKED, died(BILLING, LATER), "billing", "order.paid"),
     "retry queue with any name": (SHARED, died(LATER), "billing", "billing"),
+    "retry through a fan-out": (
+        ("mail.dlq", b"", b"mail.dlq"),
+        died(("again", "expired", "", "again")),
+        "mail",
+        "order.paid",
+    ),
+    "deleted retry queue": (OWN, died(("retry.30s", "expired", "", "retry.30s")), "print", "print"),
     "Watermill's topic is a key": (PARKED, {"topic_poisoned": "entry"}, "ledger", "entry"),
 }
 
@@ -99,6 +109,8 @@ CONFLICTS = {
     "inherited record": (OWN, spring("entries", "entry")),
     "another tool's header": (SHARED, {"x-original-queue": "print"}),
     "neither claim fits": (PARKED, died(BILLING) | spring("entries", "entry")),
+    "inherited rejection, shared with a republisher": (SHARED, died(BILLING) | spring("invoices", "sms")),
+    "inherited rejection, then overflow": (SHARED, died(BILLING, ("ledger", "maxlen", *LEDGER[2:]))),
     "two claims fit": (SHARED, died(BILLING) | spring("entries", "entry")),
 }
 
@@ -117,6 +129,15 @@ def test_inherited_replay_headers_start_anew(record):
     assert b"billing" not in inherited.properties
     fanned_out = prepare(SHARED, replayed | died(("mail", *BILLING[1:])))
     assert (fanned_out.replays, fanned_out.key) == (3, b"old-1")
+
+
+def test_history_does_not_decide_between_subscribers():
+    assert prepare(SHARED, {"x-warren-deaths": died(BILLING)["x-death"]} | spring("orders", "order.paid")).held
+
+
+def test_key_is_kept_for_a_target_named_like_a_dead_letter_queue():
+    outgoing = prepare(SHARED, died(BILLING), Target("queue", queue="error.entry", keep_routing_key=True))
+    assert outgoing.routing_key == b"order.paid"
 
 
 def test_key_is_kept_unasked_if_the_error_route_depends_on_it():
