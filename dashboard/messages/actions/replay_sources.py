@@ -93,7 +93,8 @@ def find_replay_source(rights: Rights, broker: Broker, params: QueryDict) -> Rep
         ready = info.facts.ready or 0
     if info.facts.queue_type == "classic":
         return ReplaySource(is_free_to_read=True, ready=ready)
-    found = _find_usable_scan(rights, broker, params) if ready else None
+    # Even with no ready messages, because a busy broker can still be requeuing them after the scan.
+    found = _find_usable_scan(rights, broker, params)
     if found is None:
         return ReplaySource(ready=ready)
     scanned = count_remaining_messages(found.scan)

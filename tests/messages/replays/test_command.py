@@ -3,6 +3,7 @@
 import json
 from unittest.mock import Mock
 
+import pika
 import pytest
 from django.core.management import CommandError, call_command
 
@@ -50,6 +51,16 @@ def test_sends_messages_to_their_origin(watched_broker, vhost, shop, worker, run
     assert shop.bodies("work") == [b"a", b"b", b"c"]
     entry = AuditEntry.objects.get()
     assert (entry.action, entry.via, entry.outcome) == ("letters.replay", "command", "done")
+
+
+@pytest.mark.slow
+def test_keeps_the_routing_key_and_edits_headers(watched_broker, vhost, shop, worker, run):
+    shop.dead_letter([b"a"], lambda _: pika.BasicProperties(headers={"x-retries": 5, "trace": "a"}))
+    options = "--to-own-queue", "--keep-routing-key", "--reset-header=x-retries", "--remove-header=trace"
+    assert run("shop", vhost, "dead", *options)[0] == 0
+    [(method, properties, _)] = shop.take("work")
+    assert (method.routing_key, properties.headers["x-retries"]) == ("order.created", 0)
+    assert "trace" not in properties.headers
 
 
 def test_sends_first_messages_to_another_broker(watched_broker, vhost, shop, worker, run, brokers_by_version):
