@@ -149,7 +149,7 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
         raise ReplayError(refusal)
     where = target or broker, spec.vhost if spec.target.vhost is None else spec.target.vhost
     if plan.method is not PeekMethod.RETURN:
-        why = "No messages were read, because reading would remove them from the queue."
+        why = "No messages were read, because reading would remove them from the queue. Preview a scan instead."
         return forecast_replay_without_reading(spec, where, total, why)
     if facts.queue_type == "classic" and not spec.select.selects_all:
         # Reading a classic queue is harmless at any length.

@@ -21,7 +21,7 @@ def list_warnings(counts: Mapping[str, int]) -> list[str]:
         warnings.append(_POSSIBLE_LOSS)
     if copies := counts.get("safety_copies"):
         warnings.append(
-            f"Warren kept {format_safety_copies(copies)} in the archive, because a crash or a changed binding left no "
+            f"Warren kept {format_safety_copies(copies)} in the archive, because it has no "
             "proof of delivery. Replay a copy if the application never processed its message. Otherwise, delete it."
         )
     return warnings

@@ -122,7 +122,7 @@ class ReplayRequest:
 
     def _find_target_error(self) -> str:
         if (self.to_queue is not None) + (self.to_exchange is not None) + self.to_own_queue + bool(self.away) > 1:
-            return "Choose a target queue or a target exchange, not both."
+            return "Choose only one target: the source queue, another queue or an exchange."
         if self.from_archive and self.away == "inbox":
             return "These messages are already in the archive."
         if self.key is not None and self.to_exchange is None:

@@ -63,7 +63,7 @@ class ReplayForm(Form):
     include_unscanned = Checkbox("Include unscanned messages, without a preview")
     first = _build_count_field("Maximum messages", "Oldest first.")
     reason = _build_name_field("Dead-letter reason", "rejected, expired, maxlen or delivery_limit")
-    routing_key = _build_name_field("Original routing key")
+    routing_key = _build_name_field("Original routing key", "The exact key, without wildcards.")
     source_queue = _build_name_field("Failed in queue", list="queues")
     header = _build_name_field("Header")
     header_value = Name("Header value", attrs={"maxlength": 1000})

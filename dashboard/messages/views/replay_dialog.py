@@ -72,6 +72,11 @@ class _Preview:
         return self.request.keep_routing_key and bool(self.report.why)
 
     @property
+    def must_keep_key(self) -> bool:
+        is_by_name = self.request.target.kind in {"queue", "own_queue"} and not self.request.keep_routing_key
+        return is_by_name and any(way.exchange for way in self.report.go)
+
+    @property
     def signed_summary(self) -> str:
         return signing.dumps(msgspec.to_builtins(self.summary), salt=_SALT, compress=True)
 

@@ -115,7 +115,8 @@ function focusFirst() {
     ...findVisible(".dialog__f .btn:not(:disabled)"),
     ...findVisible("[data-cancel]"),
   ];
-  target.focus();
+  // A tall dialog must open at its top, which names what the action applies to.
+  target.focus({ preventScroll: !target.matches("input, textarea, [aria-invalid=true]") });
   dialog.querySelector("[role=alert]")?.scrollIntoView({ block: "nearest" });
 }
 

@@ -189,7 +189,7 @@ def summarize_dry_run(dry_run: DryRun, at_ms: int, *, first: int | None = None) 
         duplicates=tuple(
             DuplicateDeliveries(duplicate.queue, duplicate.count) for duplicate in dry_run.duplicates[:_NAMED]
         ),
-        died_in=dry_run.died_in[:_NAMED],
+        died_in=tuple(name for name in dry_run.died_in if any(name in way.queues for way in dry_run.go))[:_NAMED],
         gone=dry_run.gone[:_NAMED],
         held_by_consumers=dry_run.held_by_consumers,
         stopped_early=dry_run.stopped_early,

@@ -78,7 +78,7 @@ def describe_replay(replay: Replay, now_ms: int) -> str:
     if titles := [
         title for key in keys if (title := find_group_title(job.broker_id, replay.spec.vhost, replay.spec.queue, key))
     ]:
-        begun = f"{formats.isolate_bidi_text('; '.join(titles))}. {begun}"
+        begun = f"{formats.isolate_bidi_text('; '.join(dict.fromkeys(titles)))}. {begun}"
     if not job.is_live:
         begun += ". The message was edited" if replay.spec.is_edited else ""
         return f"{begun}. The messages came from the archive." if replay.spec.from_archive else f"{begun}."
