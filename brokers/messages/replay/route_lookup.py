@@ -54,4 +54,4 @@ def set_up_route(broker: Broker, spec: Spec, message: Delivery, on_declare: Call
         destination = outgoing.destination
         if destination.uses_replay_exchange and not exchanges.set_up_replay_exchange(destination.queue):
             raise ReplayError("The message was not routed to any queue. Check the target.")
-    return destination.address
+    return outgoing.exchange, outgoing.routing_key
