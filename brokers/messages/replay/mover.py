@@ -35,7 +35,7 @@ from brokers.messages.replay.ledger import Entry, MessageOutcome, Repeat
 from brokers.messages.replay.outgoing import MessagePreparer, Outgoing
 from brokers.messages.replay.pace import Throttle
 from brokers.messages.replay.selection_filter import PreviousReplayKeys, ReplayFilter
-from brokers.messages.replay.state import report_stall
+from brokers.messages.replay.state import edit_state, report_stall
 from brokers.messages.replay.target_gate import TargetAvailabilityGuard
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection
@@ -387,6 +387,9 @@ class MessageMover:
                 ledger.update_message_outcomes(self._job_id, dict.fromkeys(arrived, MessageOutcome.SENT))
             if copies := list(self._iter_safety_copies(done)):
                 self._store_copies(copies)
+            if self._redelivered:
+                with edit_state(self.running, durable=True) as state:
+                    state.has_copied_redeliveries = True
         self._batches = deque(batch for batch in self._batches if batch not in done)
         self._arrived = {}
         self._redelivered = []

@@ -76,7 +76,7 @@ class QueueReplayAttempt(ReplayAttempt):
         places = []
         if self._assumed_redeliveries:
             places.append("the messages in doubt")
-        if self.running.counts.get("safety_copies"):
+        if self._state.has_copied_redeliveries:
             places.append("the safety copies")
         if places:
             detail = f"Up to {detail}, or {are} among {' or '.join(places)}"

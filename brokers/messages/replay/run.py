@@ -199,7 +199,7 @@ def _describe_messages_not_found(running: RunningJob, spec: Spec) -> str:
     place = "archive" if spec.from_archive else "queue"
     messages = "message was" if missing == 1 else "messages were"
     detail = f"{missing:,} selected {messages} no longer in the {place}"
-    if running.counts.get("safety_copies"):
+    if load_state(running.progress).has_copied_redeliveries:
         return f"{detail}, or may be among the safety copies."
     return f"{detail}."
 

@@ -39,6 +39,8 @@ class ReplayState(msgspec.Struct):
     declared_exchanges: list[str] = []
 
     has_lost_connection: bool = msgspec.field(default=False, name="lost_connection")
+    # Such a safety copy has no ledger entry, and can stand for an identical message that was never sent.
+    has_copied_redeliveries: bool = False
     has_reordered: bool = msgspec.field(default=False, name="reordered")
     was_nacked: bool = msgspec.field(default=False, name="nacked")
     was_target_unavailable: bool = msgspec.field(default=False, name="target_unavailable")

@@ -92,13 +92,17 @@ def test_bulk_actions_ignore_messages_that_arrived_after_the_scan(
 
     shop.channel.basic_get("dead", auto_ack=True)
     assert Dialog(admin, url(scan, "replay", 0)).submit(do="start").status == 302
-    assert run_job().detail == "44 sent. 1 selected message was no longer in the queue."
+    assert run_job().detail.startswith("44 sent. 1 selected message was no longer in the queue. Warren kept 44 safety")
     assert delete.submit().submit(typed="dead", do="start").status == 302
     assert run_job().detail == "20 deleted."
     assert "View failure group" in admin.get(f"/replays/{Job.objects.latest('pk').pk}").text
     assert archive.submit(do="start").status == 302
     assert run_job().detail == "12 archived."
-    assert (shop.count("work"), shop.count("dead"), ArchivedMessage.objects.count()) == (44, depth - 77, 12)
+    assert (shop.count("work"), shop.count("dead"), archiving.get_archived_messages(here, vhost, "dead").count()) == (
+        44,
+        depth - 77,
+        12,
+    )
     assert "The request has changed" in stale.submit(typed="dead", do="start").text
     actions = AuditEntry.objects.filter(outcome="done", action__startswith="letters.").order_by("pk")
     assert [entry.action for entry in actions] == ["letters.replay", "letters.delete", "letters.archive"]
