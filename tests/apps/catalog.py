@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections import Counter
 from typing import NamedTuple
 
 
@@ -117,3 +118,8 @@ APPS = {
         commands=[("watermill", "pubsub")], route=(_REPLAY_EXCHANGE, ""), is_ambiguous=True
     ),
 }
+
+
+def expect_calls(failed: int, handled: int) -> Counter[str]:
+    counts = {"billing handled": 1, "shipping failed": failed, "shipping handled": handled}
+    return Counter({f"{call} {order}": count for call, count in counts.items() for order in range(5)})

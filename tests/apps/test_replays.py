@@ -18,7 +18,7 @@ from brokers.series.metrics import Kind
 from brokers.topology.reading import fetch_topology
 from dashboard.accounts.models import Role
 from dashboard.messages.queries.group_list import build_group_rows
-from tests.apps.catalog import APPS, App
+from tests.apps.catalog import APPS, App, expect_calls
 from tests.brokers.collect.conftest import Poll, load_detail, read
 from tests.messages.pages.test_queue_page import client_of
 from tests.messages.replays.dialogs import Dialog
@@ -46,12 +46,7 @@ class RunningApp:
 
     def wait_for_calls(self, *, failed_rounds: int, handled: int = 0) -> None:
         """Check how often each order has reached each subscriber."""
-        counts = {
-            "billing handled": 1,
-            "shipping failed": failed_rounds * self.app.attempts,
-            "shipping handled": handled,
-        }
-        wanted = Counter({f"{call} {order}": count for call, count in counts.items() for order in range(5)})
+        wanted = expect_calls(failed_rounds * self.app.attempts, handled)
 
         def count_calls() -> Counter[str]:
             return Counter(self.read_lines("calls", "shipping", "billing"))

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from tests.apps.test_replays import APPS, expect_calls
+from tests.apps.catalog import APPS, expect_calls
 
 PERMISSIONS = ("configure", "write", "read")
 _UUID = "[0-9a-f-]{36}"

@@ -344,7 +344,7 @@ def test_message_being_sent_cannot_be_deleted() -> None:
     _, rows = store_messages(b"1", b"2")
     archive_storage.claim_messages_for_sending(rows[:1], None)
     assert archiving.discard_messages(ArchivedMessage.objects.all()) == 1
-    assert list_archived_bodies() == [b"1", b""]
+    assert [bytes(row.body) for row in ArchivedMessage.objects.order_by("pk")] == [b"1", b""]
 
 
 @pytest.fixture

@@ -77,7 +77,7 @@ def test_queue_without_statistics_is_not_considered_empty(rabbit, monkeypatch):
     # The queue gets its messages back only after the replay has waited.
     monkeypatch.setattr(QueueReplayAttempt, "_sleep_with_heartbeats", finish_starting)
     job = replay_all()
-    assert (job.state, job.detail) == ("done", "5 sent.")
+    assert (job.state, job.counts["sent"], job.counts.get("missing", 0)) == ("done", 5, 0)
     assert arrived(rabbit) == BODIES
 
 

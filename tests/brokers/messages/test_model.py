@@ -20,6 +20,7 @@ from brokers.messages.replay import (
     departures,
     ledger,
     mover,
+    preparation,
     queue_pass,
     queue_source,
     replay_pass,
@@ -190,7 +191,7 @@ def model(monkeypatch):
     for module in (archive_pass, queue_pass):
         monkeypatch.setattr(module, "require_no_resource_alarm", lambda _: None)
     monkeypatch.setattr(replay_pass, "fetch_routes", lambda *_, **__: Routes(Topology({}, {}, ())))
-    monkeypatch.setattr(replay_pass, "_has_impersonator_tag", lambda _: False)
+    monkeypatch.setattr(preparation, "_has_impersonator_tag", lambda _: False)
     monkeypatch.setattr(run, "_sleep_interruptibly", lambda running, _: running.raise_if_stop_requested())
     monkeypatch.setattr(reader, "_SILENCE_S", 0.0)
     monkeypatch.setattr(peeking, "_BACK_WITHIN_S", 0.0)

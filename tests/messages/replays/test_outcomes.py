@@ -6,6 +6,7 @@ import pika
 import pytest
 
 from brokers.jobs.models import Job
+from brokers.messages.replay import crash_loss
 from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.messages.replay.watch import failures
 from brokers.messages.scans.job import start_scan
@@ -44,13 +45,16 @@ def test_failures_after_the_job_has_ended_reach_the_headline_and_the_group(shop,
 
 
 @pytest.mark.parametrize("kind", ["classic", "quorum"])
-def test_processed_messages_succeed_and_watching_ends(broker, vhost, kind, clock):
+def test_processed_messages_succeed_and_watching_ends(broker, vhost, kind, clock, monkeypatch):
     shop = Shop(broker, vhost, kind)
     expire_numbers(shop, 200)
     with Application(shop, work_s=0.02) as application:
         job = replay(register_test_broker(broker), vhost, target=SOURCE)
         wait_for_headline(job, "200 sent, none failed again")
         assert application.processed == dict.fromkeys(range(200), 1)
+        # The node's uptime doesn't advance with the test's clock.
+        restarted_ms = crash_loss.fetch_last_restart_ms(job.broker)
+        monkeypatch.setattr(crash_loss, "fetch_last_restart_ms", lambda _: restarted_ms)
         clock.advance(300)
         assert check_result(job).headline.startswith("200 sent, none failed again in 5")
     assert job.follow_up_ms is None
