@@ -144,7 +144,8 @@ def _describe_shortfall(job: Job, spec: Spec, done: int, expected: int | None) -
     missing = counts.get("missing", 0) if expected is None else expected - done - counts.get("sent_before", 0)
     if missing > 0:
         # A safety copy of a redelivered message may really be an identical message that was never sent.
-        where = "not found or among the safety copies" if counts.get("safety_copies") else "not found"
+        may_be_copies = load_state(job.progress).has_copied_redeliveries
+        where = "not found or among the safety copies" if may_be_copies else "not found"
         return ReplayResult(Outcome.INCOMPLETE, f"{summary}, {format_count(missing)} {where}", sent.strip())
     if not done:
         return ReplayResult(Outcome.EMPTY, summary if counts.get("sent_before") else "No messages found")

@@ -103,7 +103,9 @@ def test_peeks_and_replays_survive_a_node_failure(local_cluster, monkeypatch):
         wait_for_job(from_down, waits_for("classic-source is not running"))
         wait_for_job(to_down, waits_for("classic-target is down"))
         local_cluster.restart(2)
-    assert [(job.state, job.detail) for job in first + other] == [("done", "5 sent.")] * 2
+    assert [(job.state, job.counts["sent"]) for job in first + other] == [("done", 5)] * 2
+    # Only the first source is a classic queue.
+    assert [job.counts.get("possible_loss") for job in first + other] == [1, None]
     assert ready("classic-target") == 5
     arrived = Counter(channel.basic_get("work", auto_ack=True)[2] for _ in range(ready("work")))
     assert max(arrived.values()) == 1

@@ -170,7 +170,7 @@ def test_waiting_job_without_a_filter_releases_its_prefetch_during_an_alarm(any_
 
 def test_partial_target_search_is_not_reported_as_not_found(row, vhost):
     assert arrivals._find_reason_to_skip_search(row, vhost, ("dead",)) is TargetSearchResult.TOO_LONG
-    assert arrivals._search_queue("dead", [], "token", row, vhost) == ([], TargetSearchResult.TOO_LONG)
+    assert arrivals._search_queue("dead", [], row, vhost) == ([], TargetSearchResult.TOO_LONG)
 
 
 @pytest.mark.faults

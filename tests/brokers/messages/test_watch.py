@@ -51,7 +51,8 @@ def build_watch(acks=450, verified_ms=301_000, **fields):
     ],
 )
 def test_only_complete_evidence_is_a_success(state, counts, watch, outcome, headline):
-    job = Job(state=state, counts=counts, progress=serialize_watch(watch))
+    progress = serialize_watch(watch) | {"has_copied_redeliveries": "safety_copies" in counts}
+    job = Job(state=state, counts=counts, progress=progress)
     result = get_replay_result(job, Spec("/", "dead", select=GROUP))
     assert (result.outcome, result.headline.replace("\xa0", " ")) == (outcome, headline)
 
