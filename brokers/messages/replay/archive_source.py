@@ -116,6 +116,9 @@ class ArchiveSource:
         del message
         return b""
 
+    def read_one_more(self) -> None:
+        """Do nothing, because the archive is read to its end."""
+
     def stop(self) -> None:
         """Stop reading messages."""
         self.exhausted = True

@@ -117,6 +117,9 @@ class MessageSource(Protocol):
         Sources whose messages can't be dead-lettered return empty bytes.
         """
 
+    def read_one_more(self) -> None:
+        """Make up for a message that was read, but is not one of those that the replay counted."""
+
     def stop(self) -> None:
         """Stop reading messages."""
 

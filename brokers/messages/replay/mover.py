@@ -252,6 +252,12 @@ class MessageMover:
 
     def _process_incoming_message(self, incoming: SourceMessage) -> None:
         """Process a message read from the source, adding it to the send buffer if it should be replayed."""
+        if self._preparer.has_sent(incoming.raw):
+            # It failed again. A quorum queue can put the requeued originals behind it.
+            self.source.keep_messages((incoming,), NOT_CHOSEN)
+            if not self._has_reached_any_limit:
+                self.source.read_one_more()
+            return
         if not self._filter.is_selected(incoming.raw, incoming.row.group_key if incoming.row else ""):
             self.examined += 1
             self.source.keep_messages((incoming,), NOT_CHOSEN)

@@ -148,6 +148,7 @@ class MessagePreparer:
         self._hold_after = hold_after
         self._drop = _DROP if impersonates else _DROP_WITH_USER
         self._replay = encode_value(Field("S", token.encode()))
+        self._sent_by_header = encode_header_name(SENT_BY) + self._replay
         # Messages that failed in the same second for the same reason have identical failure headers.
         self._plan = lru_cache(maxsize=256)(self._plan_from_headers)
         self._choose_destination = lru_cache(maxsize=1024)(DestinationChooser(target, self._sources, exchanges).choose)
@@ -170,6 +171,10 @@ class MessagePreparer:
         count = decode_count(get_raw_headers(message.properties, _READ).get(b"x-delivery-count"))
         body = self._edit.body if outgoing.edited_body is None else outgoing.edited_body
         return replace(outgoing, edited_body=body, delivery_count=count)
+
+    def has_sent(self, message: Delivery) -> bool:
+        """Return whether a message has this replay's own ID, and so arrived after the replay began."""
+        return self._sent_by_header in message.properties
 
     def _build_outgoing_message(self, message: Delivery, number: str, key: str) -> Outgoing:
         properties = message.properties

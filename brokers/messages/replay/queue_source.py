@@ -227,6 +227,9 @@ class QueueSource:
             return b""
         return compute_digest_ignoring_dead_lettering(message.raw.properties, message.raw.body, self.queue)
 
+    def read_one_more(self) -> None:
+        self.reader.request_more_messages(1)
+
     def stop(self) -> None:
         """Stop reading messages."""
         self.reader.stop()
