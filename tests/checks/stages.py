@@ -223,13 +223,16 @@ RELEASE = (
         )
         for version in VERSIONS
     ),
-    Stage(
-        "conservation",
-        "200 generated replay histories, 50 of them with kills",
-        # Each version has its own worker, and -rP prints the totals.
-        (*_pytest("soak/test_conservation.py", workers=2), "--dist=loadgroup", "-raP"),
-        (OLDEST, NEWEST),
-        {"WARREN_TEST_SOAK": "full"},
+    *(
+        Stage(
+            f"conservation-{version}",
+            "About 100 generated replay histories, 25 of them with kills",
+            # -rP prints the totals.
+            (*_pytest("soak/test_conservation.py", workers=2), "--dist=load", "-raP"),
+            (version,),
+            {"WARREN_TEST_SOAK": "full"},
+        )
+        for version in (OLDEST, NEWEST)
     ),
     Stage(
         "open-dashboard",

@@ -43,7 +43,7 @@ def _group_scenarios(version: str) -> dict[str, list[Scenario]]:
 
 def _list_cases() -> Iterator[object]:
     for version in list_broker_versions():
-        marks = [pytest.mark.version(number=version), pytest.mark.xdist_group(version)]
+        marks = [pytest.mark.version(number=version)]
         for name, scenarios in _group_scenarios(version).items():
             yield pytest.param(version, scenarios, id=f"{version}-{name}", marks=marks)
 

@@ -24,6 +24,8 @@ class Judge:
     follows_kill: bool = False
     # Originals that an earlier replay delivered, and that a killed broker may have restored.
     already_sent: frozenset[Stored] = frozenset()
+    # The message numbers that an earlier replay still lists as in doubt, because a full queue refused the resend.
+    unresolved: frozenset[int] = frozenset()
     # How often the ledgers listed each message number as in doubt.
     in_doubt: Counter[int] = field(default_factory=Counter)
     # New classic dead letters that were gone after the broker's restart, before Warren could reconnect.
@@ -66,7 +68,7 @@ class Judge:
     def _list_routable(self) -> list[Stored]:
         selected = self.list_selected()
         if self.step.named_queue:
-            return selected
+            return [one for one in selected if one.number not in self.unresolved]
         return [one for one in selected if one.owner != self.step.deleted and self._has_clear_source(one)]
 
     def _has_clear_source(self, message: Stored) -> bool:

@@ -50,6 +50,7 @@ class Run:
         self._job_ids: list[int] = []
         self._follows_kill = False
         self._already_sent: frozenset[Stored] = frozenset()
+        self._unresolved: frozenset[int] = frozenset()
 
     def play_history(self) -> None:
         scenario = self.scenario
@@ -158,6 +159,7 @@ class Run:
             self._application.activity,
             follows_kill=self._follows_kill,
             already_sent=self._already_sent,
+            unresolved=self._unresolved,
         )
 
     def _archive(self, dlq: str) -> None:
@@ -209,12 +211,16 @@ class Run:
 
     def _resolve_doubts(self, job_id: int) -> None:
         """Record the messages that Warren reports as in doubt, and follow its recommendations."""
-        for line in self._fetch_ledger(job_id):
-            if line["outcome"] == "in_doubt":
-                self._judge.in_doubt[line["size"] - len(build_body(0))] += 1
+        self._judge.in_doubt.update(self._list_doubts(job_id))
         for group in self._warren.call_api("GET", f"replays/{job_id}/doubts")["groups"]:
             self._start_job(f"replays/{job_id}/settle", {"again": group["again"], "lines": group["lines"]})
             self._wait_for_job()
+        if self._judge.step.full:
+            self._unresolved = frozenset(self._list_doubts(job_id))
+
+    def _list_doubts(self, job_id: int) -> list[int]:
+        lines = self._fetch_ledger(job_id)
+        return [line["size"] - len(build_body(0)) for line in lines if line["outcome"] == "in_doubt"]
 
     def _require_no_faults(self) -> None:
         judge = self._judge
