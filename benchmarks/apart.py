@@ -31,7 +31,7 @@ def set_up_django(folder: Path, log_level: str) -> None:
     for name in [name for name in os.environ if name.startswith("WARREN_") and not name.startswith("WARREN_TEST_")]:
         del os.environ[name]
     data = folder / "data"
-    data.mkdir()
+    data.mkdir(parents=True, exist_ok=True)
     os.environ |= {
         "DJANGO_SETTINGS_MODULE": "dashboard.settings",
         "WARREN_DATA_DIR": str(data),

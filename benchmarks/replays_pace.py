@@ -90,16 +90,20 @@ def run(options: argparse.Namespace) -> None:
             call_command("migrate", verbosity=0)
             print(f"{setup.count:,} messages grouped in {_time_scan(broker, setup)[0]:.1f} s")
         else:
-            _compare_with_shovel(broker, setup, checkouts, profile=options.profile)
+            _compare_with_shovel(broker, setup, checkouts, folder, profile=options.profile)
 
 
-def _compare_with_shovel(broker: TestBroker, setup: Setup, checkouts: dict[str, Path], *, profile: bool) -> None:
+def _compare_with_shovel(
+    broker: TestBroker, setup: Setup, checkouts: dict[str, Path], folder: Path, *, profile: bool
+) -> None:
     shovel_runs = []
     runs: dict[str, list[tuple[float, float]]] = {label: [] for label in checkouts}
     for _ in range(setup.runs):
         shovel_runs.append(_time_shovel(broker, setup))
-        for label, root in checkouts.items():
-            runs[label].append(call_in_checkout(root, _replay_in_child, asdict(broker), asdict(setup), profile))
+        for number, (label, root) in enumerate(checkouts.items()):
+            # Each checkout keeps its database, because migrating takes longer than a replay.
+            data = str(folder / f"warren-{number}")
+            runs[label].append(call_in_checkout(root, _replay_in_child, asdict(broker), asdict(setup), data, profile))
     shovel_s = median(shovel_runs)
     print("Warren         replay, s  shovel, s  ratio  CPU, us/message  ratio of each run")
     for label, results in runs.items():
@@ -109,11 +113,10 @@ def _compare_with_shovel(broker: TestBroker, setup: Setup, checkouts: dict[str, 
         print(f"{label:<14}{seconds:>10.2f}{shovel_s:>11.2f}{shovel_s / seconds:>7.2f}{cpu:>17}  {ratios}", flush=True)
 
 
-def _replay_in_child(broker: dict[str, Any], setup: dict[str, Any], profile: bool) -> tuple[float, float]:
-    with working_folder("warren-pace-") as folder:
-        set_up_django(folder, "CRITICAL")
-        call_command("migrate", verbosity=0)
-        return _time_replay(TestBroker(**broker), Setup(**setup), profile=profile)
+def _replay_in_child(broker: dict[str, Any], setup: dict[str, Any], folder: str, profile: bool) -> tuple[float, float]:
+    set_up_django(Path(folder), "CRITICAL")
+    call_command("migrate", verbosity=0)
+    return _time_replay(TestBroker(**broker), Setup(**setup), profile=profile)
 
 
 def _time_replay(broker: TestBroker, setup: Setup, *, profile: bool) -> tuple[float, float]:
