@@ -130,6 +130,7 @@ INSTALLED_APPS = [
     "allauth.mfa",
     "allauth.socialaccount",
     "brokers.registry",
+    "brokers.periodic",
     "brokers.series",
     "brokers.collect",
     "brokers.jobs",

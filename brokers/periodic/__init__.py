@@ -1,0 +1,1 @@
+"""Runs periodic tasks, isolates their failures and records their results."""
