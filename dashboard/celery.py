@@ -17,10 +17,11 @@ from django.core.exceptions import ImproperlyConfigured
 from kombu.transport import TRANSPORT_ALIASES
 
 from brokers.decoders import warm_up_msgspec_decoders
-from brokers.jobs import QUEUE
+from brokers.periodic.task import DEFAULT_QUEUE, PeriodicTask
 from dashboard.core.config.data_folder import describe_unusable_folder
 from dashboard.core.config.heap import release_unused_memory
 from dashboard.install.checks.monitor import MonitorStep, start_monitoring
+from dashboard.schedule import TASKS
 
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "dashboard.settings")
 
@@ -51,38 +52,15 @@ def _build_transport_options() -> dict[str, Any]:
     }
 
 
-# Name → (task, interval in seconds, seconds after which a task that hasn't started expires).
-# A task's name is not always its module path: queued tasks and older processes use it, so it never changes.
-_SCHEDULE = {
-    "dispatch": ("brokers.collect.tasks.dispatch", 0.5, 2),
-    "take up jobs": ("brokers.jobs.tasks.look", 0.5, 2),
-    "watch replays": ("brokers.messages.tasks.watch_replays", 0.5, 2),
-    "notify": ("dashboard.notifying.tasks.notify", 1.0, 4),
-    "deliver notifications": ("brokers.alerts.delivery.deliver", 1.0, 4),
-    "look at silent brokers": ("brokers.alerts.tasks.look_at_silent", 10.0, 9),
-    "forward the audit log": ("dashboard.audit_log.forwarding.forward_entries", 1.0, 4),
-    "track problems": ("dashboard.problems.tasks.track", 15.0, 14),
-    "check advice and permissions": ("dashboard.problems.tasks.check", 15.0, 14),
-    "check clients": ("dashboard.problems.tasks.check_urgent", 15.0, 14),
-    "delete resolved problems": ("dashboard.problems.tasks.delete_resolved", 3600.0, 600),
-    "heartbeat": ("dashboard.notifying.heartbeat.beat", 60.0, 50),
-    "recheck single sign-on members": ("dashboard.sso.tasks.recheck_members", 60.0, 50),
-    "tidy up jobs": ("brokers.jobs.tasks.tidy", 3600.0, 600),
-    "delete expired undo steps": ("dashboard.accounts.undo_log.delete_expired", 3600.0, 600),
-    "delete old timeline changes": ("dashboard.timeline.tasks.delete_old_changes", 3600.0, 600),
-    "delete expired sessions": ("dashboard.accounts.sessions.delete_expired", 3600.0, 600),
-    "tidy up alerts": ("brokers.alerts.tasks.tidy", 3600.0, 600),
-    "tidy up access": ("brokers.access.tasks.tidy", 3600.0, 600),
-    "start automatic scans": ("brokers.auto_scans.tasks.start_due_scans", 1.0, 4),
-    "delete expired scans": ("brokers.messages.tasks.tidy_scans", 600.0, 300),
-    "tidy up after peeks": ("brokers.messages.tasks.tidy", 60.0, 50),
-    "probe": ("brokers.probe.tasks.probe_due", 5.0, 30),
-    "start usage listeners": ("brokers.usage.tasks.start_listeners", 2.0, 10),
-    "delete old usage": ("brokers.usage.tasks.delete_old_usage", 3600.0, 600),
-    "tidy up probes": ("brokers.probe.tasks.tidy", 3600.0, 600),
-    "copy definitions": ("brokers.topology.tasks.copy_definitions", 1800.0, 600),
-    "keep history": ("brokers.series.tasks.keep_all", 60.0, 50),
-}
+def _register_task(task: PeriodicTask) -> None:
+    def run(*arguments: Any) -> None:
+        from brokers.periodic.runner import run_task  # noqa: PLC0415 - models can be imported only now
+
+        run_task(task, *arguments)
+
+    for name in (task.name, *task.aliases):
+        app.task(name=name)(run)
+
 
 app.conf.update(
     broker_url=settings.WARREN_REDIS.broker_url if settings.WARREN_REDIS else "filesystem://localhost",
@@ -94,15 +72,8 @@ app.conf.update(
     broker_connection_retry_on_startup=True,
     task_ignore_result=True,
     task_store_errors_even_if_ignored=False,
-    task_default_queue="warren",
-    # These tasks can block on other systems, so they use a separate queue and never delay a poll.
-    task_routes={
-        name: {"queue": QUEUE}
-        for name in (
-            *("brokers.jobs.tasks.*", "brokers.alerts.delivery.*", "brokers.probe.*", "brokers.topology.*"),
-            *("brokers.usage.*", "dashboard.notifying.*", "brokers.messages.tasks.watch_replays"),
-        )
-    },
+    task_default_queue=DEFAULT_QUEUE,
+    task_routes={task.name: {"queue": task.queue} for task in TASKS},
     # No task acknowledges late, so this only stops a deprecation warning at every reconnect.
     worker_cancel_long_running_tasks_on_connection_loss=True,
     worker_enable_remote_control=False,
@@ -112,33 +83,25 @@ app.conf.update(
     worker_redirect_stdouts=False,
     enable_utc=True,
     timezone="UTC",
-    # Beat only triggers the tasks. Each task checks the database for work that is due.
     beat_schedule={
-        name: {"task": task, "schedule": every_s, "options": {"expires": expires_s, "ignore_result": True}}
-        for name, (task, every_s, expires_s) in _SCHEDULE.items()
+        task.name: {
+            "task": task.name,
+            "schedule": task.beat_interval_s,
+            "options": {"expires": task.expires_s, "ignore_result": True},
+        }
+        for task in TASKS
+        if task.interval_s
     },
     beat_max_loop_interval=0.5,
+    imports=[
+        # Closes a job's audit entry when the job ends.
+        "dashboard.accounts.audit",
+        "dashboard.install.checks.tasks",
+        *(task.run.rpartition(".")[0] for task in TASKS),
+    ],
 )
-# Additional modules for workers. The audit module closes a job's audit entry when the job ends.
-app.conf.imports = [
-    "dashboard.accounts.audit",
-    "dashboard.accounts.sessions",
-    "dashboard.accounts.undo_log",
-    "dashboard.audit_log.forwarding",
-    "dashboard.install.checks.tasks",
-    "dashboard.problems.notifications.tasks",
-    "dashboard.problems.detection.tasks",
-    "dashboard.problems.notifications.heartbeat",
-    "dashboard.timeline.tasks",
-    "dashboard.accounts.sso.tasks",
-]
-app.autodiscover_tasks(
-    [
-        *("brokers.access", "brokers.alerts", "brokers.collect", "brokers.jobs", "brokers.messages", "brokers.probe"),
-        *("brokers.series", "brokers.topology", "brokers.usage", "brokers.auto_scans"),
-    ]
-)
-
+for _task in TASKS:
+    _register_task(_task)
 
 task_postrun.connect(release_unused_memory)
 app.steps["consumer"].add(MonitorStep)

@@ -14,6 +14,7 @@ import pytest
 from django.contrib.contenttypes.management import create_contenttypes
 from django.db import connection
 from django.db.models.signals import post_migrate
+from django.utils.module_loading import import_string
 
 from brokers import by_broker
 from brokers.series import snapshots
@@ -173,6 +174,7 @@ def _fresh_memory() -> Iterator[None]:
     """Clear the per-broker caches, because the next test's database reuses broker IDs."""
     yield
     by_broker.clear_broker_caches()
+    import_string("brokers.periodic.runner._paused_until").clear()
     chart_series.clear_series_cache()
     snapshots.clear_table_cache()
     if streaming._running.total():

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from celery import shared_task
 from django.db.models import Q
 
 from brokers import clock
@@ -21,7 +20,6 @@ MOST_CHANGES: Final = 100_000
 _PLANS_AT_ONCE: Final = 20
 
 
-@shared_task(name="brokers.access.tasks.tidy", ignore_result=True)
 def tidy() -> int:
     """Delete old changes, old plans and expired accepted risks, and return the number deleted."""
     now = clock.now_ms()

@@ -9,12 +9,12 @@ import logging
 import threading
 import uuid
 from dataclasses import dataclass, replace
+from functools import partial
 
 import msgspec
-from celery import shared_task
 from celery.signals import worker_shutdown
 from django.conf import settings
-from django.db import DatabaseError, InterfaceError, OperationalError, connections, transaction
+from django.db import connections, transaction
 from django.db.models import Exists, OuterRef, Q, QuerySet
 
 from brokers import clock, leases
@@ -27,6 +27,7 @@ from brokers.alerts.models import AlertPhase, Attempt, Channel, Notification, Re
 from brokers.clock import DAY_MS
 from brokers.leases import Lease
 from brokers.messages.scans.job import ScanOutdatedError
+from brokers.periodic.parts import run_part, store_part_results
 
 logger = logging.getLogger(__name__)
 
@@ -39,6 +40,7 @@ MOST_REFUSALS = 6
 # After an outage this long, pending notifications are sent as soon as the channel recovers.
 LONG_FAILURE_MS = 30_000
 CHANNELS_AT_ONCE = 16
+CHANNEL_PART = "Delivery to channel {}"
 # While new masking rules are applied to a scan, a notification waits this long. Then it is sent without exceptions.
 _MASKING_WAIT_MS, _MASKING_RETRY_MS = 60_000, 3000
 _MAX_DETAIL = 1000
@@ -102,8 +104,6 @@ class DeliveryThreads:
     def _send_channel_notifications(self, channel_id: int) -> None:
         try:
             send_due_notifications(channel_id)
-        except (OperationalError, InterfaceError) as error:
-            logger.warning("Notifications are on hold until the database is available: %s", error)
         finally:
             connections.close_all()
 
@@ -111,14 +111,9 @@ class DeliveryThreads:
 courier = DeliveryThreads()
 
 
-@shared_task(name="brokers.alerts.delivery.deliver", ignore_result=True)
 def deliver() -> int:
     """Start delivering the notifications that are due."""
-    try:
-        return courier.start_due_deliveries()
-    except DatabaseError as error:
-        logger.warning("Could not deliver notifications: %s. Retrying automatically.", error)
-        return 0
+    return courier.start_due_deliveries()
 
 
 @worker_shutdown.connect
@@ -149,18 +144,26 @@ def get_due_notifications() -> QuerySet[Notification]:
 
 def send_due_notifications(channel_id: int) -> None:
     """Send a channel's due notifications, stopping if its receiver is unreachable."""
-    while True:
-        row = get_due_notifications().filter(channel_id=channel_id).values_list("pk", flat=True).first()
-        if row is None:
-            return
-        lease = leases.acquire_lease(
-            Notification.objects.filter(pk=row), LEASE_MS, where=Q(next_try_ms__lte=clock.now_ms())
-        )
-        if lease is None:
-            continue  # another process is sending it
-        notification = Notification.objects.select_related("channel").get(pk=row)
-        if _deliver_notification(notification, lease).is_unreachable:
-            return
+    name = CHANNEL_PART.format(channel_id)
+    has_more = True
+    while has_more:
+        with store_part_results():
+            has_more = run_part(name, 0, partial(_send_next_notification, channel_id), default=False, limit_s=60)
+
+
+def _send_next_notification(channel_id: int) -> bool:
+    """Return whether to continue with the channel's next notification."""
+    due = get_due_notifications().filter(channel_id=channel_id)
+    row = due.values_list("pk", flat=True).first()
+    if row is None:
+        return False
+    lease = leases.acquire_lease(
+        Notification.objects.filter(pk=row), LEASE_MS, where=Q(next_try_ms__lte=clock.now_ms())
+    )
+    if lease is None:
+        return True  # another process is sending it
+    notification = Notification.objects.select_related("channel").get(pk=row)
+    return not _deliver_notification(notification, lease).is_unreachable
 
 
 def send_test(channel: Channel) -> DeliveryResult:

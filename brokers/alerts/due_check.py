@@ -5,20 +5,13 @@ This module runs inside Celery beat, so it keeps its imports to a minimum.
 
 from __future__ import annotations
 
-from django.db.models import QuerySet
-
 from brokers.alerts.models import Notification
 from brokers.collect.models import PollState
 
 
-def get_unresponsive_brokers() -> QuerySet[PollState]:
-    """Return the poll states of active brokers that have failed at least two polls in a row."""
-    return PollState.objects.filter(broker__paused=False, failures__gte=2)
-
-
-def has_unresponsive_brokers(_now: int) -> bool:
-    """Return whether any broker is unresponsive. Raises DatabaseError."""
-    return get_unresponsive_brokers().exists()
+def list_unresponsive_broker_ids(_now_ms: int) -> list[int]:
+    """Return the active brokers that have failed at least two polls in a row."""
+    return list(PollState.objects.filter(broker__paused=False, failures__gte=2).values_list("broker_id", flat=True))
 
 
 def has_due_notifications(at_ms: int) -> bool:

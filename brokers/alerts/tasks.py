@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from celery import shared_task
 from django.db.models import Q
 
 from brokers import clock
-from brokers.alerts.due_check import get_unresponsive_brokers
 from brokers.alerts.evaluate import evaluate_rules
 from brokers.alerts.models import OPEN, Alert, Notification, Recipient
 from brokers.batch_delete import KEEPS_MS, delete_in_batches
@@ -16,16 +14,11 @@ from brokers.clock import DAY_MS
 KEEPS_PENDING_MS = 2 * DAY_MS
 
 
-@shared_task(name="brokers.alerts.tasks.look_at_silent", ignore_result=True)
-def look_at_silent() -> int:
-    """Evaluate the outage alert rules for the brokers that are not responding to polls."""
-    return sum(
-        evaluate_rules(broker_id, silent=True)
-        for broker_id in get_unresponsive_brokers().values_list("broker_id", flat=True)
-    )
+def evaluate_outage_rules(broker_id: int) -> int:
+    """Evaluate the outage alert rules for a broker that is not responding to polls."""
+    return evaluate_rules(broker_id, silent=True)
 
 
-@shared_task(name="brokers.alerts.tasks.tidy", ignore_result=True)
 def tidy() -> int:
     """Delete old alerts and notifications."""
     now = clock.now_ms()

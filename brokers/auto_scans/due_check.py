@@ -15,5 +15,5 @@ def find_due_rules(now_ms: int) -> QuerySet[AutoScanRule]:
     return AutoScanRule.objects.filter(broker__paused=False).exclude(broker__auto_scan_schedule__due_ms__range=resting)
 
 
-def has_due_auto_scans(now_ms: int) -> bool:
-    return find_due_rules(now_ms).exists()
+def list_due_broker_ids(now_ms: int) -> list[int]:
+    return sorted(set(find_due_rules(now_ms).values_list("broker_id", flat=True)))

@@ -52,20 +52,14 @@ class _Observation(NamedTuple):
     recheck_ms: int
 
 
-def start_due_scans() -> list[Job]:
-    """Queue the next automatic scan on each broker whose budget allows one, and return the jobs."""
-    brokers = Broker.objects.filter(pk__in=find_due_rules(clock.now_ms()).values("broker"))
-    return [job for broker in brokers if (job := _start_next_scan(broker))]
-
-
-def _start_next_scan(broker: Broker) -> Job | None:
+def start_next_scan(broker_id: int) -> Job | None:
+    """Queue a broker's next automatic scan, if its budget allows one."""
     now_ms = clock.now_ms()
-    due_ms = AutoScanSchedule.objects.get_or_create(broker=broker)[0].due_ms
-    jobs = Job.objects.filter(broker=broker, kind=SCAN, params__automatic=1)
-    if jobs.filter(state__in=ACTIVE).exists() or not find_due_rules(now_ms).filter(broker=broker).exists():
+    jobs = Job.objects.filter(broker=broker_id, kind=SCAN, params__automatic=1)
+    if jobs.filter(state__in=ACTIVE).exists() or not find_due_rules(now_ms).filter(broker=broker_id).exists():
         return None
-    if not AutoScanSchedule.objects.filter(broker=broker, due_ms=due_ms).update(due_ms=now_ms + _IDLE_MS):
-        return None  # another worker was faster
+    broker = Broker.objects.get(pk=broker_id)
+    AutoScanSchedule.objects.update_or_create(broker=broker, defaults={"due_ms": now_ms + _IDLE_MS})
     for ended in jobs.exclude(state__in=ACTIVE):
         if ended.state == JobState.FAILED or ended.started_ms is None:
             repeat = broker.auto_scan_queues.filter(vhost=ended.params["vhost"], queue=ended.params["queue"])

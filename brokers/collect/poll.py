@@ -16,6 +16,7 @@ from brokers.collect.poll_context import ClaimLostError, PollContext
 from brokers.collect.steps.fetch import fetch_metrics
 from brokers.collect.steps.snapshot import build_poll_snapshot
 from brokers.collect.steps.update_capabilities import record_capabilities
+from brokers.periodic.parts import record_failure
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.listener_detection import diagnose_wrong_port_or_scheme
 from brokers.registry.connections import get_http_clients as clients_of
@@ -82,10 +83,12 @@ def poll_broker_and_log_errors(broker_id: int, token: str) -> PollOutcome:
     except DatabaseError as error:
         # Nothing can be written now. The claim will expire, and the next poll will retry.
         logger.error("Broker %s: the poll could not be stored: %s", broker_id, error)
+        record_failure(error)
         record_disk_full_error(broker_id, token, error, clock.now_ms())
         return PollOutcome.LOST
     except Exception as error:
         logger.exception("Broker %s: the poll failed with an internal error", broker_id)
+        record_failure(error)
         broker = Broker.objects.select_related("poll_state").filter(id=broker_id).first()
         if broker is None:
             return PollOutcome.LOST

@@ -6,13 +6,11 @@ Celery beat runs the `dispatch` task, which queries the database for polls that 
 from __future__ import annotations
 
 import logging
-import threading
 
-from celery import shared_task
-from django.db import OperationalError
+from celery import current_app
 
 from brokers import clock
-from brokers.collect import disk
+from brokers.collect import DEFINITIONS_TASK, POLL_TASK, disk
 from brokers.collect.claims import (
     POLL_DEADLINE_S,
     Claim,
@@ -31,11 +29,9 @@ from brokers.series.signals import definitions_read, snapshot_stored
 
 logger = logging.getLogger(__name__)
 
-# With many brokers, a dispatch can outlast its interval. Further dispatches would only compete for the same claims.
-_dispatching = threading.Lock()
+_TASKS = {PollType.METRICS: POLL_TASK, PollType.DEFINITIONS: DEFINITIONS_TASK}
 
 
-@shared_task(name="brokers.collect.tasks.dispatch", ignore_result=True)
 def dispatch() -> int:
     """Claim and enqueue every poll that is due, and return the number enqueued.
 
@@ -45,42 +41,27 @@ def dispatch() -> int:
     if short:
         logger.error("%s %s", short, disk.REMEDY)
         return 0
-    if not _dispatching.acquire(blocking=False):
-        return 0
-    try:
-        return _dispatch_due_polls(clock.now_ms())
-    except OperationalError as error:
-        # The connection was lost or the database is down. The next dispatch is half a second later.
-        logger.warning("Skipped polling because of a database error: %s", error)
-        return 0
-    finally:
-        _dispatching.release()
-
-
-def _dispatch_due_polls(moment: int) -> int:
+    moment = clock.now_ms()
     if not is_anything_due(moment):
         return 0
     sent = 0
     for broker_id in list_broker_ids_due_for_poll(moment, PollType.METRICS):
-        sent += _claim_and_enqueue_poll(poll, broker_id, moment, PollType.METRICS)
+        sent += _claim_and_enqueue_poll(broker_id, moment, PollType.METRICS)
     readings = count_refreshes_that_can_start(moment)
     if readings:
         for broker_id in list_broker_ids_due_for_poll(moment, PollType.DEFINITIONS)[:readings]:
-            sent += _claim_and_enqueue_poll(definitions, broker_id, moment, PollType.DEFINITIONS)
+            sent += _claim_and_enqueue_poll(broker_id, moment, PollType.DEFINITIONS)
     return sent
 
 
-@shared_task(name="brokers.collect.tasks.poll", ignore_result=True)
 def poll(broker_id: int, token: str) -> str:
     """Poll a broker that has already been claimed, and send the `snapshot_stored` signal on success."""
     outcome = poll_broker_and_log_errors(broker_id, token)
     if outcome is PollOutcome.STORED:
-        # A failing receiver is logged and doesn't affect the poll.
         snapshot_stored.send_robust(None, broker_id=broker_id, directory=get_label_cache(broker_id).directory)
     return outcome
 
 
-@shared_task(name="brokers.collect.tasks.definitions", ignore_result=True)
 def definitions(broker_id: int, token: str) -> str:
     """Refresh a claimed broker's definitions, and send the `definitions_read` signal on success."""
     outcome = refresh_definitions(broker_id, token)
@@ -89,19 +70,21 @@ def definitions(broker_id: int, token: str) -> str:
     return outcome
 
 
-def _claim_and_enqueue_poll(task: object, broker_id: int, moment: int, poll_type: PollType) -> bool:
+def _claim_and_enqueue_poll(broker_id: int, moment: int, poll_type: PollType) -> bool:
     claimed = claim_poll(broker_id, moment, poll_type)
     if claimed is None:
         return False
-    _enqueue_task(task, claimed)
+    _enqueue_task(claimed)
     return True
 
 
-def _enqueue_task(task: object, claimed: Claim) -> None:
+def _enqueue_task(claimed: Claim) -> None:
     # Discard a task that doesn't start in time, because its claim is about to expire.
     expires = POLL_DEADLINE_S if claimed.poll_type is PollType.METRICS else 15.0
     try:
-        task.apply_async(args=(claimed.broker_id, claimed.token), expires=expires, ignore_result=True)  # type: ignore[attr-defined]
+        current_app.send_task(
+            _TASKS[claimed.poll_type], (claimed.broker_id, claimed.token), expires=expires, ignore_result=True
+        )
     except Exception:
         release_claim(claimed.broker_id, claimed.token, claimed.poll_type)
         raise

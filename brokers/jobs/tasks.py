@@ -6,12 +6,9 @@ a long job never blocks the Celery queue.
 
 from __future__ import annotations
 
-import logging
 from typing import Any
 
-from celery import shared_task
 from celery.signals import worker_shutdown, worker_shutting_down
-from django.db import DatabaseError
 from django.db.models import Q
 
 from brokers import clock
@@ -19,21 +16,13 @@ from brokers.batch_delete import KEEPS_MS, delete_in_batches
 from brokers.jobs.models import LIVE, Job
 from brokers.jobs.worker import Worker
 
-logger = logging.getLogger(__name__)
 worker = Worker()
 
 
-@shared_task(name="brokers.jobs.tasks.look", ignore_result=True)
-def look() -> int:
-    """Start waiting jobs and return the number started."""
-    try:
-        return worker.start_waiting_jobs()
-    except DatabaseError as error:
-        logger.warning("Could not claim a job: %s. Retrying.", error)
-        return 0
+def start_waiting_jobs() -> int:
+    return worker.start_waiting_jobs()
 
 
-@shared_task(name="brokers.jobs.tasks.tidy", ignore_result=True)
 def tidy() -> int:
     """Delete old finished jobs and their records, and return the number of jobs deleted.
 

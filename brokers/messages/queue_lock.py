@@ -12,6 +12,7 @@ import secrets
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 
 from django.db import IntegrityError, transaction
 from django.db.models import Q
@@ -30,6 +31,7 @@ from brokers.messages.models import ArchivedMessage, Place, QueueHold
 from brokers.messages.peek_planning import CrashProtection
 from brokers.messages.replay import rescued_messages
 from brokers.messages.replay.replay_job import build_queue_lock_key
+from brokers.periodic.parts import run_part
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.errors import BrokerError, ResponseError
 from brokers.rabbitmq.structs import Policy
@@ -301,18 +303,24 @@ def release_abandoned_locks() -> int:
 
     Return the number of locks that could not be cleaned up. A Celery task calls this every minute.
     """
-    left = 0
     rows = QueueHold.objects.filter(leases.build_available_lease_filter(clock.now_ms(), LEASE_MS)).exclude(
         claim="", policy="", safety_queue=""
     )
-    for row in rows.select_related("broker"):
-        lease = leases.acquire_lease(QueueHold.objects.filter(pk=row.pk), LEASE_MS)
-        if lease is not None:
-            hold = QueueLock(row.broker, row, lease)
-            hold.in_doubt = archive_storage.load_possible_redeliveries(row.broker, row.vhost, row.queue)
-            hold.release()
-            left += QueueHold.objects.filter(pk=row.pk).exclude(policy="", safety_queue="").exists()
-    return left
+    return sum(
+        run_part("Queue lock cleanup", row.broker_id, partial(_release_abandoned_lock, row), default=True, limit_s=300)
+        for row in rows.select_related("broker")
+    )
+
+
+def _release_abandoned_lock(row: QueueHold) -> bool:
+    """Return whether a temporary policy or queue is left."""
+    lease = leases.acquire_lease(QueueHold.objects.filter(pk=row.pk), LEASE_MS)
+    if lease is None:
+        return False
+    hold = QueueLock(row.broker, row, lease)
+    hold.in_doubt = archive_storage.load_possible_redeliveries(row.broker, row.vhost, row.queue)
+    hold.release()
+    return QueueHold.objects.filter(pk=row.pk).exclude(policy="", safety_queue="").exists()
 
 
 def _acquire_lease(broker: Broker, vhost: str, queue: str, job_id: int | None) -> tuple[QueueHold, Lease]:

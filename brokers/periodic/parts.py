@@ -66,10 +66,10 @@ def run_part(
     return result
 
 
-def record_failure(error: Exception) -> None:
-    """Mark the running part as failed, for code that handles and logs an unexpected exception itself."""
+def record_failure(error: Exception | str) -> None:
+    """Mark the running part as failed, for code that handles and logs an error itself."""
     if stack := calls.get_stack():
-        stack[-1].error = describe_error(error)
+        stack[-1].error = error if isinstance(error, str) else describe_error(error)
 
 
 @contextmanager

@@ -21,5 +21,6 @@ def find_due_probe_schedules(now_ms: int) -> QuerySet[ProbePlan]:
     return ProbePlan.objects.filter(Q(due_ms__lte=now_ms) | Q(due_ms__gt=now_ms + 2 * EVERY_MS), broker__paused=False)
 
 
-def has_due_probes(now_ms: int) -> bool:
-    return find_due_probe_schedules(now_ms).exists()
+def list_due_broker_ids(now_ms: int) -> list[int]:
+    """Return the brokers that are due, most overdue first."""
+    return list(find_due_probe_schedules(now_ms).order_by("due_ms").values_list("broker_id", flat=True))

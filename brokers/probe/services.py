@@ -4,9 +4,6 @@ from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, dataclass, replace
-from threading import Thread
-
-from django.db import connections
 
 from brokers import clock
 from brokers.batch_delete import delete_in_batches
@@ -82,26 +79,12 @@ def unschedule_probe(broker: Broker) -> bool:
     return bool(ProbePlan.objects.filter(broker=broker).delete()[0])
 
 
-def start_due_probes() -> list[Thread]:
-    """Start a probe for each broker that is due, and return the threads.
-
-    Each probe has its own thread, because an unresponsive broker must not block the worker, which also sends
-    notifications.
-    """
-    now, threads = clock.now_ms(), []
-    for planned in find_due_probe_schedules(now).select_related("broker"):
-        # The conditional update lets only one worker claim the probe.
-        if ProbePlan.objects.filter(pk=planned.pk, due_ms=planned.due_ms).update(due_ms=now + EVERY_MS):
-            threads.append(Thread(target=_run_scheduled_probe, args=(planned,), name="canary", daemon=True))
-            threads[-1].start()
-    return threads
-
-
-def _run_scheduled_probe(planned: ProbePlan) -> None:
-    try:
+def run_scheduled_probe(broker_id: int) -> None:
+    """Probe a broker if its scheduled probe is due."""
+    now = clock.now_ms()
+    for planned in find_due_probe_schedules(now).filter(broker=broker_id).select_related("broker"):
+        ProbePlan.objects.filter(pk=planned.pk).update(due_ms=now + EVERY_MS)
         probe_broker(planned.broker, ProbeSettings(planned.vhost, planned.queue_type, planned.protocol, planned.tls))
-    finally:
-        connections.close_all()
 
 
 def delete_old_probe_results() -> int:

@@ -25,4 +25,7 @@ def _record_user_activity_after_poll(broker: Any, definitions: Any, **_: Any) ->
 
     The polling module is imported here rather than at startup, so that processes that never poll don't load it.
     """
-    importlib.import_module("brokers.usage.polling").record_user_activity_after_poll(broker, definitions)
+    from brokers.periodic.parts import run_part  # noqa: PLC0415 - it imports models
+
+    record = importlib.import_module("brokers.usage.polling").record_user_activity_after_poll
+    run_part("Usage recording", broker.pk, lambda: record(broker, definitions), default=None, limit_s=120, threads=1)

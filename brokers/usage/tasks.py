@@ -5,7 +5,6 @@ from __future__ import annotations
 from functools import cache
 from typing import TYPE_CHECKING, Final
 
-from celery import shared_task
 from celery.signals import worker_shutdown, worker_shutting_down
 
 from brokers import clock
@@ -29,13 +28,11 @@ def _get_listeners() -> ListenerThreads:
     return listeners
 
 
-@shared_task(name="brokers.usage.tasks.start_listeners", ignore_result=True)
 def start_listeners() -> int:
     """Start the enabled event listeners that aren't running in any process."""
     return _get_listeners().start_due_listeners()
 
 
-@shared_task(name="brokers.usage.tasks.delete_old_usage", ignore_result=True)
 def delete_old_usage() -> int:
     """Delete usage data that is older than 400 days, and change events that are older than two days."""
     now = clock.now_ms()

@@ -13,7 +13,6 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, TypedDict
 
-from celery import shared_task
 from django.conf import settings
 from django.contrib.auth import BACKEND_SESSION_KEY, HASH_SESSION_KEY, SESSION_KEY
 from django.contrib.sessions.backends.base import SessionBase
@@ -139,7 +138,6 @@ def get_session_user(session_key: str | None) -> User | None:
     )
 
 
-@shared_task(name="dashboard.accounts.sessions.delete_expired", ignore_result=True)
 def delete_expired() -> None:
     """Delete expired sessions, including sign-ins that were never completed."""
     SessionStore.clear_expired()

@@ -8,7 +8,6 @@ from datetime import timedelta
 from typing import Final
 
 import msgspec
-from celery import shared_task
 from cryptography.fernet import InvalidToken
 
 from brokers import clock
@@ -51,7 +50,6 @@ def has_undo(entry_id: int) -> bool:
     return AuditStep.objects.filter(entry=entry_id).exclude(sealed_undo=b"").exists()
 
 
-@shared_task(name="dashboard.accounts.undo_log.delete_expired", ignore_result=True)
 def delete_expired() -> None:
     """Delete the `AuditStep` rows that are too old to undo. The audit log entries that they belong to are kept."""
     AuditStep.objects.filter(created_at__lt=clock.now() - RETENTION).delete()

@@ -29,4 +29,14 @@ def _record_change_authors(broker_id: int, since_ms: int, **_: Any) -> None:
 
 def _record_changes(broker: Any, definitions: Any, began_ms: int, **_: Any) -> None:
     """Record the changes found by a poll. The recorder is imported lazily, so that only polling workers load it."""
-    importlib.import_module("dashboard.timeline.recorder").record_changes(broker, definitions, began_ms)
+    from brokers.periodic.parts import run_part  # noqa: PLC0415 - it imports models
+
+    record = importlib.import_module("dashboard.timeline.recorder").record_changes
+    run_part(
+        "Timeline recording",
+        broker.pk,
+        lambda: record(broker, definitions, began_ms),
+        default=None,
+        limit_s=120,
+        threads=1,
+    )

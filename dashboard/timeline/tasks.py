@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from celery import shared_task
-
 from brokers import clock
 from brokers.batch_delete import KEEPS_MS, delete_in_batches
 from brokers.registry.models import Broker
@@ -15,7 +13,6 @@ from dashboard.timeline.models import AffectedObject, ObservedChange
 MAX_AFFECTED_OBJECTS: Final = 200_000
 
 
-@shared_task(name="dashboard.timeline.tasks.delete_old_changes", ignore_result=True)
 def delete_old_changes() -> None:
     """Delete recorded changes that are more than 400 days old.
 

@@ -7,7 +7,7 @@ import itertools
 import pytest
 
 from brokers.alerts import broker_outages
-from brokers.alerts.due_check import has_unresponsive_brokers
+from brokers.alerts.due_check import list_unresponsive_broker_ids
 from brokers.alerts.evaluate import evaluate_rules
 from brokers.alerts.models import Alert
 from brokers.collect.models import BrokerEvent, PollState
@@ -47,7 +47,7 @@ def test_new_rule_fires_for_an_ongoing_outage(clock) -> None:
     create_event(broker, -200_000, "unreachable")
     PollState.objects.filter(broker=broker).update(failures=20_000)
     make_rule(name="No answer", measure="staleness", kind="broker", above=60, for_ms=60_000)
-    assert has_unresponsive_brokers(START)
+    assert list_unresponsive_broker_ids(START)
     clock.freeze(START)
     evaluate_rules(broker.id, silent=True)
     assert Alert.objects.get().state == "firing"

@@ -135,7 +135,7 @@ def test_doctor_warns_when_remote_browsers_would_be_rejected(
 @pytest.mark.django_db
 def test_doctor_cleans_up_its_test_job(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(process_health.answer, "apply_async", lambda *_, **__: None)
-    monkeypatch.setattr(process_health.look, "apply_async", lambda *_, **__: None)
+    monkeypatch.setattr(process_health.current_app, "send_task", lambda *_, **__: None)
     wrong = {one.subject for one in process_health.check_background_processes(patience_s=0.1) if one.remedy}
     assert wrong == {"worker", "jobs"}
     assert not process_health.Job.objects.exists()

@@ -14,8 +14,6 @@ import brokers.clock
 _TIMERS = (
     "brokers.collect.disk._seen",
     "dashboard.core.config.heap._next_trim",
-    "dashboard.problems.notifications.tasks._rests_until",
-    "dashboard.problems.detection.tasks._rests_until",
 )
 
 
@@ -71,4 +69,5 @@ def install_clock(test_clock: Clock, monkeypatch: pytest.MonkeyPatch) -> Clock:
     monkeypatch.setattr(timezone, "now", brokers.clock.now)
     for name in _TIMERS:
         monkeypatch.setattr(name, import_string(name))
+    monkeypatch.setattr("brokers.periodic.runner._paused_until", {})
     return test_clock

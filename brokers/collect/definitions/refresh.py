@@ -30,6 +30,7 @@ from brokers.collect.responses.management_metrics import build_node_reports
 from brokers.collect.snapshot.labels import count_polled_objects, get_label_cache
 from brokers.lag.pace_store import get_broker_paces
 from brokers.lag.time_lag_tracker import estimate_message_ages_by_queue
+from brokers.periodic.parts import record_failure
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry import slots
 from brokers.registry.connections import get_http_clients as clients_of
@@ -72,9 +73,11 @@ def refresh_definitions(broker_id: int, token: str) -> PollOutcome:
     except DatabaseError as error:
         # Nothing can be written now. The claim will expire, and the next refresh will catch up.
         logger.error("Broker %s: its definitions could not be stored: %s", broker_id, error)
+        record_failure(error)
         return PollOutcome.LOST
     except Exception as error:
         logger.exception("Broker %s: reading definitions failed with an internal error", broker_id)
+        record_failure(error)
         detail = f"Reading definitions failed with an internal error ({type(error).__name__}). See the worker's log."
         return _record_failure(broker, token, began_ms, detail)
 

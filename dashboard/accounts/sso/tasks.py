@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from celery import shared_task
 from django.conf import settings
 
 from brokers import clock
@@ -12,7 +11,6 @@ from dashboard.accounts.models import User
 from dashboard.accounts.rights import increment_epoch
 
 
-@shared_task(name="dashboard.sso.tasks.recheck_members", ignore_result=True)
 def recheck_members() -> None:
     """Refresh members' groups from the identity provider.
 

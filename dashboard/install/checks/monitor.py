@@ -3,7 +3,7 @@
 - Ready: the checks pass, and the main loop is running.
 - Live: the main loop is running, or is waiting for the database or Redis, which a restart wouldn't fix.
 
-Tasks and jobs have their own threads, so a long task affects neither result.
+Tasks and jobs have their own threads. A long task affects neither result, but a task that stays hung fails `live`.
 """
 
 from __future__ import annotations
@@ -83,14 +83,16 @@ def _monitor_forever() -> None:
 def update_probes() -> str:
     """Run the checks and store the results. Return the message of the failed checks, or ""."""
     # The Celery application imports this module before Django has loaded the models.
+    from brokers.periodic import watchdog  # noqa: PLC0415 - as above
     from dashboard.common.process_checks.presence import announce_processes  # noqa: PLC0415 - as above
     from dashboard.install.checks.registry import Stage, run_checks  # noqa: PLC0415 - as above
 
     running = [process for process, at in _last_loop.copy().items() if clock.monotonic() - at < _STALLED_S]
     # Before the checks, which can block on a frozen server.
     for process in running:
-        probe_results.write_result(settings.WARREN_DATA_DIR, process, "live")
+        probe_results.write_result(settings.WARREN_DATA_DIR, process, "live", watchdog.find_reason_to_restart())
     announce_processes(running)
+    watchdog.check_running_tasks()
     failures = {check: finding for check, finding in run_checks(Stage.WORKER_PROBE) if finding.remedy}
     problem = " ".join(map(str, failures.values()))
     if not all(check.is_transient for check in failures):

@@ -7,13 +7,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 
+from celery import current_app
+
 from brokers import clock
 from brokers.jobs.models import Job, JobState
-from brokers.jobs.tasks import look
 from dashboard.common.process_checks.finding import Finding
 from dashboard.core.config.data_folder import COMMAND
 from dashboard.install.checks.shared_settings import find_differing_settings
 from dashboard.install.checks.tasks import KIND, answer
+from dashboard.schedule import START_JOBS
 
 # Each process normally responds within a second.
 PATIENCE_S = 10.0
@@ -40,7 +42,7 @@ def check_background_processes(patience_s: float = PATIENCE_S) -> Iterator[Findi
         by_beat = _wait_until(patience_s, is_job_done)
         if not by_beat:
             # If a jobs process runs the job now, then beat failed to announce it.
-            look.apply_async(expires=patience_s, retry=False)
+            current_app.send_task(START_JOBS.name, expires=patience_s, retry=False)
         by_us = by_beat or _wait_until(patience_s / 2, is_job_done)
         by_worker = _wait_until(patience_s / 2, has_worker_responded)
         reports = dict(ours.values_list("pk", "progress"))

@@ -14,6 +14,8 @@ from dashboard.install.supervisor.plan import Child
 from dashboard.install.supervisor.portability import can_fork_without_exec
 
 _WORKER_THREADS = 16
+# More than the tasks of the jobs queue can use together, so a notification never waits. Threads start on demand.
+_JOBS_THREADS = 48
 # Short-lived threads read large responses. With one glibc arena per thread, freed memory is not reused by other
 # threads. Blocks above the threshold return to the system immediately; allocating 5 MB again was measured at 2 ms.
 _MEMORY = {"MALLOC_ARENA_MAX": "2", "MALLOC_MMAP_THRESHOLD_": str(8 * 2**20)}
@@ -52,8 +54,8 @@ def list_processes() -> list[Child]:
     ]
     alone = ("--without-gossip", "--without-mingle", "--without-heartbeat", "--loglevel", "WARNING")
     worker = [*celery, "worker", "--pool", "threads", "--concurrency", str(_WORKER_THREADS), *alone]
-    # One thread polls for jobs. Each job runs in its own thread (see brokers.jobs.worker).
-    jobs = [*celery, "worker", "--queues", QUEUE, "--pool", "threads", "--concurrency", "1", *alone]
+    # The pool runs the periodic tasks. Each job runs in its own thread (see brokers.jobs.worker).
+    jobs = [*celery, "worker", "--queues", QUEUE, "--pool", "threads", "--concurrency", str(_JOBS_THREADS), *alone]
     beat = [
         *(*celery, "beat", "--loglevel", "WARNING", "--pidfile", ""),
         # The schedule is kept in memory, because the periodic tasks need no state across restarts.

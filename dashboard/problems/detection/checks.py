@@ -28,8 +28,6 @@ EVERY_MS, _REST_FACTOR, LONGEST_REST_MS = 300_000, 100, 900_000
 _EARLY_MS, _EARLY_REST_FACTOR, _LONGEST_EARLY_REST_MS = 10_000, 20, 120_000
 # Checks start every 15 seconds, so an urgent check runs every 30 or 60 seconds, however long it takes.
 URGENT_EVERY_MS, EVERY_MINUTE_MS = 23_000, 53_000
-# If a check doesn't finish, for example because its process died, it runs again after this time.
-_LEASE_MS, _URGENT_LEASE_MS = 900_000, 60_000
 _AFTER_CHANGE = Q(code__endswith="_after_change")
 # The stored problems that each check opens and resolves.
 _PROBLEMS_OF: dict[str, Q] = {
@@ -111,13 +109,13 @@ def _is_check_due(check: Check, changed_ms: float, now_ms: int) -> bool:
 
 
 def run_check(check: Check, read: Callable[[Broker, int], CheckResult], now_ms: int) -> None:
-    """Run a check and store its result. Do nothing if another process has already started the same check."""
+    """Run a check and store its result. Do nothing if the check has run since `check` was loaded."""
     is_urgent = check.source in URGENT_CHECKS
-    every_ms, lease_ms = (URGENT_EVERY_MS, _URGENT_LEASE_MS) if is_urgent else (EVERY_MS, _LEASE_MS)
+    every_ms = URGENT_EVERY_MS if is_urgent else EVERY_MS
     row = Check.objects.filter(pk=check.pk)
     # What a check remembers is dated in the future if the clock was set back.
     reset = {"state": None} if check.began_ms > now_ms + EVERY_MS else {}
-    if not row.filter(began_ms=check.began_ms).update(began_ms=now_ms, due_ms=now_ms + lease_ms, took_ms=None, **reset):
+    if not row.filter(began_ms=check.began_ms).update(began_ms=now_ms, due_ms=now_ms + every_ms, took_ms=None, **reset):
         return
     began = clock.monotonic()
     outcome: dict[str, object]

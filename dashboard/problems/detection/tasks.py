@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import threading
-import time
 from collections.abc import Sequence
-
-from celery import shared_task
+from functools import partial
 
 from brokers import clock
 from brokers.batch_delete import delete_in_batches
 from brokers.clock import DAY_MS
+from brokers.periodic.parts import run_part
 from brokers.problems.models import ROUTINE_CHECKS, URGENT_CHECKS, CheckType, Occurrence
 from dashboard.problems.detection.advice import collect_configuration_advice
 from dashboard.problems.detection.checks import list_due_checks, run_check
@@ -25,8 +23,6 @@ from dashboard.problems.detection.tracking import record_new_and_resolved_proble
 from dashboard.problems.notifications.tasks import create_and_deliver_notifications
 
 KEEP_RESOLVED_MS = 30 * DAY_MS
-# Tracking takes at most this share of a core, but pauses no longer than `_LONGEST_REST_S`.
-TRACKING_SHARE, _LONGEST_REST_S = 0.01, 40
 _READERS = {
     CheckType.ADVICE: collect_configuration_advice,
     CheckType.PERMISSIONS: find_permission_problems,
@@ -35,54 +31,38 @@ _READERS = {
     CheckType.LEAKS: find_leaks,
     CheckType.TIMEOUTS: find_consumer_timeouts,
 }
-# Checks use only a few worker threads, to leave the others free for polling.
-_routine_threads, _urgent_threads = threading.Semaphore(1), threading.Semaphore(4)
-_tracking = threading.Lock()
-_rests_until = 0.0
 
 
-@shared_task(name="dashboard.problems.tasks.track", ignore_result=True)
 def track() -> None:
     """Record the start and end of problems, and notify about them."""
-    global _rests_until  # noqa: PLW0603 - each process keeps its own pace
-    if clock.monotonic() < _rests_until or not _tracking.acquire(blocking=False):
-        return
-    try:
-        began = time.thread_time()
-        sync_failure_problems(clock.now_ms())
-        sync_stopped_scan_problems(clock.now_ms())
-        create_and_deliver_notifications(record_new_and_resolved_problems(clock.now_ms()))
-        _rests_until = clock.monotonic() + min(_LONGEST_REST_S, (time.thread_time() - began) / TRACKING_SHARE)
-    finally:
-        _tracking.release()
+    sync_failure_problems(clock.now_ms())
+    sync_stopped_scan_problems(clock.now_ms())
+    create_and_deliver_notifications(record_new_and_resolved_problems(clock.now_ms()))
 
 
-@shared_task(name="dashboard.problems.tasks.check", ignore_result=True)
 def check() -> None:
     """Run the routine checks that are due, one at a time."""
-    _run_due_checks(ROUTINE_CHECKS, _routine_threads)
+    _run_due_checks(ROUTINE_CHECKS)
 
 
-@shared_task(name="dashboard.problems.tasks.check_urgent", ignore_result=True)
 def check_urgent() -> None:
     """Run the urgent checks that are due. If one is slow, the next call of this task runs the remaining ones."""
-    _run_due_checks(URGENT_CHECKS, _urgent_threads)
+    _run_due_checks(URGENT_CHECKS)
 
 
-def _run_due_checks(types: Sequence[CheckType], threads: threading.Semaphore) -> None:
-    if not threads.acquire(blocking=False):
-        return
-    try:
-        for due in list_due_checks(clock.now_ms(), types):
-            run_check(due, _READERS[CheckType(due.source)], clock.now_ms())
-            # Tracking may be resting, and a refusal must notify within a minute.
-            if due.source == CheckType.NARROWING and has_new_refusal(due.broker, clock.now_ms()):
-                create_and_deliver_notifications()
-    finally:
-        threads.release()
+def _run_due_checks(types: Sequence[CheckType]) -> None:
+    for due in list_due_checks(clock.now_ms(), types):
+        check_type = CheckType(due.source)
+        run = partial(run_check, due, _READERS[check_type], clock.now_ms())
+        limit_s = 180 if check_type in URGENT_CHECKS else 900
+        run_part(
+            check_type.label.capitalize(), due.broker_id, run, default=None, limit_s=limit_s, threads=1, lease=True
+        )
+        # Tracking may be resting, and a refusal must notify within a minute.
+        if check_type == CheckType.NARROWING and has_new_refusal(due.broker, clock.now_ms()):
+            create_and_deliver_notifications()
 
 
-@shared_task(name="dashboard.problems.tasks.delete_resolved", ignore_result=True)
 def delete_resolved() -> int:
     """Delete the records of problems that were resolved long ago."""
     return delete_in_batches(Occurrence.objects.filter(ended_ms__lt=clock.now_ms() - KEEP_RESOLVED_MS))

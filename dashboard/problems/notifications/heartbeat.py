@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 
-from celery import shared_task
 from django.conf import settings
 from django.db import DatabaseError
 
@@ -20,7 +19,6 @@ LATE_MS = 600_000
 _CLOCKS_DIFFER_MS = 60_000
 
 
-@shared_task(name="dashboard.notifying.heartbeat.beat", ignore_result=True)
 def beat() -> bool:
     """Ping WARREN_HEARTBEAT_URL if Warren is polling its brokers. Return whether the ping succeeded."""
     url = settings.WARREN_HEARTBEAT_URL

@@ -65,4 +65,4 @@ def test_cleanup_limits_the_number_of_stored_changes_per_broker(monkeypatch: pyt
 
 
 def test_cleanup_is_in_the_beat_schedule() -> None:
-    assert tasks.tidy.name in {entry["task"] for entry in app.conf.beat_schedule.values()}
+    assert "brokers.access.tasks.tidy" in {entry["task"] for entry in app.conf.beat_schedule.values()}

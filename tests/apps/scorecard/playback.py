@@ -23,14 +23,15 @@ from brokers.collect.models import PollState
 from brokers.decoders import warm_up_msgspec_decoders
 from brokers.lag.state import ConsumerState
 from brokers.metrics.current_values import get_metric_column
+from brokers.periodic.runner import is_task_due, run_task
 from brokers.rabbitmq import http
 from brokers.registry import services
 from brokers.series.latest_snapshot import get_latest_snapshot
 from brokers.series.metrics import Kind
-from dashboard import beat
 from dashboard.accounts.models import Role
 from dashboard.accounts.tokens import create_token
 from dashboard.celery import app
+from dashboard.schedule import TASKS
 from tests.apps.scorecard.catalog import WORKLOADS
 from tests.apps.scorecard.observer import Observer, observe
 from tests.apps.scorecard.recorded_broker import RecordedBroker
@@ -125,12 +126,12 @@ def _poll(broker_id: int, now_ms: int, due_s: dict[str, float], at_s: float) -> 
 
 def _run_due_tasks(due_s: dict[str, float], at_s: float, now_ms: int) -> None:
     for prefix in _TASKS:
-        for entry in app.conf.beat_schedule.values():
-            name, every_s = entry["task"], entry["schedule"]
-            if name.startswith(prefix) and due_s[name] <= at_s:
-                due_s[name] = (at_s // every_s + 1) * every_s
-                if name not in beat._HAS_WORK or beat._HAS_WORK[name](now_ms):
-                    app.tasks[name]()
+        for task in TASKS:
+            every_s = task.interval_s
+            if task.name.startswith(prefix) and due_s[task.name] <= at_s:
+                due_s[task.name] = (at_s // every_s + 1) * every_s
+                if is_task_due(task, now_ms):
+                    run_task(task)
                     courier.join()
 
 

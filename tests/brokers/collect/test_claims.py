@@ -12,8 +12,10 @@ from hypothesis import strategies as st
 from brokers.collect import claims, tasks
 from brokers.collect.claims import PollType
 from brokers.collect.models import PollState
+from brokers.periodic.runner import run_task
 from brokers.registry import services
 from brokers.registry.models import Broker
+from dashboard.schedule import DISPATCH
 
 pytestmark = pytest.mark.gate
 
@@ -117,11 +119,12 @@ def test_dispatch_is_skipped_while_another_is_running(shop: Broker, monkeypatch:
 
     def enqueue(*_) -> None:
         services.add_broker(services.BrokerInput(name="due", management_url="http://127.0.0.1:2"))
-        monkeypatch.setattr(tasks, "_enqueue_task", lambda *_: None)
-        overlapping.append(tasks.dispatch())
+        monkeypatch.setattr(tasks, "_enqueue_task", overlapping.append)
+        run_task(DISPATCH)
 
     monkeypatch.setattr(tasks, "_enqueue_task", enqueue)
-    assert (tasks.dispatch(), overlapping) == (1, [0])
+    run_task(DISPATCH)
+    assert overlapping == []
     assert tasks.dispatch() == 1
 
 

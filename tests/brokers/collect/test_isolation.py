@@ -17,10 +17,12 @@ from brokers.collect import claims, tasks
 from brokers.collect.claims import Claim, PollType
 from brokers.collect.models import PollState
 from brokers.collect.state import UNREACHABLE_FAILURES
+from brokers.periodic.runner import run_task
 from brokers.rabbitmq.http import Limits
 from brokers.registry import connections
 from brokers.registry.models import Broker
 from brokers.series.models import Snapshot
+from dashboard.schedule import DEFINITIONS, POLL
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker
 from tests.support.certificates import make_certificate, make_server_context
@@ -47,14 +49,14 @@ class Worker:
         self.sent: list[tuple[PollType, int]] = []
         self.work: list[Future[None]] = []
 
-    def send(self, task: object, claimed: Claim) -> None:
+    def send(self, claimed: Claim) -> None:
         self.sent.append((claimed.poll_type, claimed.broker_id))
-        self.work.append(self.pool.submit(self._run_task, task, claimed))
+        self.work.append(self.pool.submit(self._run_task, claimed))
 
     @staticmethod
-    def _run_task(task: object, claimed: Claim) -> None:
+    def _run_task(claimed: Claim) -> None:
         try:
-            task(claimed.broker_id, claimed.token)  # type: ignore[operator]
+            run_task(POLL if claimed.poll_type is PollType.METRICS else DEFINITIONS, claimed.broker_id, claimed.token)
         finally:
             connection.close()
 

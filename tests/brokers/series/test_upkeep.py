@@ -10,12 +10,14 @@ import pytest
 from django.db import OperationalError, connection
 from django.test.utils import CaptureQueriesContext
 
-from brokers.series import compact, sql, tasks, upkeep
+from brokers.periodic.runner import run_task
+from brokers.series import compact, sql, upkeep
 from brokers.series.levels import Level
 from brokers.series.metrics import Kind
 from brokers.series.models import Block, Snapshot, Span
 from brokers.series.read import find_history_start_ms, read_series, read_series_by_object
 from brokers.series.retention import Retention, set_retention
+from dashboard.schedule import HISTORY
 from tests.brokers.series.histories import (
     BEGIN,
     HOUR,
@@ -173,12 +175,13 @@ def test_full_disk_leaves_history_unchanged(
         raise OperationalError("database or disk is full")
 
     monkeypatch.setattr(sql, "insert_blocks", raise_disk_full)
-    assert tasks.keep(written.broker.id) == 0
+    run_task(HISTORY)
     assert "database or disk is full" in caplog.text
     assert not Span.objects.exists()
     assert_same(before, everything(written))
     monkeypatch.setattr(sql, "insert_blocks", plain)
-    assert tasks.keep(written.broker.id) > 0
+    run_task(HISTORY)
+    assert Span.objects.exists()
     assert samples_stored(written.broker.id) == sorted(written.polls)
 
 

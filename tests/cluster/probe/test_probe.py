@@ -82,9 +82,8 @@ def test_probes_can_be_run_and_scheduled_from_the_page(any_broker, vhost):
     assert AuditEntry.objects.get(action="probe.run").outcome == "done"
 
     client.post(address, {"act": "plan", "vhost": vhost, "queue_type": "classic"})
-    [canary] = services.start_due_probes()
-    canary.join()
-    assert not services.start_due_probes()  # a minute has not passed
+    services.run_scheduled_probe(row.pk)
+    services.run_scheduled_probe(row.pk)  # a minute has not passed
     assert ProbeRound.objects.count() == 2
     client.post(address, {"act": "stop"})
     assert not ProbePlan.objects.exists()

@@ -18,7 +18,7 @@ from brokers.registry import services
 from dashboard.beat import Scheduler
 from dashboard.celery import app
 
-DISPATCH, KEEP = "brokers.collect.tasks.dispatch", "brokers.series.tasks.keep_all"
+DISPATCH, TRACK = "brokers.collect.tasks.dispatch", "dashboard.problems.tasks.track"
 LOOK = "brokers.jobs.tasks.look"
 
 
@@ -45,41 +45,41 @@ def scheduler() -> RecordingScheduler:
 def sent(scheduler: RecordingScheduler) -> list[str]:
     heard.clear()
     for entry in scheduler.schedule.values():
-        if entry.task in {DISPATCH, KEEP, LOOK}:
+        if entry.task in {DISPATCH, TRACK, LOOK}:
             scheduler.apply_entry(entry)
     return sorted(heard)
 
 
 def test_polling_is_scheduled_only_if_a_broker_is_due(transactional_db: None, scheduler: RecordingScheduler) -> None:
-    assert sent(scheduler) == [KEEP]
+    assert sent(scheduler) == [TRACK]
     services.add_broker(services.BrokerInput(name="shop", management_url="http://127.0.0.1:1", cadence_s=5))
-    assert sent(scheduler) == [DISPATCH, KEEP]
+    assert sent(scheduler) == [DISPATCH, TRACK]
     claims.list_broker_ids_due_for_poll(now_ms())
     later = now_ms() + 4_000
     PollState.objects.update(next_due_ms=later, definitions_due_ms=later)
-    assert sent(scheduler) == [KEEP]
+    assert sent(scheduler) == [TRACK]
 
 
 def test_worker_task_is_scheduled_only_if_a_job_needs_one(
     transactional_db: None, scheduler: RecordingScheduler
 ) -> None:
     job = jobs.create_job("test", title="Replay")
-    assert sent(scheduler) == [LOOK, KEEP]
+    assert sent(scheduler) == [LOOK, TRACK]
     jobs.pause_job(job.pk)
-    assert sent(scheduler) == [KEEP]
+    assert sent(scheduler) == [TRACK]
     # The job's worker has stopped renewing its lease.
     Job.objects.update(state=JobState.RUNNING, claimed_until_ms=now_ms() - 1)
-    assert sent(scheduler) == [LOOK, KEEP]
+    assert sent(scheduler) == [LOOK, TRACK]
 
 
 def test_polling_is_scheduled_despite_a_database_error(transactional_db: None, scheduler: RecordingScheduler) -> None:
     with connection.cursor() as cursor:
         cursor.execute("ALTER TABLE collect_pollstate RENAME TO elsewhere")
         try:
-            assert sent(scheduler) == [DISPATCH, KEEP]
+            assert sent(scheduler) == [DISPATCH, TRACK]
         finally:
             cursor.execute("ALTER TABLE elsewhere RENAME TO collect_pollstate")
-    assert sent(scheduler) == [KEEP]
+    assert sent(scheduler) == [TRACK]
 
 
 def test_scheduler_sleeps_between_tasks(scheduler: RecordingScheduler, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -93,3 +93,14 @@ def test_scheduler_sleeps_between_tasks(scheduler: RecordingScheduler, monkeypat
         ticks += 1
     assert sorted(heard) == sorted("abc" * 20)
     assert ticks <= 3 * len(heard)
+
+
+def test_scheduler_continues_after_the_clock_is_set_back(scheduler, monkeypatch):
+    now = app.now()
+    monkeypatch.setattr(app, "now", lambda: now)
+    monkeypatch.setattr(RecordingScheduler, "producer", None)
+    scheduler.merge_inplace({"a": {"task": "a", "schedule": 1}})
+    for seconds in (0, -3600, 2):
+        now += timedelta(seconds=seconds)
+        scheduler.tick()
+    assert heard == ["a"]

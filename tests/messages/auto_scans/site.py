@@ -97,7 +97,8 @@ class Site:
         AutoScanQueue.objects.update(attempted_ms=F("attempted_ms") - after_ms, needed_ms=F("needed_ms") - after_ms)
         self.broker.objects_seen.update(last_read_ms=F("last_read_ms") - after_ms)
         AutoScanSchedule.objects.update(due_ms=0)
-        return scheduler.start_due_scans()
+        job = scheduler.start_next_scan(self.broker.pk)
+        return [job] if job else []
 
     def run_due_scans(self, after_ms: int = scheduler.CHANGED_MS + 1) -> list[str]:
         """Run all scans that are due after `after_ms`, and return their queues."""

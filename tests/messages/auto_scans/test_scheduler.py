@@ -6,7 +6,7 @@ import pytest
 
 from brokers import clock
 from brokers.auto_scans import budget, scheduler
-from brokers.auto_scans.due_check import has_due_auto_scans
+from brokers.auto_scans.due_check import list_due_broker_ids
 from brokers.auto_scans.models import AutoScanQueue, AutoScanRule
 from brokers.jobs.models import Job
 from dashboard.accounts.models import AuditEntry
@@ -69,6 +69,6 @@ def test_queues_take_turns_and_the_broker_rests_in_between(any_broker, site: Sit
         assert site.schedule() == []
         began_ms = clock.now_ms()
         order.append(run_job_inline(job).params["queue"])
-        assert not has_due_auto_scans(began_ms + budget.compute_pause_ms(1000, 512_000))
-        assert has_due_auto_scans(clock.now_ms() + 7_000)
+        assert not list_due_broker_ids(began_ms + budget.compute_pause_ms(1000, 512_000))
+        assert list_due_broker_ids(clock.now_ms() + 7_000)
     assert order == ["a.dlq", "b.dlq", "c.dlq"] * 2

@@ -34,10 +34,12 @@ def _run_on_full_disk(place: Path) -> dict[str, object]:
     from django.db import OperationalError, connection
 
     from brokers.disk_full import is_disk_full
+    from brokers.periodic.runner import run_task
     from brokers.registry.models import Broker
-    from brokers.series import tasks, upkeep
+    from brokers.series import upkeep
     from brokers.series.models import Snapshot, Span
     from brokers.series.store import save_snapshot
+    from dashboard.schedule import HISTORY
     from tests.soak.durability import figures
     from tests.soak.durability.judge import verify_storage
     from tests.soak.durability.ledger import Ledger
@@ -71,7 +73,7 @@ def _run_on_full_disk(place: Path) -> dict[str, object]:
                 step()
         except OperationalError as error:
             refused["keep"] += is_disk_full(error)
-        tasks.keep(broker_id)  # as the worker calls it; must not raise
+        run_task(HISTORY, broker_id)  # as the worker calls it; must not raise
         if tries % 5 == 1:
             wrong += verify_storage(ledger, broker_id, None)[0]
         free_disk_space(place, _STEP)

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import logging
-import threading
 from contextlib import closing, suppress
+from functools import partial
 
-from django.db import DatabaseError, connections
+from django.db.models import QuerySet
 
 from brokers import clock
 from brokers.jobs.models import ACTIVE, Job
@@ -23,38 +23,30 @@ from brokers.messages.replay.watch.signals import replay_checked
 from brokers.messages.replay.watch.state import Watch, load_watch
 from brokers.messages.scans.job import start_scan
 from brokers.messages.scans.store import find_latest_scan
+from brokers.periodic.parts import run_part
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 
 logger = logging.getLogger(__name__)
 
-# If a worker dies during a check, the check is repeated after this time.
-_CLAIM_MS = 120_000
+# If a check fails or its worker dies, the check is repeated after this time.
+_RETRY_MS = 120_000
 _MIN_INTERVAL_MS, _MAX_INTERVAL_MS = 1000, 60_000
-_threads = threading.BoundedSemaphore(4)
-
-
-def start_due_checks() -> None:
-    """Check the replays that are due in a thread, because a check can block on a broker."""
-    if _threads.acquire(blocking=False):
-        threading.Thread(target=_run_checks_in_thread, name="replay watch").start()
-
-
-def _run_checks_in_thread() -> None:
-    try:
-        run_due_checks()
-    except DatabaseError as error:
-        logger.warning("Checking replays is postponed: %s", error)
-    finally:
-        _threads.release()
-        connections.close_all()
 
 
 def run_due_checks() -> None:
-    due = Job.objects.filter(follow_up_ms__lte=clock.now_ms()).exclude(state__in=ACTIVE)
-    for job in due.order_by("follow_up_ms"):
-        if due.filter(pk=job.pk).update(follow_up_ms=clock.now_ms() + _CLAIM_MS):
-            check_replay(job)
+    for job_id, broker_id in _find_due_jobs().order_by("follow_up_ms").values_list("pk", "broker_id"):
+        check = partial(_check_if_due, job_id)
+        run_part("Replay check", broker_id or 0, check, default=None, limit_s=300, threads=1, lease=True)
+
+
+def _find_due_jobs() -> QuerySet[Job]:
+    return Job.objects.filter(follow_up_ms__lte=clock.now_ms()).exclude(state__in=ACTIVE)
+
+
+def _check_if_due(job_id: int) -> None:
+    if _find_due_jobs().filter(pk=job_id).update(follow_up_ms=clock.now_ms() + _RETRY_MS):
+        check_replay(Job.objects.get(pk=job_id))
 
 
 def check_replay(job: Job) -> None:

@@ -1,0 +1,254 @@
+"""Declares every periodic task. Celery's schedule, routes and imports are derived from this list.
+
+Hourly cleanups and tasks that wait for other systems use the jobs queue, so that they never delay a poll.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+from brokers.collect import DEFINITIONS_TASK, POLL_TASK
+from brokers.jobs import QUEUE
+from brokers.periodic.task import DEFAULT_QUEUE, PeriodicTask
+
+# The path from a poll to a notification needs no task lease. Each broker and each notification has its own lease, and
+# the other steps are safe to run concurrently.
+DISPATCH = PeriodicTask(
+    name="brokers.collect.tasks.dispatch",
+    label="Poll scheduling",
+    run="brokers.collect.tasks.dispatch",
+    interval_s=0.5,
+    limit_s=30,
+    is_due="brokers.collect.due_check.is_anything_due",
+    lease=False,
+)
+POLL = PeriodicTask(
+    name=POLL_TASK,
+    label="Polling",
+    run="brokers.collect.tasks.poll",
+    interval_s=None,
+    limit_s=30,
+    lease=False,
+    threads=None,
+)
+DEFINITIONS = PeriodicTask(
+    name=DEFINITIONS_TASK,
+    label="Definitions refresh",
+    run="brokers.collect.tasks.definitions",
+    interval_s=None,
+    limit_s=120,
+    lease=False,
+    threads=None,
+)
+OUTAGE_ALERTS = PeriodicTask(
+    name="brokers.alerts.tasks.look_at_silent",
+    label="Outage alert evaluation",
+    run="brokers.alerts.tasks.evaluate_outage_rules",
+    interval_s=10,
+    limit_s=30,
+    brokers="brokers.alerts.due_check.list_unresponsive_broker_ids",
+    lease=False,
+)
+TRACK = PeriodicTask(
+    name="dashboard.problems.tasks.track",
+    label="Problem tracking",
+    run="dashboard.problems.detection.tasks.track",
+    interval_s=15,
+    lease=False,
+    cpu_share=0.01,
+)
+NOTIFY = PeriodicTask(
+    name="dashboard.notifying.tasks.notify",
+    label="Notification creation",
+    run="dashboard.problems.notifications.tasks.create_and_deliver_notifications",
+    interval_s=1,
+    is_due="dashboard.problems.notifications.due_check.has_pending_notifications",
+    lease=False,
+    cpu_share=0.05,
+    queue=QUEUE,
+)
+DELIVER = PeriodicTask(
+    name="brokers.alerts.delivery.deliver",
+    label="Notification delivery",
+    run="brokers.alerts.delivery.deliver",
+    interval_s=1,
+    limit_s=30,
+    is_due="brokers.alerts.due_check.has_due_notifications",
+    lease=False,
+    queue=QUEUE,
+)
+HEARTBEAT = PeriodicTask(
+    name="dashboard.notifying.heartbeat.beat",
+    label="Heartbeat",
+    run="dashboard.problems.notifications.heartbeat.beat",
+    interval_s=60,
+    limit_s=30,
+    lease=False,
+    queue=QUEUE,
+)
+
+# Each job has its own lease.
+START_JOBS = PeriodicTask(
+    name="brokers.jobs.tasks.look",
+    label="Job scheduling",
+    run="brokers.jobs.tasks.start_waiting_jobs",
+    interval_s=0.5,
+    limit_s=30,
+    is_due="brokers.jobs.due_check.has_waiting_jobs",
+    lease=False,
+    queue=QUEUE,
+)
+# The lease is on the broker's history, because `drop_future_history` needs it too.
+HISTORY = PeriodicTask(
+    name="brokers.series.tasks.keep_all",
+    label="History maintenance",
+    run="brokers.series.upkeep.maintain_history",
+    interval_s=60,
+    limit_s=900,
+    brokers="brokers.periodic.status.list_broker_ids",
+    lease=False,
+    threads=3,
+    aliases=("brokers.series.tasks.keep",),
+)
+
+_cleanup = partial(PeriodicTask, interval_s=3600, limit_s=1800, queue=QUEUE)
+
+TASKS = (
+    DISPATCH,
+    POLL,
+    DEFINITIONS,
+    OUTAGE_ALERTS,
+    TRACK,
+    NOTIFY,
+    DELIVER,
+    HEARTBEAT,
+    START_JOBS,
+    HISTORY,
+    # These six lease each check, replay, listener, queue or destination separately.
+    PeriodicTask(
+        name="dashboard.problems.tasks.check",
+        label="Advice and permission checks",
+        run="dashboard.problems.detection.tasks.check",
+        interval_s=15,
+        lease=False,
+    ),
+    PeriodicTask(
+        name="dashboard.problems.tasks.check_urgent",
+        label="Client checks",
+        run="dashboard.problems.detection.tasks.check_urgent",
+        interval_s=15,
+        lease=False,
+        threads=4,
+    ),
+    PeriodicTask(
+        name="brokers.messages.tasks.watch_replays",
+        label="Replay monitoring",
+        run="brokers.messages.replay.watch.follow_up.run_due_checks",
+        interval_s=0.5,
+        is_due="brokers.jobs.due_check.has_due_follow_ups",
+        lease=False,
+        threads=4,
+        queue=QUEUE,
+    ),
+    PeriodicTask(
+        name="brokers.usage.tasks.start_listeners",
+        label="Event listener startup",
+        run="brokers.usage.tasks.start_listeners",
+        interval_s=2,
+        is_due="brokers.usage.due_check.has_listeners_to_start",
+        lease=False,
+        queue=QUEUE,
+    ),
+    PeriodicTask(
+        name="brokers.messages.tasks.tidy",
+        label="Cleanup after peeks",
+        run="brokers.messages.queue_lock.release_abandoned_locks",
+        interval_s=60,
+        lease=False,
+        threads=2,
+    ),
+    PeriodicTask(
+        name="dashboard.audit_log.forwarding.forward_entries",
+        label="Audit log forwarding",
+        run="dashboard.audit_log.forwarding.forward_entries",
+        interval_s=1,
+        limit_s=120,
+        is_due="dashboard.audit_log.due_check.has_entries_ready_to_forward",
+        lease=False,
+    ),
+    PeriodicTask(
+        name="brokers.auto_scans.tasks.start_due_scans",
+        label="Automatic scan scheduling",
+        run="brokers.auto_scans.scheduler.start_next_scan",
+        interval_s=1,
+        brokers="brokers.auto_scans.due_check.list_due_broker_ids",
+    ),
+    PeriodicTask(
+        name="brokers.probe.tasks.probe_due",
+        label="Scheduled flow probe",
+        run="brokers.probe.services.run_scheduled_probe",
+        interval_s=5,
+        limit_s=180,
+        brokers="brokers.probe.due_check.list_due_broker_ids",
+        threads=12,
+        queue=QUEUE,
+    ),
+    PeriodicTask(
+        name="dashboard.sso.tasks.recheck_members",
+        label="Single sign-on recheck",
+        run="dashboard.accounts.sso.tasks.recheck_members",
+        interval_s=60,
+        limit_s=180,
+    ),
+    PeriodicTask(
+        name="brokers.topology.tasks.copy_definitions",
+        label="Definitions backup",
+        run="brokers.topology.tasks.copy_definitions",
+        interval_s=1800,
+        limit_s=600,
+        queue=QUEUE,
+    ),
+    _cleanup(
+        name="brokers.periodic.delete_unused_state",
+        label="Cache and task status cleanup",
+        run="brokers.periodic.status.delete_unused_state",
+        interval_s=60,
+        queue=DEFAULT_QUEUE,
+    ),
+    _cleanup(
+        name="brokers.messages.tasks.tidy_scans",
+        label="Scan cleanup",
+        run="brokers.messages.tasks.tidy_scans",
+        interval_s=600,
+        queue=DEFAULT_QUEUE,
+    ),
+    _cleanup(name="brokers.access.tasks.tidy", label="Access history cleanup", run="brokers.access.tasks.tidy"),
+    _cleanup(name="brokers.alerts.tasks.tidy", label="Alert cleanup", run="brokers.alerts.tasks.tidy"),
+    _cleanup(name="brokers.jobs.tasks.tidy", label="Job cleanup", run="brokers.jobs.tasks.tidy"),
+    _cleanup(
+        name="brokers.probe.tasks.tidy", label="Probe cleanup", run="brokers.probe.services.delete_old_probe_results"
+    ),
+    _cleanup(
+        name="brokers.usage.tasks.delete_old_usage", label="Usage cleanup", run="brokers.usage.tasks.delete_old_usage"
+    ),
+    _cleanup(
+        name="dashboard.accounts.sessions.delete_expired",
+        label="Session cleanup",
+        run="dashboard.accounts.sessions.delete_expired",
+    ),
+    _cleanup(
+        name="dashboard.accounts.undo_log.delete_expired",
+        label="Undo step cleanup",
+        run="dashboard.accounts.undo_log.delete_expired",
+    ),
+    _cleanup(
+        name="dashboard.problems.tasks.delete_resolved",
+        label="Problem cleanup",
+        run="dashboard.problems.detection.tasks.delete_resolved",
+    ),
+    _cleanup(
+        name="dashboard.timeline.tasks.delete_old_changes",
+        label="Timeline cleanup",
+        run="dashboard.timeline.tasks.delete_old_changes",
+    ),
+)
