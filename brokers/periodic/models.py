@@ -39,3 +39,24 @@ class TaskStatus(models.Model):
             return False
         is_recent = abs(now_ms - self.failed_ms) < FAILURE_EXPIRES_MS
         return is_recent and abs(self.failed_ms - self.failing_since_ms) >= KEEPS_FAILING_MS
+
+
+class BackupResult(models.Model):
+    """The latest result of a broker's nightly definitions backup, or of `warren backup`."""
+
+    # 0 for `warren backup`. Not a foreign key, which would keep the previous release from removing a broker.
+    broker_id = models.BigIntegerField(primary_key=True)
+    attempted_ms = models.BigIntegerField(default=0)
+    succeeded_ms = models.BigIntegerField(null=True)
+    # The broker's `revision` at the last success.
+    revision = models.PositiveIntegerField(default=0)
+    failing_since_ms = models.BigIntegerField(null=True)
+    # Without `failing_since_ms`, this is why the backup was skipped.
+    error = models.TextField(blank=True, default="")
+
+
+class DiskSample(models.Model):
+    """The free space on the database's disk at one time, for the forecast."""
+
+    at_ms = models.BigIntegerField(primary_key=True)
+    free_bytes = models.BigIntegerField()

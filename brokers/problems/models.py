@@ -118,3 +118,51 @@ class Check(models.Model):
         constraints: ClassVar[list[models.BaseConstraint]] = [
             models.UniqueConstraint(fields=["broker", "source"], name="one_check_per_source"),
         ]
+
+
+# Followed by the ID of a system problem, this is the `Notification.group` of its notifications.
+SYSTEM_GROUP_PREFIX = "system:"
+
+
+class SystemProblem(models.Model):
+    """A period during which Warren itself had a fault. Unlike an `Occurrence`, it belongs to no broker."""
+
+    class Kind(models.TextChoices):
+        TASK = "task"
+        STALL = "stall"  # polling or delivery has stopped without an error
+        CHANNEL = "channel"
+        BACKUP = "backup"
+        DISK = "disk"
+        TOKEN = "token"  # noqa: S105 - not a secret
+
+    kind = models.CharField(max_length=10, choices=Kind.choices)
+    # Identifies the fault within its kind, such as a channel's ID.
+    subject = models.CharField(max_length=200)
+    name = models.TextField()
+    severity = models.CharField(max_length=10)
+    title = models.TextField()
+    detail = models.TextField()
+    advice = models.TextField()
+    # Only for administrators, because it can quote paths, hosts and responses.
+    error = models.TextField(blank=True, default="")
+    started_ms = models.BigIntegerField()
+    found_ms = models.BigIntegerField()
+    # The fault hasn't lasted long enough to be a problem.
+    pending = models.BooleanField(default=False)
+    # When the fault was first found missing. If it returns soon, the problem continues.
+    missing_ms = models.BigIntegerField(null=True)
+    ended_ms = models.BigIntegerField(null=True, db_index=True)
+    acknowledged_ms = models.BigIntegerField(null=True)
+    acknowledged_by = models.CharField(max_length=150, blank=True, default="")
+    comment = models.TextField(blank=True, default="")
+
+    class Meta:
+        constraints: ClassVar[list[models.BaseConstraint]] = [
+            models.UniqueConstraint(
+                fields=["kind", "subject"], condition=Q(ended_ms=None), name="one_open_system_problem"
+            ),
+        ]
+
+    @property
+    def notification_group(self) -> str:
+        return f"{SYSTEM_GROUP_PREFIX}{self.pk}"
