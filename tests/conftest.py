@@ -14,7 +14,6 @@ import pytest
 from django.contrib.contenttypes.management import create_contenttypes
 from django.db import connection
 from django.db.models.signals import post_migrate
-from django.utils.module_loading import import_string
 
 from brokers import by_broker
 from brokers.series import snapshots
@@ -40,6 +39,7 @@ pytest_plugins = [
     "tests.support.dashboard_server",
     "tests.support.browser",
     "tests.support.clock",
+    "tests.support.periodic",
     "tests.support.local_cluster",
     "tests.support.own_broker",
     "tests.support.postgres",
@@ -174,7 +174,6 @@ def _fresh_memory() -> Iterator[None]:
     """Clear the per-broker caches, because the next test's database reuses broker IDs."""
     yield
     by_broker.clear_broker_caches()
-    import_string("brokers.periodic.runner._paused_until").clear()
     chart_series.clear_series_cache()
     snapshots.clear_table_cache()
     if streaming._running.total():

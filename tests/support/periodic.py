@@ -1,0 +1,66 @@
+"""Plants faults in periodic tasks, and keeps the runner from hiding the faults that nobody planted."""
+
+from __future__ import annotations
+
+import logging
+import threading
+
+import pytest
+from django.db import connections
+
+
+class Hang:
+    """A function that blocks until `release` is called. Call the code around it with `run`."""
+
+    def __init__(self):
+        self.calls = 0
+        self._released = threading.Event()
+        self._settled = threading.Event()
+        self._threads = []
+
+    def __call__(self, *_, **__):
+        self.calls += 1
+        self._settled.set()
+        self._released.wait(600)
+
+    def run(self, function, *arguments):
+        """Call a function on another thread, and wait until the function returns or hangs."""
+        settled = self._settled = threading.Event()
+
+        def call():
+            try:
+                function(*arguments)
+            finally:
+                connections.close_all()
+                settled.set()
+
+        self._threads.append(threading.Thread(target=call))
+        self._threads[-1].start()
+        assert settled.wait(120)
+
+    def release(self):
+        self._released.set()
+        for thread in self._threads:
+            thread.join(120)
+
+
+@pytest.fixture
+def hang(transactional_db, clock):
+    planted = Hang()
+    yield planted
+    planted.release()
+
+
+@pytest.fixture(autouse=True)
+def _no_hidden_task_failures(request, monkeypatch):
+    """Fail a test in which the runner caught an exception, unless the test is marked `planted_fault`."""
+    monkeypatch.setattr("brokers.periodic.runner._paused_until", {})
+    records = []
+    handler = logging.Handler(logging.ERROR)
+    handler.emit = records.append
+    logger = logging.getLogger("brokers.periodic.parts")
+    logger.addHandler(handler)
+    yield
+    logger.removeHandler(handler)
+    if records and not request.node.get_closest_marker("planted_fault"):
+        pytest.fail(handler.format(records[0]), pytrace=False)
