@@ -2,6 +2,7 @@
 
 The row's table needs two columns: `claim` for the holder's token (at most 16 characters), and `claimed_until_ms` for
 the expiry time. Every change to a lease is a conditional UPDATE, so two processes can never hold the same lease.
+A second lease on the same row uses these column names with a `prefix`.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ class Lease:
     row: QuerySet[Any]
     token: str
     span_ms: int
+    prefix: str = ""
 
     def renew(self, **changes: Any) -> bool:
         """Extend the lease and update the row with `changes`. Return False if another process has taken over.
@@ -29,14 +31,32 @@ class Lease:
         Even an expired lease can be renewed if no other process has acquired it. This lets work continue after a
         machine wakes from sleep.
         """
-        return bool(self.row.filter(claim=self.token).update(claimed_until_ms=clock.now_ms() + self.span_ms, **changes))
+        return self._update(self.token, clock.now_ms() + self.span_ms, changes)
 
     def release(self, **changes: Any) -> bool:
         """Release the lease and update the row with the field values in `changes`.
 
         If another process has taken over, do nothing and return False.
         """
-        return bool(self.row.filter(claim=self.token).update(claim="", claimed_until_ms=0, **changes))
+        return self._update("", 0, changes)
+
+    def acquire(self, now: int, where: Q, changes: dict[str, Any], longest_span_ms: int = 0) -> bool:
+        """See `acquire_lease`. Pass `longest_span_ms` if holders extend the lease by more than `span_ms`."""
+        available = build_available_lease_filter(now, longest_span_ms or self.span_ms, self.prefix)
+        return bool(
+            self.row.filter(available, where).update(**self._build_fields(self.token, now + self.span_ms), **changes)
+        )
+
+    def _update(self, token: str, until_ms: int, changes: dict[str, Any]) -> bool:
+        held = self.row.filter(**{f"{self.prefix}claim": self.token})
+        return bool(held.update(**self._build_fields(token, until_ms), **changes))
+
+    def _build_fields(self, token: str, until_ms: int) -> dict[str, Any]:
+        return {f"{self.prefix}claim": token, f"{self.prefix}claimed_until_ms": until_ms}
+
+
+def generate_token() -> str:
+    return secrets.token_hex(8)
 
 
 def acquire_lease(row: QuerySet[Any], span_ms: int, *, where: Q | None = None, **changes: Any) -> Lease | None:
@@ -46,15 +66,15 @@ def acquire_lease(row: QuerySet[Any], span_ms: int, *, where: Q | None = None, *
     must meet. It must not refer to related tables, because PostgreSQL does not recheck those after waiting for a row
     lock.
     """
-    now, token = clock.now_ms(), secrets.token_hex(8)
-    rows = row.filter(build_available_lease_filter(now, span_ms), where or Q())
-    return Lease(row, token, span_ms) if rows.update(claim=token, claimed_until_ms=now + span_ms, **changes) else None
+    lease = Lease(row, generate_token(), span_ms)
+    return lease if lease.acquire(clock.now_ms(), where or Q(), changes) else None
 
 
-def build_available_lease_filter(now: int, span_ms: int) -> Q:
+def build_available_lease_filter(now: int, span_ms: int, prefix: str = "") -> Q:
     """Return a filter that matches rows whose lease is free or has expired.
 
     A lease that expires more than twice `span_ms` from now is also treated as expired, because the system clock must
     have been set back. The factor of two allows for clock differences between machines.
     """
-    return Q(claimed_until_ms__lte=now) | Q(claimed_until_ms__gt=now + 2 * span_ms)
+    column = f"{prefix}claimed_until_ms"
+    return Q((f"{column}__lte", now)) | Q((f"{column}__gt", now + 2 * span_ms))

@@ -1,6 +1,6 @@
 """Schedules polls, and ensures that only one worker at a time polls each broker.
 
-Before polling, a worker claims the broker with a conditional UPDATE. The claim expires if the worker dies.
+Before polling, the dispatcher claims the broker with a lease on its PollState, and sends the token to a worker.
 
 Metrics are polled every few seconds, and definitions much less often. The two types of poll are therefore scheduled and
 claimed separately.
@@ -8,15 +8,15 @@ claimed separately.
 
 from __future__ import annotations
 
-import secrets
 from dataclasses import dataclass
 from enum import StrEnum
 
-from django.db.models import Case, F, Q, When
+from django.db.models import Case, F, Q, QuerySet, When
 from django.db.models.functions import Coalesce
 
 from brokers.collect.models import PollState
 from brokers.collect.pacing.poll_schedule import LONGEST_MS, RETRY_LONGEST_MS
+from brokers.leases import Lease, build_available_lease_filter, generate_token
 from brokers.registry.models import Broker
 
 # Seconds allowed for fetching queue depths, and additional seconds for processing and storing them.
@@ -35,10 +35,8 @@ class PollType(StrEnum):
     DEFINITIONS = "definitions"
 
 
-_FIELDS = {
-    PollType.METRICS: ("next_due_ms", "claim", "claimed_until_ms"),
-    PollType.DEFINITIONS: ("definitions_due_ms", "definitions_claim", "definitions_claimed_until_ms"),
-}
+_DUE_FIELDS = {PollType.METRICS: "next_due_ms", PollType.DEFINITIONS: "definitions_due_ms"}
+_LEASE_PREFIXES = {PollType.METRICS: "", PollType.DEFINITIONS: "definitions_"}
 POLL_SPAN_MS = int((POLL_DEADLINE_S + POLL_MARGIN_S) * 1000)
 # A claim that expires later than this means that the clock was set back.
 LONGEST_CLAIM_MS = 120_000
@@ -62,11 +60,11 @@ class Claim:
 
 def list_broker_ids_due_for_poll(now_ms: int, poll_type: PollType = PollType.METRICS) -> list[int]:
     """Return the IDs of unclaimed brokers that are due for a poll, most overdue first."""
-    due_field, _, until_field = _FIELDS[poll_type]
+    due_field = _DUE_FIELDS[poll_type]
     _create_missing_poll_states()
     now_due = Q(**{f"{due_field}__lte": now_ms}) | _build_filter_for_far_future_polls(poll_type, now_ms)
     rows = PollState.objects.filter(
-        now_due, _build_unclaimed_filter(until_field, now_ms), broker__paused=False, **{f"{due_field}__lt": NEVER_MS}
+        now_due, _build_unclaimed_filter(poll_type, now_ms), broker__paused=False, **{f"{due_field}__lt": NEVER_MS}
     )
     if poll_type is PollType.DEFINITIONS:
         # Skip brokers whose metric polls fail, because their long list requests would only tie up a worker.
@@ -76,7 +74,7 @@ def list_broker_ids_due_for_poll(now_ms: int, poll_type: PollType = PollType.MET
 
 def count_refreshes_that_can_start(now_ms: int) -> int:
     """Return how many more definitions refreshes can start without exceeding the concurrency limit."""
-    under_way = PollState.objects.exclude(_build_unclaimed_filter("definitions_claimed_until_ms", now_ms)).count()
+    under_way = PollState.objects.exclude(_build_unclaimed_filter(PollType.DEFINITIONS, now_ms)).count()
     return max(0, READINGS_AT_ONCE - under_way)
 
 
@@ -85,7 +83,7 @@ def claim_poll(broker_id: int, now_ms: int, poll_type: PollType = PollType.METRI
 
     Return None if the poll is not due, the broker is paused, or another worker has reserved the poll.
     """
-    due_field, claim_field, until_field = _FIELDS[poll_type]
+    due_field = _DUE_FIELDS[poll_type]
     now_due = Q(**{f"{due_field}__lte": now_ms}) | _build_filter_for_far_future_polls(poll_type, now_ms)
     row = (
         PollState.objects.filter(now_due, broker_id=broker_id, broker__paused=False, **{f"{due_field}__lt": NEVER_MS})
@@ -96,18 +94,13 @@ def claim_poll(broker_id: int, now_ms: int, poll_type: PollType = PollType.METRI
         return None
     due_ms, stretched_ms, asked_s = row
     cadence_ms = max(stretched_ms, asked_s * 1000) if poll_type is PollType.METRICS else DEFINITIONS_INTERVAL_MS
-    token = secrets.token_hex(8)
-    until_ms = now_ms + _SPAN_MS[poll_type]
-    # The condition includes the old due time, so only one of two competing dispatchers succeeds.
-    rows = PollState.objects.filter(
-        _build_filter_for_unpaused_broker(broker_id),
-        _build_unclaimed_filter(until_field, now_ms),
-        **{due_field: due_ms},
-    )
-    taken = rows.update(
-        **{due_field: compute_next_due_ms(due_ms, now_ms, cadence_ms), claim_field: token, until_field: until_ms}
-    )
-    return Claim(broker_id, poll_type, token, until_ms) if taken else None
+    lease = _build_lease(broker_id, generate_token(), poll_type)
+    # The condition includes the old due time, so a poll that has just finished isn't repeated.
+    where = _build_filter_for_unpaused_broker(broker_id) & Q((due_field, due_ms))
+    changes = {due_field: compute_next_due_ms(due_ms, now_ms, cadence_ms)}
+    if not lease.acquire(now_ms, where, changes, LONGEST_CLAIM_MS // 2):
+        return None
+    return Claim(broker_id, poll_type, lease.token, now_ms + lease.span_ms)
 
 
 def compute_next_due_ms(due_ms: int, now_ms: int, cadence_ms: int) -> int:
@@ -126,39 +119,24 @@ def is_claim_valid(broker_id: int, token: str, now_ms: int, poll_type: PollType 
 
     Return False if the claim has expired or the broker is paused.
     """
-    _, claim_field, until_field = _FIELDS[poll_type]
-    return PollState.objects.filter(
-        broker_id=broker_id, broker__paused=False, **{claim_field: token, f"{until_field}__gt": now_ms}
-    ).exists()
+    return _select_claimed(broker_id, token, now_ms, poll_type).exists()
 
 
-def extend_claim(broker_id: int, token: str, now_ms: int, span_ms: int, poll_type: PollType = PollType.METRICS) -> bool:
-    """Extend a claim to `span_ms` from now. Return False if the claim was already lost."""
-    _, claim_field, until_field = _FIELDS[poll_type]
-    return bool(
-        PollState.objects.filter(
-            _build_filter_for_unpaused_broker(broker_id), **{claim_field: token, f"{until_field}__gt": now_ms}
-        ).update(**{until_field: now_ms + span_ms})
-    )
+def extend_claim(broker_id: int, token: str, now_ms: int, span_ms: int) -> bool:
+    """Extend the claim of a metrics poll to `span_ms` from now. Return False if the claim was already lost."""
+    return Lease(_select_claimed(broker_id, token, now_ms, PollType.METRICS), token, span_ms).renew()
 
 
 def release_claim(broker_id: int, token: str, poll_type: PollType = PollType.METRICS) -> bool:
     """Release a claim. Return False if the claim was already lost."""
-    _, claim_field, until_field = _FIELDS[poll_type]
-    return bool(
-        PollState.objects.filter(broker_id=broker_id, **{claim_field: token}).update(
-            **{claim_field: "", until_field: 0}
-        )
-    )
+    return _build_lease(broker_id, token, poll_type).release()
 
 
 def release_claim_after_storage_error(
     broker_id: int, token: str, now_ms: int, kind: str, detail: str, remedy: str
 ) -> None:
     """Release the claim of a poll whose results could not be stored, and record the error."""
-    PollState.objects.filter(broker_id=broker_id, claim=token).update(
-        claim="",
-        claimed_until_ms=0,
+    _build_lease(broker_id, token, PollType.METRICS).release(
         last_tick_ms=now_ms,
         # The failure is Warren's, so it must not make the broker unreachable. A broker that was already unreachable
         # stays so until a poll is stored.
@@ -188,13 +166,18 @@ def _build_filter_for_far_future_polls(poll_type: PollType, now_ms: int) -> Q:
     return beyond_interval & (Q(failures=0) | Q(next_due_ms__gt=now_ms + RETRY_LONGEST_MS))
 
 
-def _build_unclaimed_filter(until_field: str, now_ms: int) -> Q:
-    """Return a filter for brokers that no worker has claimed.
+def _build_lease(broker_id: int, token: str, poll_type: PollType) -> Lease:
+    return Lease(PollState.objects.filter(broker_id=broker_id), token, _SPAN_MS[poll_type], _LEASE_PREFIXES[poll_type])
 
-    A broker also counts as unclaimed if its claim expires implausibly far in the future, which means that the clock was
-    wrong when the claim was made.
-    """
-    return Q(**{f"{until_field}__lte": now_ms}) | Q(**{f"{until_field}__gt": now_ms + LONGEST_CLAIM_MS})
+
+def _select_claimed(broker_id: int, token: str, now_ms: int, poll_type: PollType) -> QuerySet[PollState]:
+    prefix = _LEASE_PREFIXES[poll_type]
+    held = Q((f"{prefix}claim", token), (f"{prefix}claimed_until_ms__gt", now_ms))
+    return PollState.objects.filter(_build_filter_for_unpaused_broker(broker_id), held)
+
+
+def _build_unclaimed_filter(poll_type: PollType, now_ms: int) -> Q:
+    return build_available_lease_filter(now_ms, LONGEST_CLAIM_MS // 2, _LEASE_PREFIXES[poll_type])
 
 
 def _build_filter_for_unpaused_broker(broker_id: int) -> Q:
