@@ -89,6 +89,7 @@ nav:
       - repository/CONTRIBUTING.md
       - architecture.md
       - design/polling.md
+      - design/tasks.md
       - design/history.md
       - design/lag.md
       - design/messages.md
