@@ -110,45 +110,45 @@ def group_unhealthy_queues(
     down = {raw for raw, queue in {queue.detail: queue for queue in objects}.items() if get_queue_traits(queue).broken}
     broken = {row for row, queue in enumerate(objects) if queue.detail in down} if down else set()
     troubles = [
-        _build_queue_group(snapshot, vhost, rows, broken=True)
+        build_queue_group(snapshot, vhost, rows, broken=True)
         for vhost, rows in group_rows_by_vhost(snapshot, sorted(broken)).items()
     ]
     lost = {row: rate for row, rate in lost.items() if row not in broken}
     troubles += [
-        _build_queue_group(snapshot, vhost, rows, lost=lost)
+        build_queue_group(snapshot, vhost, rows, lost=lost)
         for vhost, rows in group_rows_by_vhost(snapshot, lost).items()
     ]
     filling = {row: seconds for row, seconds in filling.items() if row not in broken and row not in lost}
     troubles += [
-        _group_nearly_full_queues(snapshot, vhost, rows, filling)
+        group_nearly_full_queues(snapshot, vhost, rows, filling)
         for vhost, rows in group_rows_by_vhost(snapshot, filling).items()
     ]
     table = snapshot.table(Kind.QUEUE)
     failing = dict(zip(np.searchsorted(table.slots, list(failures)).tolist(), failures.values(), strict=True))
-    troubles += _group_failing_queues(snapshot, failing)
+    troubles += group_failing_queues(snapshot, failing)
     # Failed work doesn't explain why the consumers are gone, but a crash loop does.
     stopped = set(states[ConsumerState.STOPPED].tolist())
     explained = {row for row, found in failing.items() if found.state is not FailureState.FAILING or row not in stopped}
     reported = {*broken, *lost, *filling, *held, *explained}
     for state, rows in states.items():
         others = group_rows_by_vhost(snapshot, (row for row in rows.tolist() if row not in reported))
-        troubles += [_build_queue_group(snapshot, vhost, own, state=state) for vhost, own in others.items()]
+        troubles += [build_queue_group(snapshot, vhost, own, state=state) for vhost, own in others.items()]
     stuck = (
         find_stuck_consumers_per_queue(snapshot).keys() - broken - held - set(states[ConsumerState.STALLED].tolist())
     )
     troubles += [
-        _group_queues_with_stuck_consumers(snapshot, vhost, rows)
+        group_queues_with_stuck_consumers(snapshot, vhost, rows)
         for vhost, rows in group_rows_by_vhost(snapshot, sorted(stuck)).items()
     ]
     return tuple(troubles)
 
 
-def _group_failing_queues(snapshot: LatestSnapshot, failing: Mapping[int, QueueFailure]) -> list[QueueGroup]:
+def group_failing_queues(snapshot: LatestSnapshot, failing: Mapping[int, QueueFailure]) -> list[QueueGroup]:
     alike: dict[tuple[FailureState, bool], list[int]] = {}
     for row, failure in failing.items():
         alike.setdefault((failure.state, failure.is_critical), []).append(row)
     return [
-        replace(_build_queue_group(snapshot, vhost, rows), state=None, failure=failing[rows[0]])
+        replace(build_queue_group(snapshot, vhost, rows), state=None, failure=failing[rows[0]])
         for same in alike.values()
         for vhost, rows in group_rows_by_vhost(snapshot, same).items()
     ]
@@ -178,21 +178,21 @@ def narrow_group_to_queue(
     queue is full.
     """
     if group.stuck:
-        return _group_queues_with_stuck_consumers(snapshot, group.vhost, [row])
+        return group_queues_with_stuck_consumers(snapshot, group.vhost, [row])
     if full_in_s is not None and group.full_in_s is not None:
-        return _group_nearly_full_queues(snapshot, group.vhost, [row], {row: full_in_s})
+        return group_nearly_full_queues(snapshot, group.vhost, [row], {row: full_in_s})
     if group.is_losing_messages:
-        return _build_queue_group(snapshot, group.vhost, [row], lost={row: lost})
-    return _build_queue_group(snapshot, group.vhost, [row], state=group.state, broken=group.broken)
+        return build_queue_group(snapshot, group.vhost, [row], lost={row: lost})
+    return build_queue_group(snapshot, group.vhost, [row], state=group.state, broken=group.broken)
 
 
-def _group_nearly_full_queues(
+def group_nearly_full_queues(
     snapshot: LatestSnapshot, vhost: str, rows: list[int], seconds: Mapping[int, float]
 ) -> QueueGroup:
     table = snapshot.table(Kind.QUEUE)
     first = min(rows, key=seconds.__getitem__)
     return replace(
-        _build_queue_group(snapshot, vhost, [first]),
+        build_queue_group(snapshot, vhost, [first]),
         queues=len(rows),
         members=frozenset(table.slots[rows].tolist()),
         full_in_s=seconds[first],
@@ -200,9 +200,9 @@ def _group_nearly_full_queues(
     )
 
 
-def _group_queues_with_stuck_consumers(snapshot: LatestSnapshot, vhost: str, rows: list[int]) -> QueueGroup:
+def group_queues_with_stuck_consumers(snapshot: LatestSnapshot, vhost: str, rows: list[int]) -> QueueGroup:
     table = snapshot.table(Kind.QUEUE)
-    group = _build_queue_group(snapshot, vhost, rows)
+    group = build_queue_group(snapshot, vhost, rows)
     largest = next(table.objects[row] for row in rows if table.objects[row].name == group.largest)
     return replace(group, state=None, stuck=get_queue_traits(largest).stuck)
 
@@ -215,7 +215,7 @@ def group_rows_by_vhost(snapshot: LatestSnapshot, rows: Iterable[int]) -> dict[s
     return grouped
 
 
-def _build_queue_group(
+def build_queue_group(
     snapshot: LatestSnapshot,
     vhost: str,
     rows: list[int],
