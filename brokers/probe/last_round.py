@@ -11,17 +11,17 @@ _MOST = 32
 
 
 def get_latest_probe_results(broker_id: int, at_ms: int) -> list[ProbeRound]:
-    """Return the results of a broker's latest probe, one per node, or an empty list if none is recent.
+    """Return the results of a broker's latest scheduled probe, one per node, or an empty list if none is recent.
 
     Probes that failed because Warren is misconfigured are ignored.
     """
-    recent = ProbeRound.objects.filter(broker=broker_id, at_ms__gt=at_ms - HOLDS_MS, not_set_up=False)
+    recent = ProbeRound.objects.filter(broker=broker_id, at_ms__gt=at_ms - HOLDS_MS, not_set_up=False, manual=False)
     rounds = list(recent.order_by("-at_ms")[:_MOST])
     return [row for row in rounds if row.at_ms == rounds[0].at_ms]
 
 
 def get_probe_metrics(broker_id: int, at_ms: int) -> dict[str, float]:
-    """Return the metrics from a broker's latest probe.
+    """Return the metrics from a broker's latest scheduled probe.
 
     `probe_failed` is 1 if the probe failed on any node. Otherwise it is 0, and `probe_time` gives the slowest node's
     time in seconds.

@@ -42,6 +42,8 @@ class ProbeRound(models.Model):
     remedy = models.TextField(blank=True, default="")
     # The step failed because of Warren's settings or permissions. That is not an outage.
     not_set_up = models.BooleanField(default=False, db_default=False)
+    # A user ran the probe once, with settings of their choice. It affects no metric, problem or alert.
+    manual = models.BooleanField(default=False, db_default=False)
 
     class Meta:
         indexes: ClassVar[list[models.Index]] = [models.Index(fields=["broker", "at_ms"], name="probe_round_at")]

@@ -30,7 +30,7 @@ class ProbeSettings:
     tls: bool = False
 
 
-def probe_broker(broker: Broker, request: ProbeSettings) -> list[ProbeRound]:
+def probe_broker(broker: Broker, request: ProbeSettings, *, manual: bool = False) -> list[ProbeRound]:
     """Send a test message through each node, then store and return the results.
 
     If the broker's listeners can't be fetched, a single failed result is stored instead.
@@ -65,6 +65,8 @@ def probe_broker(broker: Broker, request: ProbeSettings) -> list[ProbeRound]:
             )
             for address, result in zip(addresses, rounds, strict=True)
         ]
+    for row in rows:
+        row.manual = manual
     # Insert all rows together, so that a poll never sees only the nodes that passed.
     return ProbeRound.objects.bulk_create(rows)
 

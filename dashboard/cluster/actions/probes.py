@@ -24,7 +24,7 @@ def run_flow_probe(actor: Actor, broker: Broker, options: ProbeSettings) -> list
     intent = asdict(options)
     with act(actor, "probe.run", needs=Role.OPERATOR, broker=broker, vhost=options.vhost, intent=intent) as done:
         _validate_options(broker, options)
-        rounds = services.probe_broker(broker, options)
+        rounds = services.probe_broker(broker, options, manual=True)
         failed = [attempt for attempt in rounds if attempt.failed and not attempt.not_set_up]
         if failed:
             done.detail = f"The probe failed at the {failed[0].failed} step."
