@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import time
-from dataclasses import replace
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from functools import partial
 
 from django.db import transaction
 from django.db.models import F
@@ -18,6 +20,7 @@ from brokers.alerts.state_machine import ActiveAlerts, AlertTransitions, advance
 from brokers.by_broker import BrokerCache
 from brokers.collect.models import PollState
 from brokers.metrics.read import UnknownMetricError
+from brokers.periodic.parts import run_part
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
 from brokers.series.metrics import Kind
@@ -30,14 +33,32 @@ SILENCE_GRACE_MS = 10_000
 # If the last evaluation is this far ahead of the newest poll, the clock has been set back.
 AHEAD_MS = 60_000
 
+PREFETCH_PART = "Alert metric prefetch"
+_UNEXPECTED_ERROR = "The evaluation failed unexpectedly. See Warren’s log for details."
+
 # A per-broker cache of the objects that each rule matches.
 _selections = BrokerCache(lambda _: RuleMatchCache())
+
+
+@dataclass(frozen=True, slots=True)
+class _RuleResult:
+    active: ActiveAlerts
+    changes: Sequence[AlertTransitions] = ()
+    known_ms: int | None = None
+    error: str = ""
+
+
+def name_rule_part(rule_id: int) -> str:
+    """Return the label under which the failures of a rule's evaluation are recorded."""
+    return f"Alert rule {rule_id}"
 
 
 def evaluate_rules(broker_id: int, directory: ObjectIndex | None = None, *, silent: bool = False) -> int:
     """Evaluate the alert rules on a broker's new data, and return the number of alert state changes.
 
     If the broker is not responding, pass `silent=True` to evaluate only the rules that detect outages.
+
+    A rule that raises or hangs keeps its alerts as they are, and doesn't affect the other rules.
 
     Concurrent calls are safe, because only one of them saves its result.
     """
@@ -63,32 +84,28 @@ def evaluate_rules(broker_id: int, directory: ObjectIndex | None = None, *, sile
     objects = directory or ObjectIndex(broker_id)
     if directory is None and not silent:
         objects.refresh()
-    selections = _selections[broker_id]
-    chosen = [(rule, selections.get_matching_object_ids(rule.scope, objects)) for rule in rules]
     reader = RuleSampleReader(broker_id, after_ms, until_ms, one_poll=previous_ms == watch.at_ms)
-    reader.prefetch_metrics(chosen)
+    # If this fails, each rule reads its own metric.
+    objects_seen = run_part(PREFETCH_PART, broker_id, partial(_prefetch_metrics, rules, reader, objects), default=0)
     remembered = record.load_evaluation_state(watch)
     ids = {str(rule.id) for rule in enabled}
     known_ms = {key: at_ms for key, at_ms in watch.known_ms.items() if key in ids}
     after = {key: active for key, active in remembered.items() if silent}
     changes: list[tuple[CompiledRule, AlertTransitions]] = []
     errors: dict[int, str] = {}
-    for rule, slots in chosen:
+    for rule in rules:
         before = remembered.get(rule.key, create_empty_state())
         if before.at_ms > until_ms + AHEAD_MS:
             before = replace(before, at_ms=after_ms)
-        try:
-            moments = reader.read_samples(rule, slots)
-            gone = add_out_of_scope_objects(
-                selections.get_removed_objects(rule.scope.kind, objects), before.slots, slots
-            )
-            after[rule.key], new_changes = evaluate_samples(rule, moments, before, gone)
-        except UnknownMetricError as error:
-            after[rule.key], errors[rule.id] = before, str(error)
-            continue
-        changes += [(rule, change) for change in new_changes]
-        if moments.last_known_value_at_ms is not None:
-            known_ms[str(rule.id)] = moments.last_known_value_at_ms
+        evaluate = partial(_evaluate_rule, rule, reader, objects, before)
+        unchanged = _RuleResult(before, error=_UNEXPECTED_ERROR)
+        result = run_part(name_rule_part(rule.id), broker_id, evaluate, default=unchanged)
+        after[rule.key] = result.active
+        changes += [(rule, change) for change in result.changes]
+        if result.error:
+            errors[rule.id] = result.error
+        if result.known_ms is not None:
+            known_ms[str(rule.id)] = result.known_ms
     with transaction.atomic():
         claimed = Watch.objects.filter(broker=broker, version=watch.version).update(
             version=F("version") + 1,
@@ -96,14 +113,34 @@ def evaluate_rules(broker_id: int, directory: ObjectIndex | None = None, *, sile
             memory=memory.encode_evaluation_state(after),
             known_ms=known_ms,
             took_ms=(time.perf_counter() - began) * 1000,
-            objects_seen=sum(
-                len(merge_object_ids(slots for rule, slots in chosen if rule.scope.kind is kind)) for kind in Kind
-            ),
+            objects_seen=objects_seen,
         )
         written = record.save_alert_changes(broker, objects, changes) if claimed else 0
     if not silent:
         record.save_rule_errors(rules, errors)
     return written
+
+
+def _prefetch_metrics(rules: Sequence[CompiledRule], reader: RuleSampleReader, objects: ObjectIndex) -> int:
+    """Read the metrics of all rules together, and return the number of objects that the rules match."""
+    selections = _selections[reader.broker_id]
+    chosen = [(rule, selections.get_matching_object_ids(rule.scope, objects)) for rule in rules]
+    reader.prefetch_metrics(chosen)
+    return sum(len(merge_object_ids(slots for rule, slots in chosen if rule.scope.kind is kind)) for kind in Kind)
+
+
+def _evaluate_rule(
+    rule: CompiledRule, reader: RuleSampleReader, objects: ObjectIndex, before: ActiveAlerts
+) -> _RuleResult:
+    selections = _selections[reader.broker_id]
+    slots = selections.get_matching_object_ids(rule.scope, objects)
+    try:
+        moments = reader.read_samples(rule, slots)
+    except UnknownMetricError as error:
+        return _RuleResult(before, error=str(error))
+    gone = add_out_of_scope_objects(selections.get_removed_objects(rule.scope.kind, objects), before.slots, slots)
+    active, changes = evaluate_samples(rule, moments, before, gone)
+    return _RuleResult(active, changes, moments.last_known_value_at_ms)
 
 
 def evaluate_samples(

@@ -6,6 +6,7 @@ import msgspec
 
 # The most objects listed in a machine-readable payload. Text notifications list ten.
 MOST_OBJECTS = 100
+DETAILS_UNAVAILABLE = "Warren could not add the details to this notification. See the Problems page."
 
 
 class AlertedObject(msgspec.Struct, frozen=True, omit_defaults=True):

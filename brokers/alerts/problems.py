@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 from brokers.health.analysis import analyze_snapshot
 from brokers.health.checks import find_broker_problems
 from brokers.health.details import get_queue_traits
+from brokers.health.detectors import DetectorRun
 from brokers.health.problem import Code
 from brokers.registry.models import Broker
 from brokers.series.latest_snapshot import LatestSnapshot
@@ -38,13 +39,18 @@ def compute_problem_flags(
 ) -> NDArray[np.float64]:
     """Return 1 for each object that currently has the named problem, 0 if not, and NaN if unknown."""
     analysis = analyze_snapshot(snapshot)
+    run = DetectorRun(snapshot.broker_id, analysis.failed)
     if kind is Kind.BROKER:
         broker = Broker.objects.select_related("poll_state").filter(pk=snapshot.broker_id).first()
         if broker is None or (name == "partitioned" and not analysis.nodes):
             return np.full(len(slots), np.nan)
-        codes = {problem.code for problem in find_broker_problems(broker, snapshot.at_ms)}
+        codes = {problem.code for problem in find_broker_problems(broker, snapshot.at_ms, run)}
+        if run.may_have_missed(_OF_A_BROKER[name]):
+            return np.full(len(slots), np.nan)
         return np.full(len(slots), float(_OF_A_BROKER[name] in codes))
     if name == "losing_messages":
+        if run.may_have_missed(Code.LOSING_MESSAGES):
+            return np.full(len(slots), np.nan)
         wrong = set(analysis.lost)
     else:
         wrong = {queue.slot for queue in snapshot.table(kind).objects if get_queue_traits(queue).broken}

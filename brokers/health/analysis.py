@@ -9,23 +9,20 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
+from brokers import clock
 from brokers.by_broker import BrokerCache
 from brokers.health.dead_letter_sources import trace_dead_letter_growth
 from brokers.health.dead_letters import DeadLetters, summarize_dead_letters
 from brokers.health.details import decode_object_detail
-from brokers.health.failures import QueueFailure, find_failing_queues
-from brokers.health.filling import find_nearly_full_queues
-from brokers.health.message_loss import compute_loss_rates
-from brokers.health.models import NewestOnly
+from brokers.health.detectors import Detector, DetectorRun
+from brokers.health.failures import QueueFailure
 from brokers.health.nodes import FIGURES, NodeHealth, build_node_name_shortener
 from brokers.health.outcomes import load_exit_history
-from brokers.health.own_reads import find_queues_being_read_by_warren
+from brokers.health.queue_checks import QueueChecks
 from brokers.health.queues import (
     QueueGroup,
-    find_stuck_consumers_per_queue,
-    group_queues_by_consumer_problem,
-    group_unhealthy_queues,
 )
 from brokers.lag.state import ConsumerState
 from brokers.metrics.current_values import get_metric_column
@@ -78,6 +75,7 @@ class HealthAnalysis:
     - `held`: the IDs of queues that appear stalled or stuck only because Warren itself is reading their messages.
     - `failures`: the queues that are failing, looping or expiring, by queue ID.
     - `dead_letter_sources`: the IDs of the queues that recently fed a dead-letter queue, by that queue's ID.
+    - `failed`: the detectors whose results are missing.
     """
 
     nodes: tuple[NodeHealth, ...] = ()
@@ -91,6 +89,7 @@ class HealthAnalysis:
     held: frozenset[int] = frozenset()
     failures: Mapping[int, QueueFailure] = field(default_factory=dict)
     dead_letter_sources: Mapping[int, tuple[int, ...]] = field(default_factory=dict)
+    failed: frozenset[Detector] = frozenset()
 
     @property
     def critical_failures(self) -> dict[int, bool]:
@@ -98,44 +97,63 @@ class HealthAnalysis:
         return {slot: failure.is_critical for slot, failure in self.failures.items()}
 
 
-# Each broker's last analyzed snapshot and its analysis.
-_analysed: BrokerCache[tuple[LatestSnapshot, HealthAnalysis]] = BrokerCache()
+class _CachedAnalysis(NamedTuple):
+    snapshot: LatestSnapshot
+    analysis: HealthAnalysis
+    # The result of the last message loss check that succeeded, which the next one builds on.
+    lost: Mapping[int, float]
+    created_s: float
+
+
+# No lock guards this cache, because a detector that hangs would block every reader.
+_analysed: BrokerCache[_CachedAnalysis] = BrokerCache()
+# An incomplete analysis is repeated after this time, even without a new poll.
+_RETRY_S = 30
 
 
 def analyze_snapshot(snapshot: LatestSnapshot) -> HealthAnalysis:
     """Return the cached health analysis of a snapshot, computing it on first use."""
     cached = _analysed.get(snapshot.broker_id)
-    if cached is not None and cached[0] is snapshot:
-        return cached[1]
-    intended, slots = _load_queues_allowed_to_drop_messages(snapshot.broker_id), snapshot.table(Kind.QUEUE).slots
-    lost = compute_loss_rates(snapshot, intended, {} if cached is None else cached[1].lost)
-    filling = {row: seconds for row, seconds in find_nearly_full_queues(snapshot, intended).items() if row not in lost}
-    held = find_queues_being_read_by_warren(snapshot)
-    failures = find_failing_queues(snapshot, intended)
-    troubles = group_unhealthy_queues(
-        snapshot, group_queues_by_consumer_problem(snapshot), lost, filling, held, failures
+    if cached is not None and cached.snapshot is snapshot:
+        is_retry_due = cached.analysis.failed and clock.monotonic() - cached.created_s >= _RETRY_S
+        if not is_retry_due:
+            return cached.analysis
+    lost = cached.lost if cached else {}
+    analysis = _run_detectors(snapshot, lost)
+    if Detector.MESSAGE_LOSS not in analysis.failed:
+        lost = analysis.lost
+    _analysed[snapshot.broker_id] = _CachedAnalysis(snapshot, analysis, lost, clock.monotonic())
+    return analysis
+
+
+def _run_detectors(snapshot: LatestSnapshot, lost_before: Mapping[int, float]) -> HealthAnalysis:
+    run = DetectorRun(snapshot.broker_id)
+    checks = QueueChecks(snapshot, lost_before)
+    troubles = checks.group_unhealthy_queues(run)
+    traced = run.call(Detector.DEAD_LETTERS, lambda: _trace_dead_letters(snapshot, troubles), default=None)
+    dead_letters, sources = traced or ((), {})
+    nodes = run.call(Detector.NODE_SUMMARY, lambda: _build_node_summaries(snapshot.table(Kind.NODE)), default=None)
+    vhosts = snapshot.table(Kind.VHOST).objects
+    summaries = run.call(
+        Detector.VHOST_SUMMARY,
+        lambda: tuple(_build_vhost_health(snapshot, row, troubles) for row in range(len(vhosts))),
+        default=None,
     )
-    dead_letters, sources = _trace_dead_letters(snapshot, troubles)
-    vhosts = snapshot.table(Kind.VHOST)
-    analysis = HealthAnalysis(
-        nodes=_build_node_summaries(snapshot.table(Kind.NODE)),
-        vhosts=tuple(_build_vhost_health(snapshot, row, troubles) for row in range(len(vhosts.slots))),
+    slots = snapshot.table(Kind.QUEUE).slots
+    return HealthAnalysis(
+        nodes=nodes or (),
+        vhosts=summaries or tuple(VhostHealth(vhost.slot, vhost.name) for vhost in vhosts),
         queues=troubles,
-        lost={int(slots[row]): rate for row, rate in lost.items()},
-        filling={int(slots[row]): seconds for row, seconds in filling.items()},
-        stuck={
-            int(slots[row]): len(names)
-            for row, names in find_stuck_consumers_per_queue(snapshot).items()
-            if row not in held
-        },
-        held=frozenset(int(slots[row]) for row in held),
-        failures=failures,
+        lost={int(slots[row]): rate for row, rate in checks.lost.items()},
+        filling={int(slots[row]): seconds for row, seconds in checks.filling.items()},
+        stuck={int(slots[row]): count for row, count in checks.stuck.items()},
+        held=frozenset(int(slots[row]) for row in checks.held),
+        failures={int(slots[row]): failure for row, failure in checks.failures.items()},
         dead_letters=dead_letters,
         dead_letter_sources=sources,
         totals={name: float(values[0]) for name, values in snapshot.table(Kind.BROKER).columns.items() if len(values)},
+        failed=run.failed,
     )
-    _analysed[snapshot.broker_id] = (snapshot, analysis)
-    return analysis
 
 
 def _trace_dead_letters(
@@ -166,7 +184,9 @@ def get_cached_dead_letter_totals(broker_id: int) -> tuple[int, tuple[DeadLetter
     Return `(0, ())` if no analysis is cached for the broker.
     """
     cached = _analysed.get(broker_id)
-    return (0, ()) if cached is None else (cached[0].at_ms, cached[1].dead_letters)
+    if cached is None or Detector.DEAD_LETTERS in cached.analysis.failed:
+        return 0, ()
+    return cached.snapshot.at_ms, cached.analysis.dead_letters
 
 
 def _build_node_summaries(table: LatestMetrics) -> tuple[NodeHealth, ...]:
@@ -219,8 +239,3 @@ def _build_vhost_health(snapshot: LatestSnapshot, row: int, troubles: Sequence[Q
         losing=sum(group.queues for group in running if group.is_losing_messages),
         trouble=max(others.items(), default=None),
     )
-
-
-def _load_queues_allowed_to_drop_messages(broker_id: int) -> frozenset[tuple[str, str]]:
-    """Return the (vhost, name) of each queue that is meant to keep only its newest messages."""
-    return frozenset(NewestOnly.objects.filter(broker_id=broker_id).values_list("vhost", "name"))

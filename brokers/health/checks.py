@@ -1,16 +1,19 @@
 """The conditions and thresholds of broker health checks.
 
-`evaluate_health` is a pure function. `find_broker_problems` loads its inputs from the database.
+`evaluate_health` runs no query. `find_broker_problems` loads its inputs from the database.
 """
 
 from __future__ import annotations
 
 import math
+from collections.abc import Callable
+from functools import partial
 
 from brokers.collect.fetching.capability_cache import decode_capabilities, describe_prometheus_problems
 from brokers.collect.state import Condition, get_broker_state
 from brokers.health.analysis import HealthAnalysis, analyze_snapshot
 from brokers.health.dead_letters import DeadLetters
+from brokers.health.detectors import Detector, DetectorRun
 from brokers.health.filling import CRITICAL_S
 from brokers.health.nodes import AT_THE_LIMIT, NEAR, NodeHealth
 from brokers.health.problem import Code, Problem, Severity
@@ -24,10 +27,10 @@ from brokers.series.latest_snapshot import get_latest_snapshot
 _RANK = {Severity.CRITICAL: 0, Severity.WARNING: 1, Severity.UNKNOWN: 2, Severity.NOTICE: 3}
 
 
-def find_broker_problems(broker: Broker, now_ms: int) -> list[Problem]:
+def find_broker_problems(broker: Broker, now_ms: int, run: DetectorRun | None = None) -> list[Problem]:
     """Return a broker's current problems, most severe first.
 
-    Load the broker with `select_related("poll_state")` to save a query.
+    Load the broker with `select_related("poll_state")` to save a query. Pass `run` to learn which checks failed.
     """
     state = get_broker_state(broker, now_ms)
     snapshot = get_latest_snapshot(broker.pk)
@@ -35,6 +38,7 @@ def find_broker_problems(broker: Broker, now_ms: int) -> list[Problem]:
     analysis = HealthAnalysis() if snapshot is None else analyze_snapshot(snapshot)
     capabilities = decode_capabilities(poll.capabilities) if poll else None
     return evaluate_health(
+        run or DetectorRun(broker.pk),
         state.condition,
         analysis,
         failures=poll.failures if poll else 0,
@@ -46,6 +50,7 @@ def find_broker_problems(broker: Broker, now_ms: int) -> list[Problem]:
 
 
 def evaluate_health(
+    run: DetectorRun,
     condition: Condition,
     analysis: HealthAnalysis,
     *,
@@ -71,35 +76,57 @@ def evaluate_health(
         return []
     if condition is Condition.NEW:
         return [Problem(Code.NEVER_REACHED, Severity.CRITICAL, weight=100)] if failures else []
-    problems = _check_polling_status(condition, no_room=no_room)
+    checks: list[tuple[Detector, Callable[[], list[Problem]]]] = [
+        (Detector.POLLING, partial(_check_polling_status, condition, no_room=no_room))
+    ]
+    problems = []
     if condition is not Condition.UNREACHABLE:
-        problems += _check_broker(analysis, away, unexposed=unexposed)
-        for node in analysis.nodes:
-            problems += _check_node(node)
-        if lacks_queues:
-            problems.append(Problem(Code.QUEUES_UNREADABLE, Severity.WARNING, weight=70))
+        checks += [
+            (Detector.MANAGEMENT_URL, partial(_check_management_url, analysis, away)),
+            (Detector.PROBE, partial(_check_probe, analysis)),
+            (Detector.PARTITION, partial(_check_partitions, analysis)),
+            (Detector.NODE_DOWN, partial(_check_node_availability, analysis)),
+            (Detector.MEMORY, partial(_check_running_nodes, analysis, _check_memory)),
+            (Detector.DISK, partial(_check_running_nodes, analysis, _check_disk)),
+            (Detector.NODE_LIMITS, partial(_check_running_nodes, analysis, _check_fd_and_process_limits)),
+            (Detector.ACCESS, partial(_check_access, analysis, unexposed=unexposed, lacks_queues=lacks_queues)),
+        ]
+        checks += [(Detector.QUEUE_SEVERITY, partial(_check_queue_group, group)) for group in analysis.queues]
+        checks += [(Detector.QUEUE_SEVERITY, partial(_check_dead_letters, group)) for group in analysis.dead_letters]
         if blocked:
             problems.append(Problem(Code.PUBLISHERS_BLOCKED, Severity.CRITICAL, weight=95))
-        problems += [build_queue_problem(group) for group in analysis.queues]
-        problems += [problem for group in analysis.dead_letters for problem in _check_dead_letters(group)]
-        closed = tuple(vhost.name for vhost in analysis.vhosts if vhost.readable is False)
-        if closed:
-            problems.append(Problem(Code.VHOST_CLOSED, Severity.NOTICE, vhosts=closed, value=len(closed)))
+    for detector, check in checks:
+        problems += run.collect(detector, check)
     return sorted(problems, key=lambda problem: (get_severity_rank(problem.severity), -problem.weight))
 
 
-def _check_broker(analysis: HealthAnalysis, away: UnreachableAddress | None, *, unexposed: bool) -> list[Problem]:
-    """Return the problems that affect the broker as a whole."""
-    problems = []
+def _check_management_url(analysis: HealthAnalysis, away: UnreachableAddress | None) -> list[Problem]:
     # If the URL's node is known to be down, that problem is enough.
-    if away is not None and not any(node.name == away.node and node.running == 0 for node in analysis.nodes):
-        problems.append(Problem(Code.ADDRESS_UNREACHABLE, Severity.CRITICAL, weight=85))
+    if away is None or any(node.name == away.node and node.running == 0 for node in analysis.nodes):
+        return []
+    return [Problem(Code.ADDRESS_UNREACHABLE, Severity.CRITICAL, weight=85)]
+
+
+def _check_probe(analysis: HealthAnalysis) -> list[Problem]:
     if analysis.totals.get("probe_failed") == 1:
-        problems.append(Problem(Code.PROBE_FAILED, Severity.CRITICAL, weight=80))
+        return [Problem(Code.PROBE_FAILED, Severity.CRITICAL, weight=80)]
+    return []
+
+
+def _check_partitions(analysis: HealthAnalysis) -> list[Problem]:
+    if any(node.partitions for node in analysis.nodes):
+        return [Problem(Code.PARTITION, Severity.CRITICAL, weight=90)]
+    return []
+
+
+def _check_access(analysis: HealthAnalysis, *, unexposed: bool, lacks_queues: bool) -> list[Problem]:
+    problems = []
     if unexposed:
         problems.append(Problem(Code.PROMETHEUS_UNUSABLE, Severity.NOTICE, weight=20))
-    if any(node.partitions for node in analysis.nodes):
-        problems.append(Problem(Code.PARTITION, Severity.CRITICAL, weight=90))
+    if lacks_queues:
+        problems.append(Problem(Code.QUEUES_UNREADABLE, Severity.WARNING, weight=70))
+    if closed := tuple(vhost.name for vhost in analysis.vhosts if vhost.readable is False):
+        problems.append(Problem(Code.VHOST_CLOSED, Severity.NOTICE, vhosts=closed, value=len(closed)))
     return problems
 
 
@@ -126,10 +153,12 @@ def _check_polling_status(condition: Condition, *, no_room: bool) -> list[Proble
     return [Problem(Code.LATE, Severity.UNKNOWN, weight=100)] if condition is Condition.LATE else []
 
 
-def _check_node(node: NodeHealth) -> list[Problem]:
-    if node.running == 0:
-        return [Problem(Code.NODE_DOWN, Severity.CRITICAL, node, weight=80)]
-    return [*_check_memory(node), *_check_disk(node), *_check_fd_and_process_limits(node)]
+def _check_node_availability(analysis: HealthAnalysis) -> list[Problem]:
+    return [Problem(Code.NODE_DOWN, Severity.CRITICAL, node, weight=80) for node in analysis.nodes if node.running == 0]
+
+
+def _check_running_nodes(analysis: HealthAnalysis, check: Callable[[NodeHealth], list[Problem]]) -> list[Problem]:
+    return [problem for node in analysis.nodes if node.running != 0 for problem in check(node)]
 
 
 def _check_memory(node: NodeHealth) -> list[Problem]:
@@ -196,6 +225,10 @@ def build_queue_problem(group: QueueGroup) -> Problem:
     code, severity, weight = _QUEUES[group.state or ConsumerState.STOPPED]
     weight += math.log10(1 + group.messages)
     return Problem(code, severity, queues=group, value=group.messages, weight=weight)
+
+
+def _check_queue_group(group: QueueGroup) -> list[Problem]:
+    return [build_queue_problem(group)]
 
 
 def _check_dead_letters(group: DeadLetters) -> list[Problem]:

@@ -87,62 +87,6 @@ def group_queues_by_consumer_problem(snapshot: LatestSnapshot) -> dict[ConsumerS
     return {state: rows[~np.isin(rows, list(paused))] for state, rows in by_state.items()} if paused else by_state
 
 
-def group_unhealthy_queues(
-    snapshot: LatestSnapshot,
-    states: Mapping[ConsumerState, NDArray[np.intp]],
-    lost: Mapping[int, float],
-    filling: Mapping[int, float],
-    held: frozenset[int],
-    failures: Mapping[int, QueueFailure],
-) -> tuple[QueueGroup, ...]:
-    """Group a broker's unhealthy queues by problem and vhost.
-
-    A queue with several problems is listed only under the most serious one. From most to least serious, these are being
-    down, losing messages, filling up and an unhealthy consumer state. Stuck consumers are reported in addition, unless
-    the queue is down or stalled.
-
-    `failures` is keyed by queue ID. A failure is always reported, and replaces the consumer state that it explains.
-
-    The queues in `held` are not reported for consumer problems, because Warren itself is reading them.
-    """
-    objects = snapshot.table(Kind.QUEUE).objects
-    # Most queues have the same definition as many others.
-    down = {raw for raw, queue in {queue.detail: queue for queue in objects}.items() if get_queue_traits(queue).broken}
-    broken = {row for row, queue in enumerate(objects) if queue.detail in down} if down else set()
-    troubles = [
-        build_queue_group(snapshot, vhost, rows, broken=True)
-        for vhost, rows in group_rows_by_vhost(snapshot, sorted(broken)).items()
-    ]
-    lost = {row: rate for row, rate in lost.items() if row not in broken}
-    troubles += [
-        build_queue_group(snapshot, vhost, rows, lost=lost)
-        for vhost, rows in group_rows_by_vhost(snapshot, lost).items()
-    ]
-    filling = {row: seconds for row, seconds in filling.items() if row not in broken and row not in lost}
-    troubles += [
-        group_nearly_full_queues(snapshot, vhost, rows, filling)
-        for vhost, rows in group_rows_by_vhost(snapshot, filling).items()
-    ]
-    table = snapshot.table(Kind.QUEUE)
-    failing = dict(zip(np.searchsorted(table.slots, list(failures)).tolist(), failures.values(), strict=True))
-    troubles += group_failing_queues(snapshot, failing)
-    # Failed work doesn't explain why the consumers are gone, but a crash loop does.
-    stopped = set(states[ConsumerState.STOPPED].tolist())
-    explained = {row for row, found in failing.items() if found.state is not FailureState.FAILING or row not in stopped}
-    reported = {*broken, *lost, *filling, *held, *explained}
-    for state, rows in states.items():
-        others = group_rows_by_vhost(snapshot, (row for row in rows.tolist() if row not in reported))
-        troubles += [build_queue_group(snapshot, vhost, own, state=state) for vhost, own in others.items()]
-    stuck = (
-        find_stuck_consumers_per_queue(snapshot).keys() - broken - held - set(states[ConsumerState.STALLED].tolist())
-    )
-    troubles += [
-        group_queues_with_stuck_consumers(snapshot, vhost, rows)
-        for vhost, rows in group_rows_by_vhost(snapshot, sorted(stuck)).items()
-    ]
-    return tuple(troubles)
-
-
 def group_failing_queues(snapshot: LatestSnapshot, failing: Mapping[int, QueueFailure]) -> list[QueueGroup]:
     alike: dict[tuple[FailureState, bool], list[int]] = {}
     for row, failure in failing.items():

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from brokers.collect.fetching.capability_cache import describe_disabled_plugin
 from brokers.collect.state import Condition
 from brokers.health.analysis import VhostHealth
+from brokers.health.detectors import DetectorRun
 from brokers.health.nodes import NodeHealth
 from brokers.health.problem import Severity
 from brokers.rabbitmq.errors import build_grant_command
@@ -57,7 +58,7 @@ def make_broker_facts(**facts: object) -> VisibleBrokerState:
 
 
 def list_notices(facts: VisibleBrokerState) -> list[ProblemNotice]:
-    return build_broker_notices(facts, facts.list_health_problems())
+    return build_broker_notices(facts, facts.list_health_problems(DetectorRun(facts.id)))
 
 
 def list_fault_codes(facts: VisibleBrokerState) -> list[str]:

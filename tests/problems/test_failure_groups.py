@@ -27,7 +27,7 @@ from dashboard.accounts.models import AuditEntry, Role
 from dashboard.common.links.problems import get_problem_url
 from dashboard.messages.queries.selected import get_failure_group_url
 from dashboard.problems.detection.failures.occurrences import sync_failure_problems
-from dashboard.problems.detection.failures.stopped_scans import sync_stopped_scan_problems
+from dashboard.problems.detection.failures.sync import sync_scan_problems
 from dashboard.problems.notifications.compose import create_due_notifications
 from dashboard.timeline.annotations.models import Annotation
 from tests.alerts.receivers import http_receiver, status
@@ -307,7 +307,7 @@ def test_failure_that_is_detected_after_a_week_notifies(scene):
 def test_owner_hears_that_scans_stopped_until_they_resume(scene):
     def notify(obstacle):
         scene.broker.auto_scan_queues.update(**obstacle._asdict())
-        sync_stopped_scan_problems(now_ms())
+        sync_scan_problems(now_ms())
         return scene.notify()
 
     scene.broker.auto_scan_queues.create(vhost=scene.vhost, queue="dead", attempted_ms=0)
@@ -406,7 +406,7 @@ def test_other_problems_of_the_queue_do_not_hide_stopped_scans(db, clock):
     place = {"vhost": "/", "queue": "pay.a"}
     ScanBaseline.objects.create(broker=cluster.broker, **place, scanned_ms=0, is_complete=True, is_empty=True)
     cluster.broker.auto_scan_queues.create(**place, attempted_ms=0, **safety.TOO_LARGE._asdict())
-    sync_stopped_scan_problems(clock.now_ms)
+    sync_scan_problems(clock.now_ms)
     assert cluster.run_for_titles(90) == {"on-call": ["Warning: Automatic scans stopped (pay.a on shop)"]}
     cluster.faults.clear()
     assert cluster.run_for_titles(90) == {"on-call": ["Resolved: No consumers (pay.a on shop)"]}

@@ -9,6 +9,7 @@ from django.template.loader import render_to_string
 
 from brokers.alerts.models import AlertPhase, Silence
 from brokers.clock import now_ms
+from brokers.health.detectors import DetectorRun
 from brokers.health.filling import estimate_seconds_until_full
 from brokers.health.problem import Code
 from brokers.health.queue_capacity import LengthLimit
@@ -139,7 +140,10 @@ def test_forecast_is_shown_for_a_growing_dead_letter_queue() -> None:
         queue = snapshot_queue("a", "failed", detail=limited, ready=1_000 - 5 * seconds, unacked=0, consumers=0)
         append_snapshot(broker, {Kind.QUEUE: [queue]}, at_ms=at_ms - 1_000 * seconds)
     [facts] = list_broker_states(make_viewer_rights(), at_ms)
-    assert [problem.code for problem in facts.list_health_problems()] == [Code.FILLING, Code.DEAD_LETTERS_GROW]
+    assert [problem.code for problem in facts.list_health_problems(DetectorRun(facts.id))] == [
+        Code.FILLING,
+        Code.DEAD_LETTERS_GROW,
+    ]
     assert [(row.severity, row.problem.failed_health_check) for row in list_problem_rows(at_ms=at_ms)] == [
         ("critical", Code.FILLING)
     ]

@@ -22,6 +22,7 @@ from brokers.collect.state import Condition, get_broker_state, is_data_expired
 from brokers.health.analysis import NAN, HealthAnalysis, VhostHealth, analyze_snapshot
 from brokers.health.checks import evaluate_health
 from brokers.health.dead_letters import DeadLetters
+from brokers.health.detectors import Detector, DetectorRun
 from brokers.health.duplicate_clusters import Cluster
 from brokers.health.nodes import NodeHealth
 from brokers.health.problem import Problem
@@ -90,6 +91,8 @@ class VisibleBrokerState:
     prometheus_missing: str = ""
     # An alarm is blocking publishers. Set only for users who can't see the nodes.
     blocked: bool = False
+    # The detectors whose results are missing. In `OpenProblems.facts`, this includes those that list problems.
+    failed_detectors: frozenset[Detector] = frozenset()
     snapshot: LatestSnapshot | None = None
     vhost_slots: NDArray[np.uint32] = field(default_factory=lambda: np.empty(0, dtype=np.uint32))
 
@@ -118,12 +121,13 @@ class VisibleBrokerState:
         """The number of nodes that are known to be running."""
         return sum(node.running == 1 for node in self.nodes)
 
-    def list_health_problems(self) -> list[Problem]:
+    def list_health_problems(self, run: DetectorRun) -> list[Problem]:
         """Return the health problems that the user can see, worst first."""
         if self.outdated:
-            return evaluate_health(self.condition, HealthAnalysis(), no_room=self.no_room)
+            return evaluate_health(run, self.condition, HealthAnalysis(), no_room=self.no_room)
         analysed = HealthAnalysis(self.nodes, self.vhosts, self.queues, self.dead_letters, self.totals)
         return evaluate_health(
+            run,
             self.condition,
             analysed,
             failures=self.failures,
@@ -198,6 +202,21 @@ def _load_broker_states(rights: Rights, now_ms: int, broker_ids: tuple[int, ...]
 def _build_visible_broker_state(
     rights: Rights, broker: Broker, begun: Mapping[tuple[str, str], int], now_ms: int
 ) -> VisibleBrokerState:
+    run = DetectorRun(broker.id)
+    sees_all_vhosts = rights.can_see_whole_broker(broker.id)
+    polled = run.call(Detector.BROKER_STATE, lambda: _read_poll_state(rights, broker, begun, now_ms), default=None)
+    if polled is None:
+        return VisibleBrokerState(
+            broker.id, broker.name, Condition.LATE, sees_all_vhosts, outdated=True, failed_detectors=run.failed
+        )
+    bare, capabilities = polled
+    whole = run.call(Detector.SNAPSHOT, lambda: _add_snapshot(bare, rights, broker, capabilities, now_ms), default=None)
+    return whole or replace(bare, failed_detectors=run.failed)
+
+
+def _read_poll_state(
+    rights: Rights, broker: Broker, begun: Mapping[tuple[str, str], int], now_ms: int
+) -> tuple[VisibleBrokerState, CachedCapabilities | None]:
     sees_all_vhosts = rights.can_see_whole_broker(broker.id)
     state = add_redis_cause(get_broker_state(broker, now_ms))
     poll = getattr(broker, "poll_state", None)
@@ -225,6 +244,13 @@ def _build_visible_broker_state(
         if capabilities is not None and sees_all_vhosts
         else "",
     )
+    return bare, capabilities
+
+
+def _add_snapshot(
+    bare: VisibleBrokerState, rights: Rights, broker: Broker, capabilities: CachedCapabilities | None, now_ms: int
+) -> VisibleBrokerState:
+    sees_all_vhosts = bare.sees_all_vhosts
     snapshot = get_latest_snapshot(broker.id)
     if snapshot is None:
         return bare
@@ -235,7 +261,7 @@ def _build_visible_broker_state(
     return replace(
         bare,
         at_ms=snapshot.at_ms,
-        outdated=state.condition is Condition.LATE and is_data_expired(broker, snapshot.at_ms, now_ms),
+        outdated=bare.condition is Condition.LATE and is_data_expired(broker, snapshot.at_ms, now_ms),
         # Fall back to the version of the node that responded.
         version=_format_versions(node.rabbitmq_version for node in analysed.nodes)
         or (capabilities.version if capabilities else ""),
@@ -248,6 +274,7 @@ def _build_visible_broker_state(
         lost=analysed.lost,
         blocked=not sees_all_vhosts and any(1 in {node.memory_alarm, node.disk_alarm} for node in analysed.nodes),
         cluster=_identify_cluster(capabilities, snapshot.at_ms, analysed.nodes),
+        failed_detectors=analysed.failed,
         snapshot=snapshot,
         vhost_slots=vhost_rows.slots[kept],
     )

@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from itertools import islice
+
+from brokers.periodic.parts import run_part
 
 from brokers.health.problem import Code, Severity
 from brokers.problems.faults import ProblemIdentity
 from brokers.problems.models import CHECKED_SOURCES, Check, Occurrence, Source
+from brokers.problems.unchecked import UncheckedProblems
 from brokers.registry.slots import BATCH
 from dashboard.accounts.rights import Rights, Role, Scope
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.problems.queries.open_problems import OpenProblems, list_open_problems
 from dashboard.problems.queries.problem import RANKS, Problem
 
+HISTORY_PART = "Problem history"
 EVERYTHING = Rights(scopes=frozenset({Scope(Role.ADMINISTRATOR)}))
 # A fault that returns within this time continues its occurrence, and keeps its start and acknowledgment.
 GRACE_MS = 60_000
@@ -25,6 +30,12 @@ _COLUMNS = "kind", "vhost", "name", "code", "pk", "severity", "missing_ms", "ack
 def record_new_and_resolved_problems(now_ms: int) -> OpenProblems:
     """Record which problems have started or ended, and return the open ones. Safe to run concurrently."""
     problems = list_open_problems(EVERYTHING, None, None, now_ms)
+    # Notifications don't need the records, so the problems are returned even if recording fails.
+    run_part(HISTORY_PART, 0, partial(_record_problems, problems, now_ms), default=None)
+    return problems
+
+
+def _record_problems(problems: OpenProblems, now_ms: int) -> None:
     current: dict[int, dict[ProblemIdentity, Problem]] = {facts.id: {} for facts in problems.facts}
     for problem in problems.all:
         if problem.health or any(not alert.is_pending for alert in problem.alerts):
@@ -37,20 +48,22 @@ def record_new_and_resolved_problems(now_ms: int) -> OpenProblems:
             # Users who can't see nodes get this problem instead of the alarm.
             fault = ProblemIdentity(facts.id, "broker", "", "", Code.PUBLISHERS_BLOCKED.value)
             own[fault] = Problem(fault, alarm.broker, severity=Severity.CRITICAL, title="Publishers blocked")
-        _track_broker_problems(facts, own, now_ms, after_gap=now_ms - (tracked_ms.get(facts.id) or 0) > _GAP_MS)
+        after_gap = now_ms - (tracked_ms.get(facts.id) or 0) > _GAP_MS
+        track = partial(_track_broker_problems, facts, own, now_ms, after_gap=after_gap)
+        run_part(HISTORY_PART, facts.id, track, default=None)
     checks = [
         Check(broker_id=one.id, source=Source.HEALTH, checked_ms=now_ms) for one in problems.facts if one.has_fresh_data
     ]
     Check.objects.bulk_create(
         checks, update_conflicts=True, unique_fields=["broker", "source"], update_fields=["checked_ms"]
     )
-    return problems
 
 
 def _track_broker_problems(
     facts: VisibleBrokerState, current: Mapping[ProblemIdentity, Problem], now_ms: int, *, after_gap: bool
 ) -> None:
     rows = Occurrence.objects.filter(broker_id=facts.id, ended_ms=None).exclude(source__in=CHECKED_SOURCES)
+    unchecked = UncheckedProblems(facts.failed_detectors)
     unstored = dict(current)
     missing, confirmed = [], []
     worse: dict[tuple[str, str, str], list[int]] = {}
@@ -62,8 +75,8 @@ def _track_broker_problems(
                 confirmed.append(pk)
             if RANKS[problem.severity] < RANKS[severity]:
                 worse.setdefault((problem.severity.value, problem.title, problem.source), []).append(pk)
-        elif not facts.has_fresh_data:
-            continue  # Without current data, it is unknown whether the problem is resolved.
+        elif not facts.has_fresh_data or unchecked.includes_code(code):
+            continue  # It is unknown whether the problem is resolved.
         elif missing_ms is None:
             missing.append(pk)
         elif abs(now_ms - missing_ms) >= GRACE_MS:

@@ -6,14 +6,18 @@ Safe to run in several processes at once.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 
+from brokers.periodic.parts import run_part
 from django.db import transaction
 
 from brokers import clock
 from brokers.alerts.legacy_notifications import adopt_legacy_notifications
 from brokers.alerts.models import Channel, Notification, Silence
 from brokers.alerts.silences import BrokerSilences, get_active_silences
+from brokers.problems.unchecked import UncheckedProblems
 from brokers.teams.ownership import load_owners
+from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.problems.detection.tracking import EVERYTHING
 from dashboard.problems.notifications import messages
 from dashboard.problems.notifications.due_check import get_ended_silences, get_failing_channels, get_open_recipients
@@ -26,6 +30,9 @@ from dashboard.problems.queries.audience import Audience
 from dashboard.problems.queries.evidence import list_evidence
 from dashboard.problems.queries.open_problems import OpenProblems, list_open_problems
 
+ROUTING_PART = "Notification routing"
+LEGACY_PART = "Notifications from Warren 1.0"
+
 
 def create_due_notifications(now: int | None = None, problems: OpenProblems | None = None) -> int:
     """Create the notifications that are due, and return how many were created.
@@ -33,38 +40,46 @@ def create_due_notifications(now: int | None = None, problems: OpenProblems | No
     Pass `problems` if the open problems of all brokers were just loaded.
     """
     now = clock.now_ms() if now is None else now
-    channels, ended, count = list(Channel.objects.filter(enabled=True)), list(get_ended_silences(now)), 0
+    channels = list(Channel.objects.filter(enabled=True))
+    ended = list(get_ended_silences(now))
+    counts: list[int | None] = []
     if channels or get_open_recipients().exists():
-        adopt_legacy_notifications()
+        run_part(LEGACY_PART, 0, adopt_legacy_notifications, default=None)
         record_ended_alerts()
-        count += _notify_about_problems(
-            problems or list_open_problems(EVERYTHING, None, None, now), channels, ended, now
-        )
-        count += notify_about_resolutions(now) + _notify_about_failing_channels(now)
-    Silence.objects.filter(pk__in=[silence.pk for silence in ended]).update(done=True)
-    return count
+        problems = problems or list_open_problems(EVERYTHING, None, None, now)
+        counts += _notify_about_problems(problems, channels, ended, now)
+        counts.append(notify_about_resolutions(now))
+        counts.append(_notify_about_failing_channels(now))
+    # A broker that failed has yet to report what outlasted these silences.
+    if None not in counts:
+        Silence.objects.filter(pk__in=[silence.pk for silence in ended]).update(done=True)
+    return sum(filter(None, counts))
 
 
 def _notify_about_problems(
     problems: OpenProblems, channels: Sequence[Channel], ended: Sequence[Silence], now: int
-) -> int:
-    owners, silences, count = load_owners(), list(get_active_silences(now)), 0
-    for facts in problems.facts:
+) -> list[int | None]:
+    """Return the number of notifications queued for each broker, or None for one that failed."""
+    owners = load_owners()
+    silences = list(get_active_silences(now))
+
+    def notify_about_broker(facts: VisibleBrokerState) -> int:
         own = [problem for problem in problems.all if problem.fault.broker_id == facts.id]
         found = list_evidence(facts, own, BrokerSilences(silences, facts.name), now)
         audience = Audience(facts.snapshot, owners, channels)
         recipients = RecipientList(facts.id, audience, now)
         entries = recipients.match(found)
-        recipients.retire_others(found, entries, has_fresh_data=facts.has_fresh_data)
+        unchecked = UncheckedProblems(facts.failed_detectors)
+        recipients.retire_others(found, entries, unchecked, has_fresh_data=facts.has_fresh_data)
         for silence in ended:
             _schedule_after_silence(recipients, entries, silence, facts.name)
-        sent = FiringNotifier(facts.id, recipients, FiringMessageBuilder(facts, audience, own, now), now).notify(
-            entries
-        )
+        builder = FiringMessageBuilder(facts, audience, own, now)
+        sent = FiringNotifier(facts.id, recipients, builder, now).notify(entries)
         if sent:
             recipients.match(found)  # starts the escalation delays
-        count += sent
-    return count
+        return sent
+
+    return [run_part(ROUTING_PART, one.id, partial(notify_about_broker, one), default=None) for one in problems.facts]
 
 
 def _schedule_after_silence(recipients: RecipientList, entries: Sequence[Entry], silence: Silence, broker: str) -> None:

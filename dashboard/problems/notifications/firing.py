@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import logging
 from collections import defaultdict
 from collections.abc import Sequence
 from functools import cached_property
 
-from django.core.exceptions import ObjectDoesNotExist
-from django.db import DatabaseError
+from brokers.periodic.parts import run_part
 
 from brokers.alerts.causes import OF_A_QUEUE
 from brokers.alerts.models import Alert, AlertSeverity, Hold, Notification, Recipient
@@ -21,7 +19,7 @@ from dashboard.problems.notifications.recipients import Entry, RecipientList
 from dashboard.problems.notifications.suppression import Suppression
 from dashboard.problems.queries.problem import RANKS
 
-logger = logging.getLogger(__name__)
+SUPPRESSION_PART = "Notification suppression"
 
 # Alerts that fire within seconds share a message. The group is complete once a poll adds no more.
 WAIT_MS, SETTLED_MS = 10_000, 6_000
@@ -57,13 +55,7 @@ class FiringNotifier:
         for (channel_id, _, group), own in sorted(due, key=lambda item: min(map(_get_order, item[1]))):
             if batch := self._select_batch(own, self._last_sent_ms.get((channel_id, group))):
                 self._recipients.save()
-                try:
-                    message = self._builder.build(sorted(batch, key=_get_order), group)
-                except (DatabaseError, ObjectDoesNotExist):
-                    raise
-                except Exception:
-                    logger.exception("Could not build the notification for %r. Sending the others.", group)
-                    continue
+                message = self._builder.build(sorted(batch, key=_get_order), group)
                 rows = [entry.row for entry in batch]
                 if not enqueue_firing_notification(message, rows, group, batch[0].evidence.rule):
                     break  # The rows or channels have changed, so the next run decides about the rest.
@@ -94,7 +86,9 @@ class FiringNotifier:
     def _apply_holds(self, due: Sequence[Entry], *, must_wait: bool) -> list[Entry]:
         """Record why each due entry is held, and return the entries that aren't."""
         # A hold can depend on other rows, so no row changes until all holds are known.
-        holds = [self._find_hold(entry) for entry in due]
+        # If that fails, a redundant notification is better than none.
+        no_holds = [("", "")] * len(due)
+        holds = run_part(SUPPRESSION_PART, self._broker_id, lambda: list(map(self._find_hold, due)), default=no_holds)
         default_hold = Hold.BATCHED if must_wait else ""
         for entry, (hold, cause) in zip(due, holds, strict=True):
             self._recipients.update(entry.row, hold=hold or default_hold, cause=cause)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 import hashlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from django.conf import settings
 from django.urls import reverse
@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from brokers.alerts.causes import SLACK_MS
 from brokers.alerts.message import MOST_OBJECTS, Message
 from brokers.alerts.models import AlertSeverity, Notification, Recipient
+from brokers.alerts.optional_text import OptionalText
 from brokers.alerts.templates import GENERIC_NOTES
 from brokers.health.problem import Code
 from brokers.rabbitmq.errors import truncate_as_single_line
@@ -26,6 +27,7 @@ from dashboard.core import formats
 from dashboard.core.wording import format_truncated_list
 from dashboard.problems.notifications import messages
 from dashboard.problems.notifications.alert_lines import describe_firing_alerts
+from dashboard.problems.notifications.plain_message import build_plain_message
 from dashboard.problems.notifications.recipients import Entry
 from dashboard.problems.queries.audience import Audience
 from dashboard.problems.queries.problem import Problem
@@ -52,27 +54,13 @@ class FiringMessageBuilder:
 
     @timezone.override(dt.UTC)
     def build(self, entries: Sequence[Entry], group: str) -> Message:
-        """Return the message for one channel's entries of one group."""
+        """Return the message for one channel's entries of one group, without any text that can't be built."""
         first = entries[0]
-        if first.evidence.alert:
-            subjects = describe_firing_alerts([row.alert_id for row, _ in entries if row.alert_id], self._now_ms)
-        else:
-            subjects = self._describe_problems(entries)
-        by_key = {entry.evidence.key: entry for entry in entries}
-        explained = [by_key[one.problem] for one in subjects.objects[:_MOST_EXPLAINED]]
-        detected = [problem for entry in explained if (problem := self._find_detected(entry.evidence.problem))]
-        more = [self._explain(problem) for problem in detected if first.evidence.alert]
-        more += [*self._describe_affected_queues(first), *self._describe_changes(explained)]
-        is_reminder = all(row.sent_ms is not None for row, _ in entries)
-        prefix = "Still firing" if is_reminder else AlertSeverity(subjects.severity).label
         escalated = first.row.escalation
-        message = messages.build_message(
-            Notification.Kind.FIRING, "Escalated" if escalated else prefix, subjects, more, self._now_ms
-        )
-        advice = [get_advice(one, load_occurrence(one)) for one in detected[: 1 if first.evidence.incident else None]]
+        detailed = OptionalText.FIRING.build(self._facts.id, lambda: self._build_detailed(entries), default=None)
+        message = detailed or self._build_plain(entries)
         message = replace(
             message,
-            advice=" ".join(dict.fromkeys(filter(None, advice))),
             has_generic_note=message.note in GENERIC_NOTES,
             incidents=(self._name_incident(first, group),),
             escalated=escalated,
@@ -81,11 +69,48 @@ class FiringMessageBuilder:
             noun = "alert" if first.evidence.alert else "problem"
             line = f"Nobody has acknowledged {f'this {noun}' if len(entries) == 1 else f'these {noun}s'}."
             message = replace(message, lines=(line, *message.lines))
-        return _add_owners(message, {key: self._get_ownership(entry) for key, entry in by_key.items()})
+        return OptionalText.OWNERS.build(
+            self._facts.id,
+            lambda: _add_owners(message, {entry.evidence.key: self._get_ownership(entry) for entry in entries}),
+            default=message,
+        )
+
+    def _build_detailed(self, entries: Sequence[Entry]) -> Message:
+        first = entries[0]
+        if first.evidence.alert:
+            subjects = describe_firing_alerts([row.alert_id for row, _ in entries if row.alert_id], self._now_ms)
+        else:
+            subjects = self._describe_problems(entries)
+        by_key = {entry.evidence.key: entry for entry in entries}
+        explained = [by_key[one.problem] for one in subjects.objects[:_MOST_EXPLAINED]]
+        detected = [problem for entry in explained if (problem := self._find_detected(entry.evidence.problem))]
+        more = []
+        if first.evidence.alert:
+            more += self._build_lines(OptionalText.DETECTION, lambda: map(self._explain, detected))
+        more += self._build_lines(OptionalText.AFFECTED_QUEUES, lambda: self._describe_affected_queues(first))
+        more += self._build_lines(OptionalText.CHANGES, lambda: self._describe_changes(explained))
+        advised = detected[:1] if first.evidence.incident else detected
+        advice = self._build_lines(
+            OptionalText.ADVICE, lambda: (get_advice(one, load_occurrence(one)) for one in advised)
+        )
+        prefix = _get_prefix(entries, subjects.severity)
+        message = messages.build_message(Notification.Kind.FIRING, prefix, subjects, more, self._now_ms)
+        return replace(message, advice=" ".join(dict.fromkeys(filter(None, advice))))
+
+    def _build_plain(self, entries: Sequence[Entry]) -> Message:
+        rows = [entry.row for entry in entries]
+        prefix = _get_prefix(entries, max((row.severity for row in rows), key=AlertSeverity.values.index))
+        title = _get_title(entries[0])
+        message = build_plain_message(Notification.Kind.FIRING, prefix, title, self._facts.name, rows, self._now_ms)
+        rule = entries[0].evidence.rule
+        return replace(message, note=rule.note if rule else "")
+
+    def _build_lines(self, text: OptionalText, describe: Callable[[], Iterable[str]]) -> list[str]:
+        return text.build(self._facts.id, lambda: list(describe()), default=[])
 
     def _describe_problems(self, entries: Sequence[Entry]) -> messages.Subjects:
         row, evidence = entries[0]
-        title = row.title if row.sent_ms else evidence.incident.title if evidence.incident else evidence.title
+        title = _get_title(entries[0])
         problems = {entry.evidence.key: entry.evidence.problem for entry in entries[:MOST_OBJECTS]}
 
         def describe(one: Recipient) -> str:
@@ -115,7 +140,8 @@ class FiringMessageBuilder:
     def _describe_detection(self, problem: Problem) -> tuple[str, str]:
         title, detail = describe_detection(self._facts, problem, load_occurrence(problem))
         if problem.failed_health_check is Code.NO_CONSUMER:
-            detail = f"{detail} {self._describe_exit(problem)}".strip()
+            ending = OptionalText.CONSUMER_EXIT.build(self._facts.id, lambda: self._describe_exit(problem), default="")
+            detail = f"{detail} {ending}".strip()
         return truncate_as_single_line(title, _LONGEST_LINE), truncate_as_single_line(detail, _LONGEST_LINE)
 
     def _describe_exit(self, problem: Problem) -> str:
@@ -171,6 +197,21 @@ class FiringMessageBuilder:
         source = rule.pk if rule else hashlib.sha256(group.encode(errors="replace")).hexdigest()[:12]
         parts = "warren", source, row.broker_id, self._now_ms, row.team_id, row.escalation and "escalated"
         return "-".join(str(part) for part in parts if part)
+
+
+def _get_prefix(entries: Sequence[Entry], severity: str) -> str:
+    if entries[0].row.escalation:
+        return "Escalated"
+    if all(row.sent_ms is not None for row, _ in entries):
+        return "Still firing"
+    return AlertSeverity(severity).label
+
+
+def _get_title(entry: Entry) -> str:
+    row, evidence = entry
+    if row.sent_ms and not evidence.alert:
+        return row.title
+    return evidence.incident.title if evidence.incident else evidence.title
 
 
 def _find_group_path(problem: Problem) -> str:

@@ -10,6 +10,7 @@ from django.db.models import Q
 
 from brokers.alerts.causes import QUEUE_SLACK_MS
 from brokers.alerts.models import Hold, Recipient
+from brokers.problems.unchecked import UncheckedProblems
 from brokers.registry.slots import BATCH
 from dashboard.problems.queries.audience import Audience
 from dashboard.problems.queries.evidence import Evidence
@@ -57,7 +58,9 @@ class RecipientList:
             entries = [entry for evidence in found for entry in self._iter_entries(evidence) if entry.row.pk]
         return entries
 
-    def retire_others(self, found: Sequence[Evidence], entries: Sequence[Entry], *, has_fresh_data: bool) -> None:
+    def retire_others(
+        self, found: Sequence[Evidence], entries: Sequence[Entry], unchecked: UncheckedProblems, *, has_fresh_data: bool
+    ) -> None:
         """Update the rows whose problem is gone or is now routed elsewhere."""
         current = {entry.row.pk for entry in entries}
         open_ids = {(evidence.id, evidence.level) for evidence in found}
@@ -68,10 +71,13 @@ class RecipientList:
                 continue
             is_problem = row.alert_id is None
             if is_problem and (row.evidence_id, row.level) not in open_ids:
-                if has_fresh_data:
+                if has_fresh_data and not _is_unchecked(row, unchecked):
                     self._end_problem(row, worst_levels)
                 else:
                     self._wait_for_data(row)
+                continue
+            if not is_problem and unchecked.includes_alerts:
+                self.update(row, hold=row.hold or Hold.NO_DATA)
                 continue
             if is_problem:
                 # The problem is still open, and only its route has changed.
@@ -198,6 +204,13 @@ class RecipientList:
             due_ms=min([due_ms, *waiting]),
             **values,
         )
+
+
+def _is_unchecked(row: Recipient, unchecked: UncheckedProblems) -> bool:
+    """Return whether a failed detector may be hiding the row's problem, or the worse one that superseded it."""
+    if row.hold == Hold.SUPERSEDED:
+        return bool(unchecked)
+    return unchecked.includes_key(row.problem_key, row.broker_id, row.kind, row.vhost, row.name)
 
 
 def _find_worst_levels(found: Sequence[Evidence]) -> dict[_Subject, int]:

@@ -3,17 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 
+from brokers.periodic.parts import run_part
 from django.db.models import Min, OuterRef, Q, QuerySet, Subquery
+from msgspec.structs import replace
 
 from brokers.alerts.message import Message
-from brokers.alerts.models import Alert, AlertPhase, Hold, Recipient
+from brokers.alerts.models import Alert, AlertPhase, Hold, Notification, Recipient
+from brokers.alerts.optional_text import OptionalText
 from dashboard.problems.detection.tracking import GRACE_MS
 from dashboard.problems.notifications import messages
 from dashboard.problems.notifications.due_check import get_open_recipients
 from dashboard.problems.notifications.firing import AGAIN_MS
 from dashboard.problems.notifications.outbox import enqueue_resolved_notification
+from dashboard.problems.notifications.plain_message import build_plain_message
 
+RESOLUTION_PART = "Resolution routing"
 # While others in the group still fire, resolutions are batched for this long.
 ENDS_WAIT_MS = 180_000
 
@@ -35,18 +41,26 @@ def notify_about_resolutions(now_ms: int) -> int:
     count = 0
     for broker_id, group, channel_id, first_ms in list(groups.order_by("group", "channel_id")):
         own = Q(broker_id=broker_id, group=group, channel_id=channel_id)
-        still = notified.filter(own).exclude(is_over)
-        if still.exists():
-            recent = Recipient.objects.filter(own, closed_ms__range=(now_ms - AGAIN_MS + 1, now_ms))
-            if abs(now_ms - (first_ms or now_ms)) < ENDS_WAIT_MS or recent.exists():
-                continue
-        if rows := list(notified.filter(own, is_over).order_by("pk").prefetch_related("broker")):
-            alerts = messages.load_alerts([row.alert_id for row in rows if row.alert_id])
-            message = build_resolution(rows, alerts, list(still), now_ms)
-            count += enqueue_resolved_notification(
-                message, rows, broker_id=broker_id, rule=alerts[0].rule if alerts else None
-            )
+        notify = partial(_notify_about_group, own, is_over, first_ms or now_ms, now_ms)
+        count += run_part(RESOLUTION_PART, broker_id, notify, default=0)
     return count
+
+
+def _notify_about_group(own: Q, is_over: Q, first_ms: int, now_ms: int) -> int:
+    """Queue the resolution of one group on one channel, unless it should wait for more members."""
+    notified = get_open_recipients().filter(own).exclude(sent_ms=None)
+    still = notified.exclude(is_over)
+    if still.exists():
+        recent = Recipient.objects.filter(own, closed_ms__range=(now_ms - AGAIN_MS + 1, now_ms))
+        if abs(now_ms - first_ms) < ENDS_WAIT_MS or recent.exists():
+            return 0
+    rows = list(notified.filter(is_over).order_by("pk").prefetch_related("broker"))
+    if not rows:
+        return 0
+    alerts = messages.load_alerts([row.alert_id for row in rows if row.alert_id])
+    message = build_resolution(rows, alerts, list(still), now_ms)
+    rule = alerts[0].rule if alerts else None
+    return enqueue_resolved_notification(message, rows, broker_id=rows[0].broker_id, rule=rule)
 
 
 def _close_unsent(rows: QuerySet[Recipient], now_ms: int) -> None:
@@ -62,7 +76,18 @@ def build_resolution(
     """Return the message for the resolved `rows` of a group. A pager's incident stays open if `still` shares it."""
     open_incidents = {name for row in still for name in row.incidents[-1:]}
     incidents = dict.fromkeys(name for row in rows for name in row.incidents if name not in open_incidents)
-    subjects = (
-        messages.describe_resolved_alerts(alerts) if alerts else messages.describe_resolved_problems(rows, ending)
-    )
-    return messages.build_resolved_message(subjects, now_ms, tuple(incidents), len({row.evidence_id for row in still}))
+    still_count = len({row.evidence_id for row in still})
+
+    def build_detailed() -> Message:
+        if alerts:
+            subjects = messages.describe_resolved_alerts(alerts)
+        else:
+            subjects = messages.describe_resolved_problems(rows, ending)
+        return messages.build_resolved_message(subjects, now_ms, tuple(incidents), still_count)
+
+    first = rows[0]
+    if detailed := OptionalText.RESOLUTION.build(first.broker_id, build_detailed, default=None):
+        return detailed
+    prefix = "Partly resolved" if still else "Resolved"
+    plain = build_plain_message(Notification.Kind.RESOLVED, prefix, first.title, first.broker.name, rows, now_ms)
+    return replace(plain, incidents=tuple(incidents), still=still_count)

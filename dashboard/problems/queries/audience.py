@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from functools import cached_property
 
+from brokers.periodic.parts import run_part
+
 from brokers.alerts.models import Channel, Rule
 from brokers.health.analysis import analyze_snapshot
 from brokers.health.problem import Code
@@ -17,6 +19,7 @@ from dashboard.problems.queries.evidence import Evidence
 from dashboard.problems.queries.incidents import Dependencies
 from dashboard.problems.queries.problem import Problem
 
+TEAMS_PART = "Affected team lookup"
 # These stop every application on a broker.
 _AFFECT_ALL_QUEUES = frozenset({Code.UNREACHABLE, Code.PARTITION, Code.MEMORY_ALARM, Code.DISK_ALARM})
 
@@ -35,7 +38,9 @@ class Audience:
         is_shared = problem.fault.kind in {Kind.BROKER, Kind.NODE}
         if rule and (is_shared or not rule.notify_owners):
             return [self._get_route(evidence, None)]
-        teams = self._list_teams(problem)
+        teams: list[Team | None] = []
+        if self.owners.teams:
+            teams = run_part(TEAMS_PART, problem.broker.pk, lambda: self._list_teams(problem), default=[problem.team])
         if not any(teams):
             teams = [self.owners.teams[pk] for pk in notified if pk in self.owners.teams] or [None]
         if is_shared:
@@ -56,8 +61,6 @@ class Audience:
 
     def _list_teams(self, problem: Problem) -> list[Team | None]:
         fault = problem.fault
-        if not self.owners.teams:
-            return []
         if problem.failed_health_check in _AFFECT_ALL_QUEUES:
             return self._list_owners(problem, self.dependencies.nodes_by_queue)
         if fault.kind != Kind.QUEUE:

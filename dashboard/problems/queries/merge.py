@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from functools import partial
 
 from brokers.alerts.models import Silence
 from brokers.alerts.silences import BrokerSilences, is_severity_covered_by_silence
+from brokers.health.detectors import Detector, DetectorRun
+from brokers.health.problem import Code
 from brokers.problems.faults import ProblemIdentity
 from brokers.problems.models import CHECKED_SOURCES, Occurrence, Source
+from brokers.problems.unchecked import UncheckedProblems
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights
 from dashboard.problems.queries.problem import RANKS, SEVERITIES, AlertReport, HealthReport, Problem, ProblemStatus
@@ -25,6 +29,7 @@ def merge_problems_from_all_sources(
     health: Iterable[tuple[ProblemIdentity, HealthReport]],
     selection: ProblemSelection,
     silences: Sequence[Silence],
+    run: DetectorRun,
 ) -> list[Problem]:
     """Build one list of a broker's problems from failed health checks, alerts and database records.
 
@@ -38,15 +43,21 @@ def merge_problems_from_all_sources(
             broker.pk, [fault for fault in problems if not fault.vhost]
         ).items():
             problems[fault].stored = stored
-    for fault, alert in iter_open_alerts(rights, broker.pk, selection):
+    for fault, alert in run.collect(Detector.ALERT_LIST, partial(iter_open_alerts, rights, broker.pk, selection)):
         if fault not in problems:
             problems[fault] = Problem(fault, broker)
         problems[fault].alerts.append(alert)
-    for fault, stored in iter_stored_problems(rights, broker.pk, selection, Occurrence.objects.filter(ended_ms=None)):
+    unchecked = UncheckedProblems(run.failed)
+    list_stored = partial(iter_stored_problems, rights, broker.pk, selection, Occurrence.objects.filter(ended_ms=None))
+    for fault, stored in run.collect(Detector.STORED_LIST, list_stored):
+        if stored.source in CHECKED_SOURCES:
+            problems.setdefault(fault, Problem(fault, broker))
+        # The alarm that blocks the publishers has its own occurrence.
+        elif unchecked.includes_code(fault.code) and fault.code != Code.PUBLISHERS_BLOCKED:
+            problem = problems.setdefault(fault, Problem(fault, broker))
+            problem.is_unchecked = problem.health is None and all(alert.is_pending for alert in problem.alerts)
         if fault in problems:
             problems[fault].stored = stored
-        elif stored.source in CHECKED_SOURCES:
-            problems[fault] = Problem(fault, broker, stored=stored)
     index = BrokerSilences(silences, broker.name) if silences else None
     for fault, problem in problems.items():
         _set_severity_and_status(problem, index.find_silences_for_problem(fault) if index else ())

@@ -6,10 +6,10 @@ Every page that shows a number of problems gets it from this module.
 from __future__ import annotations
 
 import time
-from collections.abc import Hashable, Iterable
+from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass, replace
-from functools import cached_property
-from itertools import chain, islice
+from functools import cache, cached_property, partial
+from itertools import islice
 
 from django.db.models import F
 
@@ -17,11 +17,13 @@ from brokers import clock
 from brokers.alerts import silences
 from brokers.by_broker import BrokerCache
 from brokers.collect.state import Condition
+from brokers.health.detectors import Detector, DetectorRun
 from brokers.health.problem import Code
 from brokers.problems.faults import KEY_LENGTH, ProblemIdentity
 from brokers.problems.models import Occurrence
+from brokers.problems.unchecked import UncheckedProblems
 from brokers.registry.models import Broker
-from brokers.teams.ownership import load_owners
+from brokers.teams.ownership import Owners, load_owners
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
@@ -192,6 +194,9 @@ def find_problem(rights: Rights, broker_id: int, key: str, now_ms: int) -> Probl
             problem = _build_resolved_problem(problems.brokers[facts.id], fault, stored)
             if stored.ended_ms is None and not facts.has_fresh_data:
                 problem.status = ProblemStatus.SUPPRESSED
+            elif stored.ended_ms is None and UncheckedProblems(facts.failed_detectors).includes_code(fault.code):
+                problem.status = ProblemStatus.OPEN
+                problem.is_unchecked = True
             return _assign_owners([problem])[0]
     return None
 
@@ -240,21 +245,32 @@ def _load_open_problems(
     ]
     found = Broker.objects.in_bulk([facts.id for facts in in_scope])
     in_scope = [facts for facts in in_scope if facts.id in found]
-    duplicates = {
-        notice.fault.broker_id: notice for notice in build_duplicate_broker_notices(compared if among_all else in_scope)
-    }
-    in_force, problems = list(silences.get_active_silences(now_ms)), []
+    shared = DetectorRun(0)
+    find_duplicates = partial(build_duplicate_broker_notices, compared if among_all else in_scope)
+    notices = shared.collect(Detector.DUPLICATES, find_duplicates)
+    duplicates = {notice.fault.broker_id: notice for notice in notices}
+    in_force = list(silences.get_active_silences(now_ms))
+    get_owners = cache(load_owners)
+    problems: list[Problem] = []
+    checked = []
     for facts in in_scope:
-        health = iter_failed_health_checks(facts, selection)
-        if duplicate := duplicates.get(facts.id):
-            health = chain([convert_notice_to_health_report(duplicate)], health if among_all else ())
-        own = merge_problems_from_all_sources(rights, found[facts.id], health, selection, in_force)
-        assign_incidents(facts.snapshot, own, now_ms)
-        # The other broker of this cluster already lists the same advice and findings.
-        problems += [one for one in own if one.health or one.alerts] if duplicate and not among_all else own
-    _assign_owners(problems).sort(key=_problem_sort_key)
+        run = DetectorRun(facts.id, facts.failed_detectors | shared.failed)
+        duplicate = duplicates.get(facts.id)
+        # The other broker of this cluster already lists the same health problems, advice and findings.
+        is_listed_elsewhere = duplicate is not None and not among_all
+        health = [convert_notice_to_health_report(duplicate)] if duplicate else []
+        if not is_listed_elsewhere:
+            health += run.collect(Detector.HEALTH_LIST, partial(iter_failed_health_checks, facts, selection, run))
+        merge = partial(merge_problems_from_all_sources, rights, found[facts.id], health, selection, in_force, run)
+        own = run.collect(Detector.PROBLEM_LIST, merge)
+        run.call(Detector.INCIDENTS, partial(assign_incidents, facts.snapshot, own, now_ms), default=None)
+        if is_listed_elsewhere:
+            own = [one for one in own if one.health or one.alerts]
+        problems += run.call(Detector.OWNERS, partial(_assign_owners, own, get_owners), default=own)
+        checked.append(replace(facts, failed_detectors=run.failed) if run.failed else facts)
+    problems.sort(key=_problem_sort_key)
     return OpenProblems(
-        facts=tuple(in_scope),
+        facts=tuple(checked),
         brokers={facts.id: found[facts.id] for facts in in_scope},
         duplicates=frozenset(duplicates),
         active=tuple(problem for problem in problems if problem.active),
@@ -262,8 +278,8 @@ def _load_open_problems(
     )
 
 
-def _assign_owners(problems: list[Problem]) -> list[Problem]:
-    if not problems or not (owners := load_owners()).teams:
+def _assign_owners(problems: list[Problem], get_owners: Callable[[], Owners] = load_owners) -> list[Problem]:
+    if not problems or not (owners := get_owners()).teams:
         return problems
     for problem in problems:
         fault = problem.fault

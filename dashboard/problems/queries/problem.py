@@ -124,10 +124,14 @@ class Problem:
     since_before: bool = False
     team: Team | None = None
     incident: Incident | None = None
+    # The problem's detector is failing, so only `stored` shows that it was open.
+    is_unchecked: bool = False
 
     @property
     def report(self) -> HealthReport | StoredProblem | None:
         """What a health check or a background check found, as opposed to an alert rule."""
+        if self.is_unchecked:
+            return self.stored
         return self.health or (self.stored if self.stored and self.stored.source in CHECKED_SOURCES else None)
 
     @property
@@ -136,7 +140,7 @@ class Problem:
         report = self.report
         if report is None or RANKS[report.severity] > RANKS[Severity.WARNING] or self.is_recommendation:
             return None
-        return None if self.failed_health_check is Code.ADDED_TWICE else report
+        return None if self.is_unchecked or self.failed_health_check is Code.ADDED_TWICE else report
 
     @property
     def reported_since_ms(self) -> int | None:

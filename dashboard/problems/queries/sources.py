@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, partial
 
 import numpy as np
 from django.db.models import Q, QuerySet
@@ -17,6 +17,7 @@ from brokers.alerts.models import OPEN, Alert, Rule
 from brokers.alerts.occurrences import build_problem_identity, get_problem_code_for_rule
 from brokers.health import problem as health
 from brokers.health.analysis import analyze_snapshot
+from brokers.health.detectors import Detector, DetectorRun
 from brokers.health.filling import CRITICAL_S
 from brokers.health.problem import Code, Severity
 from brokers.nul_characters import replace_nul_characters
@@ -62,13 +63,13 @@ class ProblemSelection:
 
 
 def iter_failed_health_checks(
-    facts: VisibleBrokerState, selection: ProblemSelection
+    facts: VisibleBrokerState, selection: ProblemSelection, run: DetectorRun
 ) -> Iterator[tuple[ProblemIdentity, HealthReport]]:
     """Yield a (problem identity, report) pair for each failed health check.
 
     This doesn't check permissions, so `facts` must contain only data that the user may see.
     """
-    found = facts.list_health_problems()
+    found = facts.list_health_problems(run)
     yield from (
         convert_notice_to_health_report(notice)
         for notice in build_broker_notices(facts, found)
@@ -79,7 +80,8 @@ def iter_failed_health_checks(
     for problem in found:
         group = problem.queues or problem.dead_letters
         if group is not None and selection.vhost in {"", group.vhost}:
-            yield from _iter_queue_health_reports(facts.snapshot, problem, selection)
+            list_reports = partial(_iter_queue_health_reports, facts.snapshot, problem, selection)
+            yield from run.collect(Detector.QUEUE_LIST, list_reports)
 
 
 def convert_notice_to_health_report(notice: ProblemNotice) -> tuple[ProblemIdentity, HealthReport]:

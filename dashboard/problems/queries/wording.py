@@ -29,6 +29,8 @@ _THRESHOLD_METRICS = frozenset({"ready", "total", "growth", "time_lag", "drain_t
 def describe_problem(facts: VisibleBrokerState, problem: Problem, occurrence: Occurrence | None) -> tuple[str, str]:
     """Return a problem's title and detail text, taken from its most severe health check or alert."""
     alert = problem.alert
+    if problem.is_unchecked:
+        return problem.title, "A check is failing, so Warren can’t confirm whether this problem is resolved."
     if problem.health is None and alert is None and problem.status is ProblemStatus.SUPPRESSED:
         return problem.title, "Warren has no current data from the broker, so this problem may still be open."
     if alert and problem.report is None:

@@ -33,14 +33,15 @@ _TITLES = {GroupState.NEW: "New kind of failure", GroupState.REOPENED: "Failure 
 _ADVICE = "Fix the cause and replay the messages, or mark the group as resolved."
 
 
-def sync_failure_problems(now_ms: int, scan: Scan | None = None) -> None:
+def sync_failure_problems(now_ms: int, scan: Scan | None = None, *, broker_id: int | None = None) -> None:
     """Open and end problems to match the groups' states, and update the counts from `scan`."""
+    scope = Q() if broker_id is None else Q(broker_id=broker_id)
     # Problems are read first, so that one that another process has just opened isn't ended.
-    rows = Occurrence.objects.filter(source=Source.FAILURES, code__startswith=FAILURE_PREFIX, ended_ms=None)
+    rows = Occurrence.objects.filter(scope, source=Source.FAILURES, code__startswith=FAILURE_PREFIX, ended_ms=None)
     stored = {parse_failure_group_id(code): pk for code, pk in rows.values_list("code", "pk")}
-    groups = FailureGroup.objects.filter(stored_state__in=_TITLES)
+    groups = FailureGroup.objects.filter(scope, stored_state__in=_TITLES)
     if groups.exists():
-        _clear_outdated_states(now_ms)
+        _clear_outdated_states(scope, now_ms)
     rescanned, new = set(scan.groups.filter(count__gt=0).values_list("group", flat=True) if scan else ()), []
     for group in groups.filter(silenced=False):
         if (pk := stored.pop(group.pk, None)) is None:
@@ -53,7 +54,7 @@ def sync_failure_problems(now_ms: int, scan: Scan | None = None) -> None:
         update_problem_records([pk], ended_ms=now_ms, detail=_describe_ending(group_id, now_ms))
 
 
-def _clear_outdated_states(now_ms: int) -> None:
+def _clear_outdated_states(scope: Q, now_ms: int) -> None:
     """A group stops being new or reopened after a while, or when its messages are gone for good."""
     place = {name: OuterRef(name) for name in ("broker", "vhost", "queue")}
     complete = Scan.objects.filter(
@@ -66,7 +67,7 @@ def _clear_outdated_states(now_ms: int) -> None:
     )
     last_removal = Coalesce(Subquery(removals.order_by("-at_ms", "-pk").values("kind")[:1]), Value(""))
     gone = Q(Exists(complete), ~Exists(remaining), ~Q(last_removal__in=moves))
-    groups = FailureGroup.objects.filter(stored_state__in=_TITLES).alias(last_removal=last_removal)
+    groups = FailureGroup.objects.filter(scope, stored_state__in=_TITLES).alias(last_removal=last_removal)
     outdated = groups.filter(gone | Q(detected_ms__lt=now_ms - NEW_DAYS * DAY_MS))
     if outdated.exists():
         outdated.update(stored_state=GroupState.OPEN)

@@ -16,12 +16,13 @@ from dashboard.common.links.queues import build_dead_letters_url
 from dashboard.problems.detection.tracking import update_problem_records
 
 
-def sync_stopped_scan_problems(now_ms: int) -> None:
+def sync_stopped_scan_problems(now_ms: int, broker_id: int) -> None:
     """Open and end the problems. A queue that was never scanned has none, so that a new rule floods nobody."""
-    stored = dict(Occurrence.objects.filter(code=SCANS_STOPPED, ended_ms=None).values_list("key", "pk"))
+    problems = Occurrence.objects.filter(broker_id=broker_id, code=SCANS_STOPPED, ended_ms=None)
+    stored = dict(problems.values_list("key", "pk"))
     scanned = ScanBaseline.objects.filter(**{name: OuterRef(name) for name in ("broker", "vhost", "queue")})
     new = []
-    for row in AutoScanQueue.objects.filter(Exists(scanned)).exclude(reason=""):
+    for row in AutoScanQueue.objects.filter(Exists(scanned), broker_id=broker_id).exclude(reason=""):
         fault = ProblemIdentity(row.broker_id, Kind.QUEUE.value, row.vhost, row.queue, SCANS_STOPPED)
         # Any other obstacle keeps the problem open, because scans haven't resumed.
         if stored.pop(fault.key, None) is None and row.remedy == ARCHIVE_REMEDY:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 from django.urls import reverse
 
+from brokers.alerts.optional_text import OptionalText
 from brokers.health.duplicate_clusters import find_duplicate_brokers
 from brokers.health.nodes import build_node_name_shortener
 from brokers.health.problem import Code, Problem, Severity
@@ -19,11 +20,19 @@ from dashboard.problems.queries.health.problem_notice import ProblemNotice, buil
 
 def build_broker_notices(facts: VisibleBrokerState, problems: Iterable[Problem]) -> list[ProblemNotice]:
     """Return a notice for each problem of a broker or its nodes. Queue problems are skipped."""
-    return [
-        build_node_notice(facts, problem, problem.node) if problem.node else _BROKER[problem.code](facts, problem)
-        for problem in problems
-        if problem.queues is None and problem.dead_letters is None
-    ]
+    return [_build_notice(facts, one) for one in problems if one.queues is None and one.dead_letters is None]
+
+
+def _build_notice(facts: VisibleBrokerState, problem: Problem) -> ProblemNotice:
+    def describe() -> ProblemNotice:
+        if problem.node:
+            return build_node_notice(facts, problem, problem.node)
+        return _BROKER[problem.code](facts, problem)
+
+    if notice := OptionalText.DESCRIPTION.build(facts.id, describe, default=None):
+        return notice
+    title = problem.code.value.replace("_", " ").capitalize()
+    return build_problem_notice(facts, problem, title, "", url=_get_broker_url(facts))
 
 
 def build_duplicate_broker_notices(all_facts: Sequence[VisibleBrokerState]) -> list[ProblemNotice]:

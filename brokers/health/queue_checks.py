@@ -1,0 +1,134 @@
+"""Runs the queue detectors on a snapshot, from the most serious problem to the least serious."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import cache
+
+import numpy as np
+
+from brokers.health import queues
+from brokers.health.details import get_queue_traits
+from brokers.health.detectors import Detector, DetectorRun
+from brokers.health.failures import QueueFailure, find_failing_queues
+from brokers.health.filling import find_nearly_full_queues
+from brokers.health.message_loss import compute_loss_rates
+from brokers.health.models import NewestOnly
+from brokers.health.own_reads import find_queues_being_read_by_warren
+from brokers.health.queues import QueueGroup, build_queue_group, group_rows_by_vhost
+from brokers.lag.exits.failure_state import FailureState
+from brokers.lag.state import ConsumerState
+from brokers.series.latest_snapshot import LatestSnapshot
+from brokers.series.metrics import Kind
+
+
+class QueueChecks:
+    """Finds a broker's unhealthy queues. The attributes are those of `HealthAnalysis`, but keyed by snapshot row.
+
+    Each check sets its attribute last, so that a check that fails hides no queue from the later ones.
+    """
+
+    def __init__(self, snapshot: LatestSnapshot, lost_before: Mapping[int, float]) -> None:
+        self._snapshot = snapshot
+        self._lost_before = lost_before
+        self._get_intended = cache(lambda: _load_queues_allowed_to_drop_messages(snapshot.broker_id))
+        self._down: set[int] = set()
+        self._stalled: set[int] = set()
+        self.held: frozenset[int] = frozenset()
+        self.lost: dict[int, float] = {}
+        self.filling: dict[int, float] = {}
+        self.failures: dict[int, QueueFailure] = {}
+        self.stuck: dict[int, int] = {}
+
+    def group_unhealthy_queues(self, run: DetectorRun) -> tuple[QueueGroup, ...]:
+        """Group the unhealthy queues by problem and vhost.
+
+        A queue with several problems is listed only under the most serious one: down, losing messages, filling up, or
+        an unhealthy consumer state. A failure is always reported, and replaces the consumer state that it explains.
+        Stuck consumers are reported in addition, unless the queue is down or stalled.
+
+        A queue that Warren itself is reading is not reported for consumer problems.
+        """
+        self.held = run.call(
+            Detector.OWN_READS, lambda: find_queues_being_read_by_warren(self._snapshot), default=self.held
+        )
+        checks = {
+            Detector.QUEUE_DOWN: self._check_availability,
+            Detector.MESSAGE_LOSS: self._check_message_loss,
+            Detector.FILLING: self._check_capacity,
+            Detector.FAILING: self._check_failures,
+            Detector.CONSUMERS: self._check_consumer_states,
+            Detector.STUCK_CONSUMERS: self._check_stuck_consumers,
+        }
+        groups: list[QueueGroup] = []
+        for detector, check in checks.items():
+            groups += run.collect(detector, check)
+        return tuple(groups)
+
+    def _check_availability(self) -> list[QueueGroup]:
+        objects = self._snapshot.table(Kind.QUEUE).objects
+        # Most queues have the same definition as many others.
+        by_detail = {queue.detail: queue for queue in objects}
+        details = {detail for detail, queue in by_detail.items() if get_queue_traits(queue).broken}
+        if not details:
+            return []
+        down = [row for row, queue in enumerate(objects) if queue.detail in details]
+        by_vhost = group_rows_by_vhost(self._snapshot, down)
+        groups = [build_queue_group(self._snapshot, vhost, rows, broken=True) for vhost, rows in by_vhost.items()]
+        self._down = set(down)
+        return groups
+
+    def _check_message_loss(self) -> list[QueueGroup]:
+        lost = compute_loss_rates(self._snapshot, self._get_intended(), self._lost_before)
+        by_vhost = group_rows_by_vhost(self._snapshot, (row for row in lost if row not in self._down))
+        groups = [build_queue_group(self._snapshot, vhost, rows, lost=lost) for vhost, rows in by_vhost.items()]
+        self.lost = lost
+        return groups
+
+    def _check_capacity(self) -> list[QueueGroup]:
+        nearly_full = find_nearly_full_queues(self._snapshot, self._get_intended())
+        filling = {row: seconds for row, seconds in nearly_full.items() if row not in self.lost}
+        by_vhost = group_rows_by_vhost(self._snapshot, (row for row in filling if row not in self._down))
+        groups = [
+            queues.group_nearly_full_queues(self._snapshot, vhost, rows, filling) for vhost, rows in by_vhost.items()
+        ]
+        self.filling = filling
+        return groups
+
+    def _check_failures(self) -> list[QueueGroup]:
+        by_slot = find_failing_queues(self._snapshot, self._get_intended())
+        rows = np.searchsorted(self._snapshot.table(Kind.QUEUE).slots, list(by_slot)).tolist()
+        failures = dict(zip(rows, by_slot.values(), strict=True))
+        groups = queues.group_failing_queues(self._snapshot, failures)
+        self.failures = failures
+        return groups
+
+    def _check_consumer_states(self) -> list[QueueGroup]:
+        states = queues.group_queues_by_consumer_problem(self._snapshot)
+        # Failed work doesn't explain why the consumers are gone, but a crash loop does.
+        stopped = set(states[ConsumerState.STOPPED].tolist())
+        explained = {
+            row for row, found in self.failures.items() if found.state is not FailureState.FAILING or row not in stopped
+        }
+        reported = {*self._down, *self.lost, *self.filling, *self.held, *explained}
+        groups = []
+        for state, rows in states.items():
+            by_vhost = group_rows_by_vhost(self._snapshot, (row for row in rows.tolist() if row not in reported))
+            groups += [build_queue_group(self._snapshot, vhost, own, state=state) for vhost, own in by_vhost.items()]
+        self._stalled = set(states[ConsumerState.STALLED].tolist())
+        return groups
+
+    def _check_stuck_consumers(self) -> list[QueueGroup]:
+        found = queues.find_stuck_consumers_per_queue(self._snapshot)
+        stuck = {row: len(names) for row, names in found.items() if row not in self.held}
+        by_vhost = group_rows_by_vhost(self._snapshot, sorted(stuck.keys() - self._down - self._stalled))
+        groups = [
+            queues.group_queues_with_stuck_consumers(self._snapshot, vhost, rows) for vhost, rows in by_vhost.items()
+        ]
+        self.stuck = stuck
+        return groups
+
+
+def _load_queues_allowed_to_drop_messages(broker_id: int) -> frozenset[tuple[str, str]]:
+    """Return the (vhost, name) of each queue that is meant to keep only its newest messages."""
+    return frozenset(NewestOnly.objects.filter(broker_id=broker_id).values_list("vhost", "name"))
