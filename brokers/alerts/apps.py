@@ -10,6 +10,8 @@ if TYPE_CHECKING:
     from brokers.registry.slots import ObjectIndex
 
 EVALUATION = "Alert evaluation"
+# Followed by the ID of a rule.
+RULE_PART = "Alert rule"
 
 
 class AlertsConfig(AppConfig):

@@ -22,11 +22,13 @@ from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.kinds import KINDS
 from brokers.alerts.channels.services import decrypt_settings, requeue_undelivered_alerts
 from brokers.alerts.failure_text import add_exceptions
-from brokers.alerts.message import Message, deserialize_notification
+from brokers.alerts.message import Message, deserialize_notification, simplify_message
 from brokers.alerts.models import AlertPhase, Attempt, Channel, Notification, Recipient
+from brokers.alerts.optional_text import OptionalText
 from brokers.clock import DAY_MS
 from brokers.leases import Lease
 from brokers.messages.scans.job import ScanOutdatedError
+from brokers.periodic import calls
 from brokers.periodic.parts import run_part, store_part_results
 
 logger = logging.getLogger(__name__)
@@ -41,6 +43,7 @@ MOST_REFUSALS = 6
 LONG_FAILURE_MS = 30_000
 CHANNELS_AT_ONCE = 16
 CHANNEL_PART = "Delivery to channel {}"
+FORMATTING_PART = "Formatting for channel {}"
 # While new masking rules are applied to a scan, a notification waits this long. Then it is sent without exceptions.
 _MASKING_WAIT_MS, _MASKING_RETRY_MS = 60_000, 3000
 _MAX_DETAIL = 1000
@@ -83,7 +86,7 @@ class DeliveryThreads:
     def start_due_deliveries(self) -> int:
         """Start a thread for each channel with due notifications, and return how many were started."""
         with self._looking:
-            self._threads = {pk: thread for pk, thread in self._threads.items() if thread.is_alive()}
+            self._threads = {pk: thread for pk, thread in self._threads.items() if not _can_replace_thread(thread)}
             waiting = set(get_due_notifications().order_by().values_list("channel_id", flat=True).distinct()) - set(
                 self._threads
             )
@@ -106,6 +109,12 @@ class DeliveryThreads:
             send_due_notifications(channel_id)
         finally:
             connections.close_all()
+
+
+def _can_replace_thread(thread: threading.Thread) -> bool:
+    """Return whether a thread has ended, or hangs in a nested part that a new thread would skip."""
+    stack = calls.list_stacks().get(thread.ident or 0, ())
+    return not thread.is_alive() or (len(stack) > 1 and calls.is_hung(stack))
 
 
 courier = DeliveryThreads()
@@ -201,12 +210,15 @@ def _deliver_notification(notification: Notification, lease: Lease, *, once: boo
             return DeliveryResult("", is_delivered=True)
     began = clock.now_ms()
     if notification.channel.message_text and notification.kind == Notification.Kind.FIRING:
-        try:
-            message = add_exceptions(message)
-        except ScanOutdatedError as error:
-            if abs(began - notification.created_ms) < _MASKING_WAIT_MS:
-                lease.release(next_try_ms=began + _MASKING_RETRY_MS)
-                return DeliveryResult(error.detail, is_delivered=False)
+        add = partial(_try_adding_exceptions, message)
+        added = OptionalText.EXCEPTIONS.build(notification.broker_id or 0, add, default=message)
+        if not lease.renew():
+            return DeliveryResult("Another thread has taken over this notification.", is_delivered=False)
+        if isinstance(added, Message):
+            message = added
+        elif abs(began - notification.created_ms) < _MASKING_WAIT_MS:
+            lease.release(next_try_ms=began + _MASKING_RETRY_MS)
+            return DeliveryResult(added.detail, is_delivered=False)
     receipt = attempt_delivery(notification.channel, message, notification.key)
     if any(subject.exception for subject in message.objects) and ": " in receipt.detail:
         # The receiver's response follows the colon. It may quote the exception, and errors are stored and forwarded.
@@ -216,8 +228,29 @@ def _deliver_notification(notification: Notification, lease: Lease, *, once: boo
     return receipt
 
 
+def _try_adding_exceptions(message: Message) -> Message | ScanOutdatedError:
+    try:
+        return add_exceptions(message)
+    except ScanOutdatedError as error:
+        return error
+
+
 def attempt_delivery(channel: Channel, message: Message, key: str) -> DeliveryResult:
-    """Send a message through a channel and return the result without recording it."""
+    """Send a message through a channel and return the result without recording it.
+
+    If the channel's own code crashes on the message, a simplified message is sent instead.
+    """
+    send = partial(_send_message, channel, message, key)
+    if receipt := run_part(FORMATTING_PART.format(channel.pk), 0, send, default=None, limit_s=30):
+        return receipt
+    try:
+        return _send_message(channel, simplify_message(message), key)
+    except Exception as error:
+        logger.exception("A notification to %s failed unexpectedly.", channel.name)
+        return DeliveryResult(f"Unexpected error: {type(error).__name__}. See the log for details.", is_delivered=False)
+
+
+def _send_message(channel: Channel, message: Message, key: str) -> DeliveryResult:
     try:
         return DeliveryResult(
             KINDS[channel.kind].send(decrypt_settings(channel), message, key)[:_MAX_DETAIL], is_delivered=True
@@ -230,9 +263,6 @@ def attempt_delivery(channel: Channel, message: Message, key: str) -> DeliveryRe
             missing=error.missing,
             again_ms=error.again_ms,
         )
-    except Exception as error:
-        logger.exception("A notification to %s failed unexpectedly.", channel.name)
-        return DeliveryResult(f"Unexpected error: {type(error).__name__}. See the log for details.", is_delivered=False)
 
 
 def _drop_outdated_alerts(notification: Notification, message: Message) -> tuple[Message, bool]:

@@ -12,6 +12,7 @@ from django.db.models import F
 
 from brokers import clock
 from brokers.alerts import memory, record
+from brokers.alerts.apps import RULE_PART
 from brokers.alerts.compiled_rule import STALENESS, CompiledRule, load_enabled_rules
 from brokers.alerts.models import Watch
 from brokers.alerts.rule_values import MetricSamples, RuleSampleReader
@@ -46,11 +47,6 @@ class _RuleResult:
     changes: Sequence[AlertTransitions] = ()
     known_ms: int | None = None
     error: str = ""
-
-
-def name_rule_part(rule_id: int) -> str:
-    """Return the label under which the failures of a rule's evaluation are recorded."""
-    return f"Alert rule {rule_id}"
 
 
 def evaluate_rules(broker_id: int, directory: ObjectIndex | None = None, *, silent: bool = False) -> int:
@@ -99,7 +95,7 @@ def evaluate_rules(broker_id: int, directory: ObjectIndex | None = None, *, sile
             before = replace(before, at_ms=after_ms)
         evaluate = partial(_evaluate_rule, rule, reader, objects, before)
         unchanged = _RuleResult(before, error=_UNEXPECTED_ERROR)
-        result = run_part(name_rule_part(rule.id), broker_id, evaluate, default=unchanged)
+        result = run_part(f"{RULE_PART} {rule.id}", broker_id, evaluate, default=unchanged)
         after[rule.key] = result.active
         changes += [(rule, change) for change in result.changes]
         if result.error:

@@ -68,6 +68,8 @@ class Message(msgspec.Struct, frozen=True, omit_defaults=True):
     # What to do about the detected fault. In the text, it replaces the generic note of a built-in rule.
     advice: str = ""
     has_generic_note: bool = False
+    # The channel could not format the full message. Never stored.
+    is_simplified: bool = False
 
     @property
     def text(self) -> str:
@@ -80,6 +82,29 @@ class Message(msgspec.Struct, frozen=True, omit_defaults=True):
     @property
     def is_resolved(self) -> bool:
         return self.status == "resolved"
+
+
+def simplify_message(message: Message) -> Message:
+    """Return a short message without values or optional text, but with everything that receivers identify it by."""
+    objects = tuple(
+        msgspec.structs.replace(one, line=to_plain_line(one.line), value=None, exception="", runbook="")
+        for one in message.objects
+    )
+    return msgspec.structs.replace(
+        message,
+        title=to_plain_line(message.title),
+        lines=(*map(to_plain_line, message.lines[:1]), "", DETAILS_UNAVAILABLE),
+        objects=objects,
+        note="",
+        advice="",
+        runbook="",
+        is_simplified=True,
+    )
+
+
+def to_plain_line(text: str) -> str:
+    """Shorten a text, and remove line breaks, control characters and anything that can't be encoded."""
+    return "".join(character for character in text[:300] if character.isprintable())
 
 
 def get_legacy_incident_key(rule: str, broker: str) -> str:

@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from enum import StrEnum
 from typing import TypeVar
 
-from django.core.exceptions import ObjectDoesNotExist
-
 from brokers.periodic.parts import run_part
 
-logger = logging.getLogger(__name__)
-
 T = TypeVar("T")
+D = TypeVar("D")
 
 
 class OptionalText(StrEnum):
@@ -30,14 +26,6 @@ class OptionalText(StrEnum):
     OWNERS = "Owner and runbook in notifications"
     EXCEPTIONS = "Exception text in notifications"
 
-    def build(self, broker_id: int, function: Callable[[], T], *, default: T) -> T:
+    def build(self, broker_id: int, function: Callable[[], T], *, default: D) -> T | D:
         """Return the result of `function`, or `default` if it raises or is hanging."""
-
-        def build_unless_deleted() -> T:
-            try:
-                return function()
-            except ObjectDoesNotExist as error:
-                logger.warning("Skipped “%s”, because an object was just deleted: %r", self.value, error)
-                return default
-
-        return run_part(self.value, broker_id, build_unless_deleted, default=default)
+        return run_part(self.value, broker_id, function, default=default)

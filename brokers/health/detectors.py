@@ -10,6 +10,7 @@ from brokers.health.problem import Code
 from brokers.periodic.parts import run_part
 
 T = TypeVar("T")
+D = TypeVar("D")
 
 
 class Detector(StrEnum):
@@ -96,7 +97,7 @@ class DetectorRun:
         self._broker_id = broker_id
         self.failed = frozenset(failed)
 
-    def call(self, detector: Detector, function: Callable[[], T], *, default: T) -> T:
+    def call(self, detector: Detector, function: Callable[[], T], *, default: D) -> T | D:
         """Return the result of `function`, or `default` if it raises or is hanging."""
         results: list[T] = run_part(detector.value, self._broker_id, lambda: [function()], default=[])
         if results:

@@ -37,6 +37,11 @@ class CheckType(models.TextChoices):
     LEAKS = "leaks", "leak check"
     TIMEOUTS = "timeouts", "consumer timeout check"
 
+    @property
+    def part_name(self) -> str:
+        """The label under which the check's crashes and hangs are recorded."""
+        return self.label.capitalize()
+
 
 # Routine checks produce recommendations. Urgent checks find problems that notify, and never wait for a routine check.
 ROUTINE_CHECKS = (CheckType.ADVICE, CheckType.PERMISSIONS)

@@ -14,7 +14,7 @@ from dashboard.core.cells import Cell, Cells
 from dashboard.overview.queries.probe_cell import build_probe_cell
 from dashboard.problems.queries.open_problems import OpenProblems
 from dashboard.problems.queries.problem import Problem
-from dashboard.problems.queries.summary import format_silenced_count, summarize_in_few_words
+from dashboard.problems.queries.summary import build_quiet_cell, summarize_in_few_words
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,8 +59,7 @@ def build_broker_state_cell(facts: VisibleBrokerState, problems: OpenProblems) -
     if facts.condition in {Condition.UNREACHABLE, Condition.NEW} and not facts.no_room:
         return Cell(text="Unreachable", state="stale")
     if not own:
-        muted = format_silenced_count(problem for problem in problems.inactive if problem.fault.broker_id == facts.id)
-        return Cell(text=muted, state="silenced") if muted else Cell(text="No problems", state="ok")
+        return build_quiet_cell(problems, facts.id)
     return Cell(text=summarize_in_few_words(own), state=own[0].severity.value)
 
 

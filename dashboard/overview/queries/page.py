@@ -86,7 +86,9 @@ def build_overview(
         **build_live_problem_values(top_problems),
         **build_headline_metric_cells(counted, top),
         "page.headline": Cell(text=format_problem_headline(problems)),
-        "page.quiet": Cell(text=describe_empty_problem_list(problems.facts)),
+        "page.quiet": Cell(
+            text=describe_empty_problem_list(problems.facts, has_failed_checks=bool(problems.failed_checks))
+        ),
         "page.answered": Cell(text=describe_broker_reachability(problems.facts)),
     }
     for facts in problems.facts:

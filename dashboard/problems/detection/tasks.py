@@ -9,14 +9,13 @@ from brokers import clock
 from brokers.batch_delete import delete_in_batches
 from brokers.clock import DAY_MS
 from brokers.periodic.parts import run_part
-from brokers.problems.models import ROUTINE_CHECKS, URGENT_CHECKS, CheckType, Occurrence
+from brokers.problems.models import ROUTINE_CHECKS, URGENT_CHECKS, Check, CheckType, Occurrence
 from dashboard.problems.detection.advice import collect_configuration_advice
 from dashboard.problems.detection.checks import list_due_checks, run_check
 from dashboard.problems.detection.clients.leaks import find_leaks
 from dashboard.problems.detection.clients.timeouts import find_consumer_timeouts
 from dashboard.problems.detection.clients.unroutable import find_unroutable_messages
-from dashboard.problems.detection.failures.occurrences import sync_failure_problems
-from dashboard.problems.detection.failures.stopped_scans import sync_stopped_scan_problems
+from dashboard.problems.detection.failures.sync import sync_scan_problems
 from dashboard.problems.detection.narrowing import find_access_problems, has_new_refusal
 from dashboard.problems.detection.permissions import find_permission_problems
 from dashboard.problems.detection.tracking import record_new_and_resolved_problems
@@ -35,8 +34,7 @@ _READERS = {
 
 def track() -> None:
     """Record the start and end of problems, and notify about them."""
-    sync_failure_problems(clock.now_ms())
-    sync_stopped_scan_problems(clock.now_ms())
+    sync_scan_problems(clock.now_ms())
     create_and_deliver_notifications(record_new_and_resolved_problems(clock.now_ms()))
 
 
@@ -53,14 +51,17 @@ def check_urgent() -> None:
 def _run_due_checks(types: Sequence[CheckType]) -> None:
     for due in list_due_checks(clock.now_ms(), types):
         check_type = CheckType(due.source)
-        run = partial(run_check, due, _READERS[check_type], clock.now_ms())
+        run = partial(_run_due_check, due)
         limit_s = 180 if check_type in URGENT_CHECKS else 900
-        run_part(
-            check_type.label.capitalize(), due.broker_id, run, default=None, limit_s=limit_s, threads=1, lease=True
-        )
-        # Tracking may be resting, and a refusal must notify within a minute.
-        if check_type == CheckType.NARROWING and has_new_refusal(due.broker, clock.now_ms()):
+        if run_part(check_type.part_name, due.broker_id, run, default=False, limit_s=limit_s, threads=1, lease=True):
             create_and_deliver_notifications()
+
+
+def _run_due_check(due: Check) -> bool:
+    """Run a check, and return whether its result must notify right away."""
+    run_check(due, _READERS[CheckType(due.source)], clock.now_ms())
+    # Tracking may be resting, and a refusal must notify within a minute.
+    return due.source == CheckType.NARROWING and has_new_refusal(due.broker, clock.now_ms())
 
 
 def delete_resolved() -> int:

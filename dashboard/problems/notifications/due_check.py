@@ -19,7 +19,9 @@ from brokers.alerts.models import (
     Silence,
 )
 from brokers.clock import HOUR_MS
+from brokers.periodic.models import TaskStatus
 from brokers.problems.faults import FAILURE_PREFIX
+from dashboard.schedule import TRACK
 
 # A channel that fails for this long is reported through other channels, at most once per this interval.
 FAILS_MS = 300_000
@@ -32,6 +34,8 @@ def has_pending_notifications(now: int) -> bool:
 
     Newly detected problems, recipients on hold and failing channels are checked whenever problems are tracked.
     """
+    if TaskStatus.objects.filter(name=TRACK.label, failures__gt=0).exists():
+        return True  # This task takes over until tracking works again.
     # Building a query costs more than running it, so simple ones come first.
     new = Alert.objects.filter(fired_ms__gte=now - _NEW_MS)
     return (new.exists() and _has_unrouted_alerts(new)) or (get_open_recipients().exists() and _has_due_recipients(now))

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from django.conf import settings
 from django.urls import reverse
 
-from brokers.alerts.message import DETAILS_UNAVAILABLE, MOST_OBJECTS, AlertedObject, Message
+from brokers.alerts.message import DETAILS_UNAVAILABLE, MOST_OBJECTS, AlertedObject, Message, to_plain_line
 from brokers.alerts.models import AlertSeverity, Notification, Recipient
 from brokers.series.metrics import Kind
 from dashboard.problems.notifications.messages import MOST_LINES
@@ -27,7 +27,7 @@ def build_plain_message(
     path = reverse("pages:broker_problems", args=[rows[0].broker_id])
     return Message(
         status=kind.value,
-        title=_make_printable(f"{prefix}: {title} ({broker})"),
+        title=to_plain_line(f"{prefix}: {title} ({broker})"),
         at_ms=now_ms,
         lines=(*lines, "", DETAILS_UNAVAILABLE),
         count=count,
@@ -50,14 +50,9 @@ def _build_object(row: Recipient, broker: str) -> AlertedObject:
         kind=row.kind,
         vhost=vhost,
         name=name,
-        line=_make_printable(f"{row.kind.capitalize()} {name}{place}: {row.title}"),
+        line=to_plain_line(f"{row.kind.capitalize()} {name}{place}: {row.title}"),
         failure_group=row.failure_group_id,
         fired_ms=row.began_ms,
         ended_ms=row.ended_ms,
         severity=row.severity,
     )
-
-
-def _make_printable(text: str) -> str:
-    """Names from a broker can contain line breaks and bidirectional control characters."""
-    return "".join(character for character in text[:300] if character.isprintable())

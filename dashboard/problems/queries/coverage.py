@@ -23,6 +23,10 @@ def explain_why_list_may_be_incomplete(rights: Rights, problems: OpenProblems) -
 
     Error details and the number of omitted results are shown only to users who can see the whole broker.
     """
+    if failed := problems.failed_checks:
+        brokers = _format_broker_names([problems.brokers[broker_id].name for broker_id in failed])
+        labels = sorted({label for own in failed.values() for label in own})
+        yield f"Failing on {brokers}: {format_truncated_list(labels[:_MOST_NAMED], len(labels))}."
     rows = Check.objects.filter(broker_id__in=problems.brokers, source__in=_LATE_MS).defer("state")
     checks = {(check.broker_id, check.source): check for check in rows}
     for source in _LATE_MS:

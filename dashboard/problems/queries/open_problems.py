@@ -28,6 +28,7 @@ from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
 from dashboard.core.batch import can_share_results_with_many_pages, run_query_once_per_batch
+from dashboard.problems.queries.failed_checks import find_failed_checks
 from dashboard.problems.queries.filters import collapse_incidents
 from dashboard.problems.queries.health.broker import build_duplicate_broker_notices
 from dashboard.problems.queries.incidents import assign_incidents
@@ -88,6 +89,11 @@ class OpenProblems:
         if not severities:
             return ProblemCount(recommendations=recommendations)
         return ProblemCount(len(severities), severities[0].value, severities.count(severities[0]), recommendations)
+
+    @cached_property
+    def failed_checks(self) -> dict[int, list[str]]:
+        """The labels of the checks that crashed or hung, by broker ID."""
+        return find_failed_checks(self.facts)
 
     def select(self, *, recommendations: bool) -> OpenProblems:
         """Return only the recommendations, or only the problems that need action now."""

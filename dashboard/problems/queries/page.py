@@ -138,7 +138,9 @@ def build_problem_list_page(
         "page.headline": Cell(text=headline),
         "page.open": Cell(text=formats.format_count(len(collapse_incidents(tab.active)))),
         "page.acknowledged": Cell(text=format_acknowledged_count(tab.active)),
-        "page.quiet": Cell(text=describe_empty_problem_list(problems.facts)),
+        "page.quiet": Cell(
+            text=describe_empty_problem_list(problems.facts, has_failed_checks=bool(problems.failed_checks))
+        ),
     }
     return ProblemsPage(
         problems=problems,

@@ -10,6 +10,7 @@ from brokers.health.problem import Severity
 from brokers.units.plurals import pluralize
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.core import formats
+from dashboard.core.cells import Cell
 from dashboard.core.wording import format_quantity
 from dashboard.problems.queries.filters import collapse_incidents
 from dashboard.problems.queries.open_problems import OpenProblems
@@ -53,7 +54,19 @@ def format_problem_headline(problems: OpenProblems) -> str:
         return "No brokers."
     if problems.brokers_awaiting_first_poll:
         return "Waiting for data."
+    if problems.failed_checks:
+        return "Checks are failing."
     return "No problems." if any(facts.has_fresh_data for facts in problems.facts) else "No current data."
+
+
+def build_quiet_cell(problems: OpenProblems, broker_id: int, vhost: str | None = None) -> Cell:
+    """Return the state of a broker or vhost that has no active problems."""
+    if broker_id in problems.failed_checks:
+        return Cell(text="Checks failing", state="unknown")
+    own = (one for one in problems.inactive if one.fault.broker_id == broker_id and vhost in {None, one.fault.vhost})
+    if silenced := format_silenced_count(own):
+        return Cell(text=silenced, state="silenced")
+    return Cell(text="No problems", state="ok")
 
 
 def format_acknowledged_count(active: Sequence[Problem]) -> str:
@@ -100,8 +113,10 @@ def _describe_polling_state(facts: VisibleBrokerState) -> str:
     return "overdue for a poll" if facts.condition is Condition.LATE else ""
 
 
-def describe_empty_problem_list(all_facts: Sequence[VisibleBrokerState]) -> str:
+def describe_empty_problem_list(all_facts: Sequence[VisibleBrokerState], *, has_failed_checks: bool = False) -> str:
     """Return the message for an empty problem list, noting any missing data or hidden vhosts."""
+    if has_failed_checks:
+        return "There may be problems that Warren can’t detect right now."
     if not all(facts.has_fresh_data for facts in all_facts) or not all_facts:
         return describe_broker_reachability(all_facts)
     if closed := sum(vhost.readable is False for facts in all_facts for vhost in facts.vhosts):

@@ -18,6 +18,7 @@ from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.outgoing import is_permanent_failure, parse_retry_after
 from brokers.alerts.message import Message
 from brokers.outbound_proxy.adapter import ProxyError, ProxySession
+from brokers.periodic.parts import run_part
 from brokers.rabbitmq.errors import truncate_as_single_line
 
 # A request takes up to 8 s, and a notification's lease lasts 20 s.
@@ -161,4 +162,9 @@ def _format_teams_card(teams: Any, links: dict[str, str]) -> None:
                 block.setdefault("wrap", True)
         return payload
 
-    teams.gen_payload = generate_card
+    def generate_any_card(body: str, **options: Any) -> Any:
+        # Apprise would report an exception as a failed delivery.
+        card = run_part("Teams card formatting", 0, lambda: generate_card(body, **options), default=None)
+        return card or generate(body=body, **options)
+
+    teams.gen_payload = generate_any_card

@@ -42,14 +42,10 @@ _DEEPEST = 30
 
 def render_body(template: str, message: Message, key: str) -> bytes:
     """Return the JSON body for a message. Raises ValueError if the template is invalid."""
-    values = _build_variables(message, key)
     if template:
-        document = _render_value(_parse_template(template), values)
+        document = _render_value(_parse_template(template), _build_variables(message, key))
     else:
-        document = {
-            **values,
-            "objects": [_format_object_timestamps(fields) for fields in msgspec.to_builtins(message.objects)],
-        }
+        document = build_default_payload(message, key)
     try:
         content = json.dumps(document, allow_nan=False).encode()
     except ValueError:
@@ -57,6 +53,11 @@ def render_body(template: str, message: Message, key: str) -> bytes:
     if len(content) > _LONGEST:
         raise ValueError(f"The template produces a payload larger than {_LONGEST // 1024} kB.")
     return content
+
+
+def build_default_payload(message: Message, key: str) -> dict[str, Any]:
+    objects = [_format_object_timestamps(fields) for fields in msgspec.to_builtins(message.objects)]
+    return {**_build_variables(message, key), "objects": objects}
 
 
 def get_template_error(template: str) -> str:

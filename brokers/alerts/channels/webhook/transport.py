@@ -3,21 +3,19 @@
 from __future__ import annotations
 
 import hmac
+import json
 
 from brokers import clock
-from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.outgoing import post, summarize_response_or_raise
 from brokers.alerts.channels.webhook.settings import Webhook
-from brokers.alerts.channels.webhook.template import render_body
+from brokers.alerts.channels.webhook.template import build_default_payload, render_body
 from brokers.alerts.message import Message
+from brokers.periodic.parts import run_part
 
 
 def send_webhook(webhook: Webhook, message: Message, key: str) -> str:
     """Post a message to the webhook. Raises DeliveryError unless the response is 2xx."""
-    try:
-        content = render_body(webhook.template, message, key)
-    except ValueError as error:
-        raise DeliveryError(str(error), refused=True) from None
+    content = _render_content(webhook, message, key)
     headers = {"Content-Type": "application/json", "Idempotency-Key": key}
     if webhook.header:
         headers[webhook.header] = webhook.header_value
@@ -26,6 +24,14 @@ def send_webhook(webhook: Webhook, message: Message, key: str) -> str:
     response = post(webhook.url, content, headers, webhook.ca_pem)
     # Some webhooks confirm with a web page, and a retry would notify again.
     return summarize_response_or_raise(webhook.url, response, allow_web_page=True)
+
+
+def _render_content(webhook: Webhook, message: Message, key: str) -> bytes:
+    if not message.is_simplified:
+        return render_body(webhook.template, message, key)
+    # The receiver may understand only the template's format, so the default payload is the last resort.
+    content = run_part("Webhook template", 0, lambda: render_body(webhook.template, message, key), default=None)
+    return content or json.dumps(build_default_payload(message, key)).encode()
 
 
 def sign_body(secret: str, content: bytes, at_s: int) -> str:

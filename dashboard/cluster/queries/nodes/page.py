@@ -32,7 +32,7 @@ from dashboard.problems.queries.open_problems import OpenProblems, list_open_pro
 from dashboard.problems.queries.page import build_top_problem_rows
 from dashboard.problems.queries.problem import Problem
 from dashboard.problems.queries.rows import build_live_problem_values
-from dashboard.problems.queries.summary import format_silenced_count, summarize_in_few_words
+from dashboard.problems.queries.summary import build_quiet_cell, summarize_in_few_words
 from dashboard.timeline.queries import Category, Event, TimelineTarget, list_chart_markers, read_timeline
 
 # Limits on the number of events, problems and vhosts shown.
@@ -151,7 +151,7 @@ def build_broker_page(
             facts,
             vhost,
             by_vhost.get(vhost.name, []),
-            format_silenced_count(one for one in problems.inactive if one.fault.vhost == vhost.name),
+            build_quiet_cell(problems, facts.id, vhost.name),
         )
     target = TimelineTarget(broker_id, kind=Kind.BROKER)
     return BrokerPage(
@@ -327,7 +327,7 @@ def _describe_unroutable_rate(facts: VisibleBrokerState) -> str:
 
 
 def _build_vhost_state_cell(
-    facts: VisibleBrokerState, vhost: VhostHealth, problems: Sequence[Problem], muted: str
+    facts: VisibleBrokerState, vhost: VhostHealth, problems: Sequence[Problem], quiet: Cell
 ) -> Cell:
     if not facts.has_fresh_data:
         return Cell(text="Unknown", state="stale")
@@ -337,10 +337,12 @@ def _build_vhost_state_cell(
         return Cell(text=summarize_in_few_words(problems), state=problems[0].severity.value)
     if math.isnan(vhost.ready):
         return Cell(text="Unknown", state="unknown")
-    return Cell(text=muted, state="silenced") if muted else Cell(text="No problems", state="ok")
+    return quiet
 
 
-def _build_vhost_cells(facts: VisibleBrokerState, vhost: VhostHealth, problems: Sequence[Problem], muted: str) -> Cells:
+def _build_vhost_cells(
+    facts: VisibleBrokerState, vhost: VhostHealth, problems: Sequence[Problem], quiet: Cell
+) -> Cells:
     key = build_vhost_key(facts.id, vhost.slot)
     why = (
         "Warren has no access to this vhost." if vhost.readable is False else cell_builders.explain_missing_data(facts)
@@ -372,5 +374,5 @@ def _build_vhost_cells(facts: VisibleBrokerState, vhost: VhostHealth, problems: 
         f"{key}.returned": build_rate_cell("return_rate", vhost.return_rate, lost=True),
         f"{key}.dropped": build_rate_cell("drop_rate", vhost.drop_rate, lost=True),
         f"{key}.out": build_rate_cell("ack_rate", vhost.ack_rate),
-        f"{key}.state": _build_vhost_state_cell(facts, vhost, problems, muted),
+        f"{key}.state": _build_vhost_state_cell(facts, vhost, problems, quiet),
     }
