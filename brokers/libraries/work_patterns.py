@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from enum import StrEnum
 from typing import Final, NamedTuple
 
 from brokers.libraries import celery
+from brokers.libraries.generated_names import NameOrigin, find_name_origin
 
 
 class WorkPattern(StrEnum):
@@ -32,21 +32,16 @@ CELERY: Final = LibraryPattern(WorkPattern.SCHEDULED, "Celery")
 DRAMATIQ: Final = LibraryPattern(WorkPattern.SCHEDULED, "Dramatiq")
 SYMFONY: Final = LibraryPattern(WorkPattern.POLLED, "Symfony Messenger")
 
-# A server-generated name, a random ID or a Kubernetes pod's suffix.
-_PER_INSTANCE: Final = re.compile(
-    r"^amq\.gen-|(?<![0-9a-z])(?=[a-f]*\d)[0-9a-f]{8,}(?![0-9a-z])|-[bcdfghj-np-tv-xz2-9]{5}\Z", re.IGNORECASE
-)
 
-
-def recognize_client_queue(name: str, *, is_temporary: bool, is_broadcast: bool) -> LibraryPattern | None:
+def recognize_client_queue(name: str, *, is_temporary: bool, is_subscription: bool) -> LibraryPattern | None:
     """Recognize a queue that one client declared for itself, and that nobody else is meant to consume.
 
-    RabbitMQ deletes a temporary queue once it is unused. A broadcast queue is bound to a fanout exchange.
+    A subscription is bound to a fanout exchange, and was declared to be deleted once it is unused.
     """
     if name.startswith("mqtt-subscription-"):
         return LibraryPattern(WorkPattern.INTERMITTENT, "MQTT session")
     if celery.is_control_or_event_queue(name):
         return LibraryPattern(WorkPattern.INTERMITTENT, "Celery")
-    if is_temporary and (is_broadcast or _PER_INSTANCE.search(name)):
+    if is_subscription or (is_temporary and find_name_origin(name) is not NameOrigin.CHOSEN):
         return LibraryPattern(WorkPattern.INTERMITTENT, "temporary queue")
     return None

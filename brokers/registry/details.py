@@ -30,6 +30,8 @@ class QueueDetail(msgspec.Struct, frozen=True, omit_defaults=True):
     policy: str | None = None
     operator_policy: str | None = None
     effective_policy: dict[str, Any] = {}
+    # The policy that sets `expires` selects queues by name. A catch-all policy reveals nothing about one queue.
+    has_targeted_expiry: bool = False
     # The state as reported by the broker: running, idle, flow, down, minority, stopped, …
     state: str | None = None
     # The node that hosts the queue's leader, or the classic queue itself.

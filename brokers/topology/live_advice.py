@@ -10,6 +10,8 @@ from typing import Final
 from brokers.rabbitmq.dead_letter_problems import Code
 from brokers.rabbitmq.policy import get_effective_value
 from brokers.readiness.releases import is_out_of_support
+from brokers.registry.details import QueueDetail
+from brokers.registry.temporary_queues import is_temporary_queue
 from brokers.topology.advice import Advice, AdviceItem
 from brokers.topology.clients import Client
 from brokers.topology.reading import Topology
@@ -72,7 +74,13 @@ def _iter_queue_advice(topology: Topology, evidence: LiveMetrics) -> Iterator[Ad
         holds_messages = name in dead_letter_queues or name in routes.waiting
         if ready >= _UNBOUNDED_READY and evidence.consumers.get(name) == 0 and not bounded and not holds_messages:
             yield AdviceItem(Advice.UNBOUNDED, (name,), figure=ready)
-        lasting = queue.durable and not queue.exclusive and not queue.auto_delete
+        detail = QueueDetail(
+            exclusive=queue.exclusive,
+            auto_delete=queue.auto_delete,
+            arguments=queue.declared_arguments,
+            effective_policy=dict(policy),
+        )
+        lasting = queue.durable and not is_temporary_queue(name, detail)
         single = queue.type == "classic" and "ha-mode" not in policy
         if evidence.nodes >= _QUORUM_NODES and ready >= _UNREPLICATED_READY and lasting and single:
             yield AdviceItem(Advice.UNREPLICATED, (name,), figure=ready)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from brokers.clock import HOUR_MS
 from brokers.collect.definitions.clients import get_channel_key
 from brokers.collect.definitions.fetch import BrokerDefinitions
 from brokers.libraries import celery, symfony
@@ -13,6 +12,7 @@ from brokers.rabbitmq.own_queues import is_replay_exchange
 from brokers.rabbitmq.structs import Consumer
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import ObjectName
+from brokers.registry.temporary_queues import is_temporary_queue
 
 
 class LibraryFindings(NamedTuple):
@@ -55,15 +55,9 @@ class LibraryRecognizer:
         """Return what a queue's library implies. `stored` is the result of the previous refresh."""
         if queue.delays_in_worker:
             return LibraryFindings(DRAMATIQ)
-        is_temporary = bool(queue.auto_delete or queue.exclusive or "x-expires" in queue.arguments)
-        expires_ms = queue.effective_policy.get("expires")
-        expires_soon = isinstance(expires_ms, int) and (expires_ms <= HOUR_MS or not queue.durable)
-        if own := recognize_client_queue(
-            name.name,
-            is_temporary=is_temporary or expires_soon,
-            # A policy that cleans up all unused queues says nothing about this one.
-            is_broadcast=is_temporary and name in self._broadcast,
-        ):
+        is_temporary = is_temporary_queue(name.name, queue)
+        is_subscription = name in self._broadcast and (is_temporary or "x-expires" in queue.arguments)
+        if own := recognize_client_queue(name.name, is_temporary=is_temporary, is_subscription=is_subscription):
             return LibraryFindings(own)
         consumers = self._consumers.get(name)
         if not consumers:

@@ -31,6 +31,7 @@ from brokers.rabbitmq.routing_keys import StepBudget
 from brokers.rabbitmq.structs import Binding, Exchange, Node, Policy, Queue
 from brokers.registry.details import ExchangeDetail, NodeDetail, QueueDetail, VhostDetail
 from brokers.registry.slots import KnownObject, ObjectName
+from brokers.registry.temporary_queues import is_targeted_expiry_policy, is_temporary_queue
 from brokers.series.metrics import Kind
 
 # Deterministic encoding makes equal details byte-identical, so only real changes are written.
@@ -109,6 +110,18 @@ def convert_definitions_to_object_details(
             declared, before, overrides, declarations.remarks, paces
         )
     return declarations
+
+
+def find_temporary_queues(declared: BrokerDefinitions) -> set[ObjectName]:
+    """Return the names of the temporary queues in a broker's definitions."""
+    policies = {(entry.vhost, entry.name): entry for entry in declared.policies or ()}
+    operators = _group_by_vhost(declared.operator_policies)
+    version = _get_broker_version(declared)
+    return {
+        ObjectName(queue.vhost, queue.name)
+        for queue in declared.queues or ()
+        if is_temporary_queue(queue.name, _build_queue_detail(queue, policies, operators.get(queue.vhost, ()), version))
+    }
 
 
 def _encode_node_detail(node: Node, declared: BrokerDefinitions) -> bytes:
@@ -277,6 +290,7 @@ def _build_queue_detail(
     queue: Queue, policies: Mapping[tuple[str, str], Policy], operators: Sequence[Policy], version: str
 ) -> QueueDetail:
     effective = queue.effective_policy
+    own = policies.get((queue.vhost, queue.policy or ""))
     operator = queue.operator_policy or None
     if effective is None:
         # Up to 4.0, the lightweight queue list has the policy name but not the operator policy or the effective
@@ -287,8 +301,8 @@ def _build_queue_detail(
             else None
         )
         operator = operator or (matched.name if matched else None)
-        own = policies.get((queue.vhost, queue.policy or ""))
         effective = policy.merge_policy_definitions(own.keys if own else {}, matched.keys if matched else {})
+    applied = (own, *(one for one in operators if one.name == operator))
     return QueueDetail(
         type=queue.type,
         durable=queue.durable,
@@ -298,6 +312,7 @@ def _build_queue_detail(
         policy=queue.policy or None,
         operator_policy=operator,
         effective_policy=effective,
+        has_targeted_expiry=any(map(is_targeted_expiry_policy, applied)),
         state=_normalize_queue_state(queue),
         node=queue.leader or queue.node,
         members=tuple(queue.members or ()),

@@ -16,6 +16,7 @@ from brokers.rabbitmq.dead_letter_problems import Code
 from brokers.rabbitmq.policy import get_effective_value
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import KnownObject
+from brokers.registry.temporary_queues import is_known_as_temporary
 
 # NServiceBus, Rebus, Symfony Messenger and EasyNetQ move the failures of all queues to one error queue.
 _SHARED_ERROR_QUEUES = frozenset({"error", "failed", "EasyNetQ_Default_Error_Queue"})
@@ -34,7 +35,6 @@ class ExitSettings:
     max_bytes: float
     delivery_limit: float
     exchange: str | None
-    # The queue is deleted after its consumers leave.
     is_temporary: bool
 
     @property
@@ -73,7 +73,11 @@ class ExitRoutes:
 
     def get_settings(self, slot: int) -> ExitSettings:
         queue = self.queues.get(slot)
-        return _decode_settings(queue.detail if queue else b"{}")
+        return (
+            _decode_settings(queue.detail, is_temporary=is_known_as_temporary(queue))
+            if queue
+            else _decode_settings(b"{}")
+        )
 
 
 _cache: BrokerCache[tuple[tuple[list[int], list[bytes]], ExitRoutes]] = BrokerCache()
@@ -94,7 +98,7 @@ def build_exit_routes(queues: Sequence[KnownObject]) -> ExitRoutes:
         by_vhost.setdefault(queue.vhost, {})[queue.name] = queue.slot
     for queue in queues:
         slots = by_vhost[queue.vhost]
-        for name in _decode_settings(queue.detail).detail.dead_letters_to:
+        for name in routes.get_settings(queue.slot).detail.dead_letters_to:
             if (target := slots.get(name)) is None:
                 continue
             routes.targets.setdefault(queue.slot, []).append(target)
@@ -110,7 +114,7 @@ def build_exit_routes(queues: Sequence[KnownObject]) -> ExitRoutes:
 
 
 def _find_republishers(routes: ExitRoutes, queue: KnownObject, slots: dict[str, int]) -> list[int]:
-    detail = _decode_settings(queue.detail).detail
+    detail = routes.get_settings(queue.slot).detail
     if detail.waits:
         # Other delay queues also receive scheduled messages, which haven't failed.
         return routes.targets.get(queue.slot, []) if _RETRY_NAME.search(queue.name) else []
@@ -124,7 +128,7 @@ def _find_republishers(routes: ExitRoutes, queue: KnownObject, slots: dict[str, 
 
 
 @lru_cache(maxsize=50_000)
-def _decode_settings(raw: bytes) -> ExitSettings:
+def _decode_settings(raw: bytes, *, is_temporary: bool = False) -> ExitSettings:
     try:
         detail = msgspec.json.decode(raw or b"{}", type=QueueDetail)
     except msgspec.MsgspecError:  # written by a newer version, so treat it as unknown
@@ -142,5 +146,5 @@ def _decode_settings(raw: bytes) -> ExitSettings:
         max_bytes=get_limit("max-length-bytes"),
         delivery_limit=get_limit("delivery-limit", _DELIVERY_LIMIT) if detail.type == "quorum" else math.inf,
         exchange=exchange if isinstance(exchange, str) else None,
-        is_temporary=bool(detail.exclusive or detail.auto_delete) or get_limit("expires") < math.inf,
+        is_temporary=is_temporary,
     )

@@ -7,21 +7,17 @@ from typing import Final
 
 from brokers import clock
 from brokers.clock import DAY_MS
-from brokers.health.details import decode_object_detail
-from brokers.registry.details import QueueDetail
-from brokers.registry.models import Broker, BrokerObject
-from brokers.registry.slots import BATCH
+from brokers.registry.models import Broker
+from brokers.registry.temporary_queues import classify_stored_queues
 from brokers.series.latest_snapshot import get_latest_snapshot
 from brokers.series.metrics import Kind
 from brokers.teams.ownership import load_owners
 from brokers.usage.models import Observation
-from brokers.usage.names import normalize_client_name
 from brokers.usage.operations import UsageOperation
 from dashboard.problems.detection.clients.reading import clean_name, load_definitions
 
 _MAX_QUEUES: Final = 100
 _RECENT_MS: Final = 7 * DAY_MS
-_SUBSCRIPTIONS: Final = ("amq.gen-", "mqtt-subscription-", "stomp-subscription-", "warren.")
 
 
 def pair_with_vhost(vhost: str, queues: Iterable[str]) -> list[list[str]]:
@@ -31,22 +27,8 @@ def pair_with_vhost(vhost: str, queues: Iterable[str]) -> list[list[str]]:
 
 def select_lasting_queues(broker: Broker, vhost: str, names: Iterable[str]) -> list[str]:
     """Return the queues, deleted or not, that are known to outlive their subscribers."""
-    wanted = sorted({clean_name(name) for name in names if not name.startswith(_SUBSCRIPTIONS)})
-    queues, lasting = BrokerObject.objects.filter(broker=broker, kind=Kind.QUEUE, vhost=vhost), set()
-    for start in range(0, len(wanted), BATCH):
-        for name, raw in queues.filter(name__in=wanted[start : start + BATCH]).values_list("name", "detail"):
-            detail = decode_object_detail(bytes(raw), QueueDetail)
-            expires = "x-expires" in detail.arguments and not detail.durable
-            if detail.type and not (
-                detail.exclusive or detail.auto_delete or expires or _is_per_instance(name, detail)
-            ):
-                lasting.add(name)
-    return sorted(lasting)
-
-
-def _is_per_instance(name: str, detail: QueueDetail) -> bool:
-    expires = "x-expires" in detail.arguments or "expires" in detail.effective_policy
-    return expires and normalize_client_name(name) != name
+    queues = classify_stored_queues(broker.pk, vhost, map(clean_name, names))
+    return sorted(name for name, is_temporary in queues.items() if not is_temporary)
 
 
 def find_queues_of_user(broker: Broker, vhost: str, user: str) -> list[str]:

@@ -1,0 +1,82 @@
+"""The definition of a temporary queue: one that is meant to disappear with its client.
+
+In doubt, a queue is lasting, because the deletion of a temporary queue is never reported on its own.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import lru_cache
+from typing import Final
+
+import msgspec
+
+from brokers.clock import DAY_MS
+from brokers.libraries.generated_names import NameOrigin, find_name_origin
+from brokers.rabbitmq.own_queues import is_own_queue
+from brokers.rabbitmq.policy import does_pattern_match_name
+from brokers.rabbitmq.structs import Policy
+from brokers.registry.details import DOWN, QueueDetail
+from brokers.registry.models import BrokerObject
+from brokers.registry.slots import BATCH, UNDEFINED, KnownObject
+
+# A queue that waits longer than this for its consumer is meant to keep its messages.
+_LONGEST_EXPIRY_MS: Final = DAY_MS
+# Only a catch-all pattern, such as `.*` or `^(?!amq\.)`, matches this name.
+_UNRELATED_NAME: Final = "zqx"
+
+
+def is_temporary_queue(name: str, queue: QueueDetail) -> bool:
+    """Return whether a queue is meant to disappear with its client. Its family is `get_family(name)`."""
+    if queue.exclusive or queue.auto_delete or name.startswith("amq.gen-") or is_own_queue(name):
+        return True
+    own_expiry = queue.arguments.get("x-expires")
+    policy_expiry = queue.effective_policy.get("expires")
+    if own_expiry is None and policy_expiry is None:
+        return False
+    # Work queues can expire too, so the name must show that the queue belongs to one client.
+    origin = find_name_origin(name)
+    if origin is not NameOrigin.RANDOM:
+        return origin is NameOrigin.CLIENT
+    expiries = (own_expiry, policy_expiry if queue.has_targeted_expiry else None)
+    return queue.durable is False or any(isinstance(ms, int) and ms <= _LONGEST_EXPIRY_MS for ms in expiries)
+
+
+def is_targeted_expiry_policy(policy: Policy | None) -> bool:
+    """Return whether a policy sets `expires` for selected names, rather than for all queues."""
+    if policy is None or "expires" not in policy.keys:
+        return False
+    return not does_pattern_match_name(policy.pattern, _UNRELATED_NAME)
+
+
+def is_known_as_temporary(queue: KnownObject) -> bool:
+    """Return whether a stored queue, deleted or not, is temporary."""
+    return is_temporary_queue(queue.name, _decode_detail(queue.detail))
+
+
+def is_deleted_if_unreported(queue: KnownObject) -> bool:
+    """Return whether a queue is temporary, and a healthy broker reports its metrics for as long as it exists."""
+    detail = _decode_detail(queue.detail)
+    if not is_temporary_queue(queue.name, detail):
+        return False
+    return detail.state not in {*DOWN, "minority"} and detail.type != "rabbit_mqtt_qos0_queue"
+
+
+def classify_stored_queues(broker_id: int, vhost: str, names: Iterable[str]) -> dict[str, bool]:
+    """Return whether each queue, deleted or not, is temporary. Queues whose settings were never read are omitted."""
+    wanted = sorted(set(names))
+    queues = BrokerObject.objects.filter(broker_id=broker_id, kind="queue", vhost=vhost)
+    return {
+        name: is_temporary_queue(name, _decode_detail(bytes(detail)))
+        for start in range(0, len(wanted), BATCH)
+        for name, detail in queues.filter(name__in=wanted[start : start + BATCH]).values_list("name", "detail")
+        if bytes(detail) != UNDEFINED
+    }
+
+
+@lru_cache(maxsize=1024)
+def _decode_detail(detail: bytes) -> QueueDetail:
+    try:
+        return msgspec.json.decode(detail, type=QueueDetail)
+    except msgspec.MsgspecError:  # written by a newer version, so treat it as unknown
+        return QueueDetail()
