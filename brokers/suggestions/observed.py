@@ -8,11 +8,11 @@ from functools import lru_cache
 from typing import Final
 
 from brokers.libraries import celery
+from brokers.libraries.generated_names import POD_CHARACTER, build_family_regex, build_regex_for_generated_name
 from brokers.suggestions.evidence import ObservedActivity, ObservedOperation
 from brokers.suggestions.patterns import escape_literal_name
 from brokers.suggestions.vhost_objects import VhostObjects
 from brokers.usage import evidence as stored
-from brokers.usage.names import build_regex_for_generated_name
 from brokers.usage.operations import AMQP_091, UsageSource
 
 _UNSAMPLED: Final = frozenset({"no_channel_metrics", "no_start", "unknown_exchanges", "unknown_queues"})
@@ -27,11 +27,10 @@ _INSTANCE: Final = re.compile(
     # A Kubernetes pod's suffix or hash that happens to have no digit. These never contain vowels.
     "|(?<=-)(?:[b-df-hj-np-tv-xz]{5}|[b-df-hj-np-tv-xz]{8,10})(?![A-Za-z0-9]))"
 )
-_POD_PART: Final = "[b-df-hj-np-tv-xz2-9]"
 # The forms of hostnames in a lasting queue's name, each with the pattern that replaces it.
 _HOSTNAMES: Final = (
-    (rf"(?<=-){_POD_PART}{{8,10}}-{_POD_PART}{{5}}", "[a-z0-9]+-[a-z0-9]{5}"),  # A Deployment's pod.
-    (rf"(?<=-){_POD_PART}{{5}}", f"{_POD_PART}{{5}}"),  # A DaemonSet's or Job's pod.
+    (rf"(?<=-){POD_CHARACTER}{{8,10}}-{POD_CHARACTER}{{5}}", "[a-z0-9]+-[a-z0-9]{5}"),  # A Deployment's pod.
+    (rf"(?<=-){POD_CHARACTER}{{5}}", f"{POD_CHARACTER}{{5}}"),  # A DaemonSet's or Job's pod.
     ("(?<![0-9A-Za-z])[0-9a-f]{12}", "[0-9a-f]{12}"),  # A Docker container.
     ("[0-9]+", "[0-9]+"),  # A StatefulSet's pod, a numbered server or an IP address.
 )
@@ -72,16 +71,23 @@ def build_observed_operation(use: stored.RecordedOperation, objects: VhostObject
 def _find_generated_name_pattern(use: stored.RecordedOperation, objects: VhostObjects) -> str:
     if node := celery.WORKER_QUEUE.fullmatch(use.name):
         return f"{escape_literal_name(node[1])}.+{escape_literal_name(node[2])}"
+    if use.pattern and build_regex_for_generated_name(use.name):
+        is_family = use.pattern == build_family_regex(use.name)
+        return (build_family_regex if is_family else build_regex_for_generated_name)(use.name, _generalize_hostnames)
     if use.pattern:
-        return build_regex_for_generated_name(use.name, _generalize_hostnames)
-    is_temporary = use.kind == "queue" and (use.name in objects.temporary or use.name not in objects.queues)
-    parts = _INSTANCE.split(use.name)
-    if not is_temporary or len(parts) == 1:
+        # The row stands for all queues of a family, so the result must match every one of them.
+        pattern = build_family_regex(use.name, _generalize_instances)
+        return use.pattern if _matches_any_name(pattern, objects.fixed_names) else pattern
+    may_vary = use.kind == "queue" and (use.name in objects.self_deleting or use.name not in objects.queues)
+    if not may_vary or not _INSTANCE.search(use.name):
         return ""
-    pattern = "".join(
-        _generalize(part) if number % 2 else escape_literal_name(part) for number, part in enumerate(parts)
-    )
-    return "" if _matches_any_name(pattern, objects.non_temporary_object_names) else pattern
+    pattern = _generalize_instances(use.name)
+    return "" if _matches_any_name(pattern, objects.fixed_names) else pattern
+
+
+def _generalize_instances(name: str) -> str:
+    parts = enumerate(_INSTANCE.split(name))
+    return "".join(_generalize(part) if number % 2 else escape_literal_name(part) for number, part in parts)
 
 
 def _generalize_hostnames(name: str) -> str:

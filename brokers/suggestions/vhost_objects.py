@@ -18,12 +18,14 @@ from brokers.rabbitmq.permissions.decision import list_passive_declare_permissio
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE
 from brokers.rabbitmq.structs import Overview
 from brokers.registry.connections import get_management_user_client
+from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
+from brokers.registry.temporary_queues import classify_stored_queues, is_temporary_queue
 
 _GET_COUNTERS: Final = ("get", "get_no_ack", "get_empty")
 _QUEUE_COLUMNS: Final = ",".join(
     (
-        "name,vhost,exclusive,auto_delete,arguments,consumers,messages,effective_policy_definition",
+        "name,vhost,durable,exclusive,auto_delete,arguments,consumers,messages,effective_policy_definition",
         *(f"message_stats.{name}" for name in _GET_COUNTERS),
     )
 )
@@ -37,6 +39,7 @@ Resource = tuple[str, str]
 class VhostObjects:
     """The queues, exchanges and bindings of a vhost.
 
+    - `expiring`: the queues that were declared with x-expires, temporary or not.
     - `sources`: maps each queue or exchange to the exchanges that it is bound to.
     - `fallbacks`: maps each queue to its dead-letter exchange, and each exchange to its alternate exchange.
     - `dead_letter_keys`: maps each queue to its dead-letter routing key.
@@ -52,6 +55,7 @@ class VhostObjects:
     queues: frozenset[str] = frozenset()
     exchanges: frozenset[str] = frozenset()
     temporary: frozenset[str] = frozenset()
+    expiring: frozenset[str] = frozenset()
     sources: Mapping[Resource, frozenset[str]] = field(default_factory=dict)
     fallbacks: Mapping[Resource, str] = field(default_factory=dict)
     dead_letter_keys: Mapping[Resource, str] = field(default_factory=dict)
@@ -70,8 +74,18 @@ class VhostObjects:
 
     @cached_property
     def non_temporary_object_names(self) -> frozenset[str]:
-        """The names of all exchanges, and of the queues that are not exclusive, auto-delete or expiring."""
+        """The names of all exchanges, and of the queues that are not temporary."""
         return (self.queues - self.temporary) | self.exchanges
+
+    @cached_property
+    def self_deleting(self) -> frozenset[str]:
+        """The queues that a client may declare under another name next time, which a suggestion must allow for."""
+        return self.temporary | self.expiring
+
+    @cached_property
+    def fixed_names(self) -> frozenset[str]:
+        """The names of all exchanges, and of the queues that don't delete themselves."""
+        return (self.queues - self.self_deleting) | self.exchanges
 
     @cached_property
     def destinations(self) -> Mapping[str, list[Resource]]:
@@ -91,6 +105,7 @@ class _ListedObject(msgspec.Struct, frozen=True):
 
     name: str = ""
     vhost: str = ""
+    durable: Any = True
     exclusive: Any = False
     auto_delete: Any = False
     arguments: Any = None
@@ -105,8 +120,15 @@ class _ListedObject(msgspec.Struct, frozen=True):
         return str(policy.get("dead-letter-exchange", "")) if isinstance(policy, dict) else ""
 
     @property
-    def is_temporary(self) -> bool:
-        return True in (self.exclusive, self.auto_delete) or self.get_argument("x-expires") is not None
+    def detail(self) -> QueueDetail:
+        policy = self.effective_policy_definition
+        return QueueDetail(
+            durable=self.durable is not False,
+            exclusive=self.exclusive is True,
+            auto_delete=self.auto_delete is True,
+            arguments=self.arguments if isinstance(self.arguments, dict) else {},
+            effective_policy=policy if isinstance(policy, dict) else {},
+        )
 
     def get_argument(self, name: str) -> object:
         return self.arguments.get(name) if isinstance(self.arguments, dict) else None
@@ -136,7 +158,8 @@ def read_vhost_objects(broker: Broker, vhost: str, now_ms: int) -> dict[str, Vho
         name: VhostObjects(
             queues=frozenset(queue.name for queue in queues[name]),
             exchanges=frozenset(exchange.name or DEFAULT_EXCHANGE for exchange in exchanges[name]),
-            temporary=frozenset(queue.name for queue in queues[name] if queue.is_temporary),
+            temporary=_select_temporary_queues(broker, name, queues[name]),
+            expiring=frozenset(queue.name for queue in queues[name] if queue.get_argument("x-expires") is not None),
             sources={resource: frozenset(names) for resource, names in sources[name].items()},
             fallbacks={
                 **_find_names_in_argument("queue", queues[name], "x-dead-letter-exchange"),
@@ -155,6 +178,15 @@ def read_vhost_objects(broker: Broker, vhost: str, now_ms: int) -> dict[str, Vho
         )
         for name in list(exchanges)
     }
+
+
+def _select_temporary_queues(broker: Broker, vhost: str, queues: list[_ListedObject]) -> frozenset[str]:
+    # The queue list doesn't show whether a policy is a catch-all, but the stored settings do.
+    expiring = (
+        one.name for one in queues if "expires" in one.detail.effective_policy and "\x00" not in vhost + one.name
+    )
+    stored = classify_stored_queues(broker.pk, vhost, expiring)
+    return frozenset(one.name for one in queues if stored.get(one.name) or is_temporary_queue(one.name, one.detail))
 
 
 def _fetch_objects_by_vhost(api: Management, kind: str, vhost: str, columns: str) -> dict[str, list[_ListedObject]]:

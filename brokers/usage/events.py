@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 from brokers.nul_characters import replace_nul_characters
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.properties import decode_headers
+from brokers.registry.details import QueueDetail
 from brokers.usage.operations import AMQP_091
 
 Event = Mapping[str, Any]
@@ -20,6 +21,7 @@ Event = Mapping[str, Any]
 # Erlang prints a binary as <<"text">>, <<"téxt"/utf8>> or <<1,2,3>>.
 _BINARY: Final = r'<<(?:"(?P<text>(?:[^"\\]|\\.)*)"(?P<utf8>/utf8)?|(?P<bytes>[\d,\s]*))>>'
 _ENTRY: Final = re.compile(rf'\{{<<"(?P<key>[^"]*)">>,\s*longstr,\s*{_BINARY}\}}', re.DOTALL)
+_EXPIRES: Final = re.compile(r'\{<<"x-expires">>,\s*\w+,\s*(\d{1,19})\}')
 _PID: Final = re.compile(r"<(?P<node>.+)\.(?P<creation>\d+)\.(?P<number>\d+\.\d+)>")
 # Before 3.11, the text doesn't name the permission. A topic's routing key is not captured.
 _REFUSED: Final = re.compile(
@@ -98,6 +100,21 @@ def get_table_field(event: Event, name: str) -> dict[str, str]:
         return {key: text for key, text in value.items() if isinstance(text, str)}
     entries = (_ENTRY.match(entry) for entry in value if isinstance(entry, str)) if isinstance(value, list) else ()
     return {entry["key"]: _decode_erlang_binary(entry) for entry in entries if entry}
+
+
+def parse_queue_lifetime(event: Event) -> QueueDetail:
+    """Return the settings in a `queue.created` event that determine when RabbitMQ deletes the queue."""
+    arguments = event.get("arguments")
+    if isinstance(arguments, list):
+        matches = (_EXPIRES.match(entry) for entry in arguments if isinstance(entry, str))
+        match = next(filter(None, matches), None)
+        arguments = {"x-expires": int(match[1])} if match else {}
+    return QueueDetail(
+        durable=event.get("durable") is not False,
+        auto_delete=event.get("auto_delete") is True,
+        exclusive=event.get("exclusive") is True,
+        arguments=arguments if isinstance(arguments, dict) else {},
+    )
 
 
 def parse_pid(text: str) -> Pid | None:

@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from brokers.libraries.generated_names import build_family_regex, build_regex_for_generated_name
 from brokers.rabbitmq.channels import get_client_library
+from brokers.registry.temporary_queues import is_temporary_queue
 from brokers.usage import events
 from brokers.usage.authors import AuthoredChange, hash_object_identity
 from brokers.usage.channels import ChannelTracker, OpenChannel
 from brokers.usage.events import Event, get_text_field, parse_pid
-from brokers.usage.names import build_regex_for_generated_name, normalize_client_name
+from brokers.usage.names import normalize_client_name
 from brokers.usage.operations import UsageOperation
 from brokers.usage.store import ActivityBatch, ActivityKey
 
@@ -122,14 +124,18 @@ class EventInterpreter:
         if kind == "exchange" and (not name or name.startswith("amq.")):
             return  # These exchanges are created and deleted with their vhost.
         created = routing_key.endswith(".created")
+        vhost = get_text_field(event, "vhost")
+        is_temporary = kind == "queue" and is_temporary_queue(name, events.parse_queue_lifetime(event))
+        if is_temporary:
+            self.batch.temporary.add((vhost, name))
         self._record_operation(event, UsageOperation.DECLARE if created else UsageOperation.DELETE, kind, name, at_ms)
         if (target := events.get_table_field(event, "arguments").get(_FORWARDING[kind])) is not None:
             self._record_operation(event, UsageOperation.FORWARD_FROM, kind, name, at_ms)
             self._record_operation(event, UsageOperation.FORWARD_TO, "exchange", target, at_ms)
-        # A deletion doesn't show whether the queue was exclusive. RabbitMQ deletes those itself.
-        cleaned_up = get_text_field(event, _ACTOR) in INTERNAL_USERS and build_regex_for_generated_name(name)
-        if not (event.get("exclusive") or name.startswith("amq.gen-") or cleaned_up):
-            self._record_author(routing_key, event, at_ms, kind, get_text_field(event, "vhost"), name)
+        # A deletion doesn't show whether the queue was temporary. RabbitMQ deletes those itself.
+        cleaned_up = get_text_field(event, _ACTOR) in INTERNAL_USERS and build_family_regex(name)
+        if not (is_temporary or cleaned_up):
+            self._record_author(routing_key, event, at_ms, kind, vhost, name)
 
     def on_binding_event(self, routing_key: str, event: Event, at_ms: int) -> None:
         """Record that a user created or deleted a binding."""
@@ -139,7 +145,7 @@ class EventInterpreter:
         kind, destination = get_text_field(event, "destination_kind"), get_text_field(event, "destination_name")
         self._record_operation(event, UsageOperation.BIND_FROM, "exchange", source, at_ms)
         self._record_operation(event, UsageOperation.BIND_TO, kind, destination, at_ms)
-        if not build_regex_for_generated_name(destination):
+        if (vhost, destination) not in self.batch.temporary and not build_regex_for_generated_name(destination):
             self._record_author(routing_key, event, at_ms, "binding", vhost, source, destination)
 
     def _record_operation(self, event: Event, operation: UsageOperation, kind: str, name: str, at_ms: int) -> None:

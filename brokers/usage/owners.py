@@ -7,9 +7,10 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable
 from typing import Final
 
+from brokers.libraries.generated_names import build_family_regex, build_regex_for_generated_name
 from brokers.registry.models import Broker
 from brokers.usage.models import Observation
-from brokers.usage.names import build_regex_for_generated_name, list_name_prefixes, remove_pod_suffix
+from brokers.usage.names import list_name_prefixes, remove_pod_suffix
 from brokers.usage.operations import UsageOperation
 
 # Words that mark a queue or exchange for failed or delayed messages.
@@ -21,7 +22,7 @@ _OPERATIONS: Final = (UsageOperation.CONSUME, UsageOperation.GET, *_CREATING)
 
 
 class QueueOwners:
-    """The owners of one vhost's queues, from (user, operation, queue name) observations."""
+    """The owners of one vhost's queues, from (user, operation, queue name or family regex) observations."""
 
     def __init__(self, observations: Iterable[tuple[str, str, str]] = ()) -> None:
         self._by_name: dict[tuple[str, str], set[str]] = {}
@@ -61,6 +62,7 @@ class QueueOwners:
             return frozenset(users)
         # A generated name identifies a user only if nobody else generates names of that form.
         users = self._by_form.get((operation, _normalize(queue)), set())
+        users = users or self._by_name.get((operation, build_family_regex(queue)), set())
         return frozenset(users if len(users) == 1 else ())
 
 
@@ -68,9 +70,9 @@ def load_queue_owners(broker: Broker, since_ms: int, ignored_users: Collection[s
     """Return the queue owners of each vhost that has recorded usage. Pass Warren's own users as `ignored_users`."""
     rows = Observation.objects.filter(broker=broker, operation__in=_OPERATIONS, kind="queue", last_ms__gte=since_ms)
     by_vhost = defaultdict[str, list[tuple[str, str, str]]](list)
-    for vhost, user, operation, name in rows.values_list("vhost", "user", "operation", "name"):
+    for vhost, user, operation, name, pattern in rows.values_list("vhost", "user", "operation", "name", "pattern"):
         if user not in ignored_users:
-            by_vhost[vhost].append((user, operation, name))
+            by_vhost[vhost].extend((user, operation, text) for text in (name, pattern) if text)
     return {vhost: QueueOwners(observations) for vhost, observations in by_vhost.items()}
 
 

@@ -8,6 +8,7 @@ from typing import Final
 
 from brokers import clock
 from brokers.collect.definitions.fetch import MOST_CHANNELS, BrokerDefinitions
+from brokers.collect.definitions.object_details import find_temporary_queues
 from brokers.rabbitmq.channels import ChannelInfo, ConnectionInfo
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.management import Management
@@ -64,6 +65,7 @@ def _record_connections_and_consumers(
     connections = Management(clients.endpoint, client=clients.patient).list_connection_summaries()
     connections = [connection for connection in connections if (connection.user or "") not in INTERNAL_USERS]
     batch = ActivityBatch()
+    batch.temporary.update(find_temporary_queues(definitions))
     for connection in connections:
         _add_connection_to_batch(batch, connection, now)
     for consumer in definitions.consumers or ():

@@ -11,6 +11,7 @@ from typing import Final
 from django.db.models import Max, QuerySet
 
 from brokers import clock
+from brokers.libraries.generated_names import get_family
 from brokers.nul_characters import remove_nul_characters, replace_nul_characters
 from brokers.registry.models import Broker
 from brokers.usage.coverage import SourceCoverage, read_coverage
@@ -243,7 +244,7 @@ def _summarize_usage_by_permission(usage: Usage) -> list[PermissionUse]:
         lines = tuple(
             OperationUsageRow(
                 _VERBS[operation],
-                tuple((use.name, bool(use.pattern)) for use in uses[:_NAMES]),
+                tuple((get_family(use.name) if use.pattern else use.name, bool(use.pattern)) for use in uses[:_NAMES]),
                 len(uses[_NAMES:]),
                 _ms_to_datetime(max(use.last_ms for use in uses)),
             )

@@ -9,6 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from brokers.clock import DAY_MS
+from brokers.libraries.generated_names import build_regex_for_generated_name
 from brokers.rabbitmq.permissions.expression import Engine, match_expression
 from brokers.rabbitmq.permissions.findings import PERMISSIONS
 from brokers.rabbitmq.permissions.model import PermissionRow
@@ -19,7 +20,6 @@ from brokers.suggestions.patterns import group_names_by_prefix, join_alternative
 from brokers.suggestions.suggest import suggest_permissions
 from brokers.suggestions.vhost_objects import VhostObjects
 from brokers.usage import evidence as stored
-from brokers.usage.names import build_regex_for_generated_name
 from brokers.usage.operations import PERMISSION_OF
 
 ENGINE = Engine()

@@ -10,11 +10,11 @@ from brokers.access.models import Trial
 from brokers.access.plans.in_use import is_permission_revoked
 from brokers.access.records import RecordKind
 from brokers.access.trials.results import TrialResults
+from brokers.libraries.generated_names import vary_generated_name
 from brokers.rabbitmq.permissions.expression import parse_version
 from brokers.usage.coverage import read_coverage
 from brokers.usage.evidence import read_activity_per_user_and_vhost
 from brokers.usage.models import Observation
-from brokers.usage.names import vary_generated_name
 from brokers.usage.operations import UsageOperation, UsageSource
 from dashboard.core import formats
 from dashboard.core.wording import format_truncated_list
