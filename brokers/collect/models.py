@@ -74,6 +74,13 @@ class BrokerEvent(models.Model):
     node = models.CharField(max_length=255, blank=True, default="")
     title = models.TextField(db_column="sentence")
     detail = models.TextField(blank=True, default="")
+    # Set only for Warren's downtime, which began at `at_ms`.
+    end_ms = models.BigIntegerField(null=True)
 
     class Meta:
-        indexes: ClassVar[list[models.Index]] = [models.Index(fields=["broker", "-at_ms"], name="event_broker_at")]
+        indexes: ClassVar[list[models.Index]] = [
+            models.Index(fields=["broker", "-at_ms"], name="event_broker_at"),
+            models.Index(
+                fields=["broker", "-at_ms", "-id"], condition=models.Q(end_ms__isnull=False), name="event_downtime"
+            ),
+        ]

@@ -39,6 +39,8 @@ AFTER_DEFINITIONS_MS = 2000
 DEFINITIONS_SOON_MS = 15_000
 # Longer than any poll interval. Such a gap means that the broker was paused or Warren was stopped.
 UNASKED_MS = 900_000
+# A poll that is this late means that Warren was down. A restart or the retry of a slow broker takes less time.
+DOWNTIME_MS = 120_000
 
 
 class PollOutcome(StrEnum):
@@ -97,8 +99,7 @@ def store_snapshot(poll: PollContext, built: BuiltSnapshot) -> int | None:
             measured = poll.summarize_poll_costs(built, row.stored_ms - built.frame.at_ms)
             PollState.objects.filter(broker_id=broker.id).update(measures=costs.encode_costs(measured), **based)
             _store_metric_intervals(poll)
-            if _has_polling_gap(poll):
-                _write_events(broker.id, state.last_tick_ms or 0, [events.build_polling_gap_event(broker.name)])
+            _record_polling_gap(poll)
             _write_events(broker.id, built.frame.at_ms, happened)
     except ClaimLostError:
         return None
@@ -161,12 +162,30 @@ def store_failure(poll: PollContext, failure: PollFailure) -> PollOutcome:
                 measures=costs.encode_costs(poll.summarize_poll_costs(None, None)),
                 **later,
             )
-            if unasked:
-                _write_events(broker.id, state.last_tick_ms or 0, [events.build_polling_gap_event(broker.name)])
+            _record_polling_gap(poll)
             _write_events(broker.id, ended_ms, happened)
     except ClaimLostError:
         return PollOutcome.LOST
     return PollOutcome.FAILED
+
+
+def _record_polling_gap(poll: PollContext) -> None:
+    last_ms = poll.broker.poll_state.last_tick_ms or poll.began_ms
+    if _was_warren_down(poll, last_ms):
+        kind = events.EventKind.UNASKED if _has_polling_gap(poll) else events.EventKind.DOWNTIME
+        _write_events(poll.broker.id, last_ms, [events.build_downtime_event(kind, last_ms, poll.began_ms)])
+    elif _has_polling_gap(poll):
+        _write_events(poll.broker.id, last_ms, [events.build_polling_gap_event(poll.broker.name)])
+
+
+def _was_warren_down(poll: PollContext, last_ms: int) -> bool:
+    """Return whether this poll is long overdue. `last_ms` is the time of the previous poll, successful or not."""
+    state = poll.broker.poll_state
+    if poll.began_ms - last_ms <= max(poll.configured_interval_ms, state.cadence_ms) + DOWNTIME_MS:
+        return False
+    # Pausing the broker or changing its interval explains the gap, and both change its revision.
+    revision = costs.decode_costs(state.measures).broker_revision
+    return poll.broker.revision == (state.capabilities_revision if revision is None else revision)
 
 
 def _has_polling_gap(poll: PollContext) -> bool:
@@ -238,6 +257,7 @@ def _write_events(broker_id: int, at_ms: int, happened: Iterable[Event]) -> None
                 node=event.node[:255],
                 title=event.title,
                 detail=event.detail,
+                end_ms=event.end_ms,
             )
             for event in happened
         ]
@@ -245,9 +265,11 @@ def _write_events(broker_id: int, at_ms: int, happened: Iterable[Event]) -> None
 
 
 def _has_deleted_queue_reappeared(built: BuiltSnapshot, broker_id: int) -> bool:
-    """Return whether a queue that was deleted is reporting metrics again.
+    """Return whether a lasting queue that was deleted is reporting metrics again.
 
     Such a queue was redeclared, possibly with a different definition.
     """
-    gone = get_label_cache(broker_id).get_deleted_object_ids(Kind.QUEUE)
-    return bool(len(gone)) and bool(np.isin(gone, built.frame.table(Kind.QUEUE).slots).any())
+    labels = get_label_cache(broker_id)
+    gone = labels.get_deleted_object_ids(Kind.QUEUE)
+    reappeared = gone[np.isin(gone, built.frame.table(Kind.QUEUE).slots)]
+    return bool(len(labels.select_lasting_queue_ids(reappeared)))

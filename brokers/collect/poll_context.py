@@ -129,4 +129,5 @@ class PollContext:
             answer_to_row_ms=answer_to_row_ms,
             rows=rows,
             complete=built.frame.complete if built else False,
+            broker_revision=self.broker.revision,
         )

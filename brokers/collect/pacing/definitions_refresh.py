@@ -1,7 +1,11 @@
-"""Detects from poll results that definitions are out of date, and decides how soon to refresh them."""
+"""Detects from poll results that definitions are out of date, and decides how soon to refresh them.
+
+Temporary queues come and go all day, so they wait for the next regular refresh.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
@@ -12,10 +16,16 @@ from brokers.collect.responses.families import VHOST_STATUS
 from brokers.collect.responses.types import Scrape
 from brokers.collect.snapshot.build import BuiltSnapshot
 from brokers.collect.snapshot.labels import LabelCache
+from brokers.libraries.generated_names import NameOrigin, find_name_origin
+from brokers.rabbitmq.own_queues import is_own_queue
+from brokers.registry.slots import UNDEFINED, KnownObject, ObjectIndex, ObjectName
+from brokers.registry.temporary_queues import is_known_as_temporary
 from brokers.series.metrics import Kind
 
 # After a change, keep refreshing for this long, because the broker reports changes gradually.
 RESTLESS_MS = 20_000
+# A vhost's new queues are presumed to be temporary for this long after one with an ordinary name turned out to be.
+_CHURN_MS = 600_000
 # A token bucket for immediate refreshes: three at most, plus one every five minutes. Changes may be continuous.
 _FREE, _FREE_EVERY_MS = 3, 300_000
 
@@ -35,7 +45,7 @@ class DefinitionsFingerprint:
 
 def build_definitions_fingerprint(built: BuiltSnapshot, answers: Scrape, labels: LabelCache) -> DefinitionsFingerprint:
     queues = built.frame.table(Kind.QUEUE)
-    untold = queues.slots[np.isnan(queues.column("ready"))]
+    untold = labels.select_lasting_queue_ids(queues.slots[np.isnan(queues.column("ready"))])
     running = frozenset(name for name, node in built.facts.nodes.items() if node.running)
     return DefinitionsFingerprint(running, built.contested, untold.tobytes(), _find_deleted_vhosts(answers, labels))
 
@@ -48,6 +58,27 @@ def _find_deleted_vhosts(answers: Scrape, labels: LabelCache) -> tuple[int, ...]
     existing = set(labels.resolve_slots(Kind.VHOST, max(by_node, key=len)).tolist())
     vhosts = labels.directory.by_slot.get(Kind.VHOST, {})
     return tuple(sorted(slot for slot, vhost in vhosts.items() if vhost.gone_ms is None and slot not in existing))
+
+
+def has_new_lasting_object(new: Mapping[Kind, set[ObjectName]], directory: ObjectIndex, now_ms: int) -> bool:
+    """Return whether any new object is likely to last. Until the next refresh, only its name is known."""
+    if new[Kind.NODE] or new[Kind.VHOST]:
+        return True
+    slots = (directory.get_object_id(Kind.QUEUE, *name) for name in new[Kind.QUEUE])
+    queues = directory.by_slot.get(Kind.QUEUE, {})
+    names: list[KnownObject | ObjectName] = [
+        *(queues[slot] for slot in slots if slot is not None and not is_known_as_temporary(queues[slot])),
+        *new[Kind.EXCHANGE],
+    ]
+    vhosts = {one.vhost for one in names if find_name_origin(one.name) is NameOrigin.CHOSEN}
+    return bool(vhosts and vhosts - {one.vhost for one in queues.values() if _was_mistaken_for_lasting(one, now_ms)})
+
+
+def _was_mistaken_for_lasting(queue: KnownObject, now_ms: int) -> bool:
+    if now_ms - queue.first_seen_ms > _CHURN_MS or is_own_queue(queue.name):
+        return False
+    is_gone_unread = queue.detail == UNDEFINED and queue.gone_ms is not None
+    return (is_gone_unread or is_known_as_temporary(queue)) and find_name_origin(queue.name) is NameOrigin.CHOSEN
 
 
 class RefreshUrgency(StrEnum):

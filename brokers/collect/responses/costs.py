@@ -39,6 +39,8 @@ class PollCosts(msgspec.Struct, frozen=True):
     # Number of objects of each kind in the snapshot.
     rows: dict[str, int] = {}
     complete: bool = True
+    # The broker's `revision` during the poll. Warren 1.1 and earlier didn't store it.
+    broker_revision: int | None = None
 
     @property
     def total_response_seconds(self) -> float:

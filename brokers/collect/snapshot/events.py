@@ -17,6 +17,8 @@ class EventKind(StrEnum):
     BACK = "back"
     # Polling of an unreachable broker stopped because it was paused or Warren was not running.
     UNASKED = "unasked"
+    # Warren was not polling. Unlike UNASKED, this doesn't end an outage of the broker.
+    DOWNTIME = "downtime"
     MEMORY_ALARM = "memory_alarm"
     MEMORY_ALARM_OVER = "memory_alarm_over"
     DISK_ALARM = "disk_alarm"
@@ -76,6 +78,7 @@ class Event:
     title: str
     node: str = ""
     detail: str = ""
+    end_ms: int | None = None
 
 
 def detect_broker_events(before: PolledBroker | None, after: PolledBroker) -> list[Event]:
@@ -117,6 +120,12 @@ def build_polling_gap_event(name: str) -> Event:
     """Return the event for a period in which an unreachable broker was not polled."""
     says = f"Gap in the data for {name}: polling was paused or Warren was stopped."
     return Event(EventKind.UNASKED, EventSeverity.NOTICE, says)
+
+
+def build_downtime_event(kind: EventKind, start_ms: int, end_ms: int) -> Event:
+    """Return the event for a period in which Warren was stopped or couldn't poll."""
+    title = f"Warren was not monitoring for {_format_duration(end_ms - start_ms)}."
+    return Event(kind, EventSeverity.WARNING, title, detail="No metrics were collected", end_ms=end_ms)
 
 
 def decode_polled_broker(stored: bytes | memoryview) -> PolledBroker | None:
@@ -222,4 +231,6 @@ def _format_duration(span_ms: int) -> str:
         return f"{seconds} s"
     if seconds < 3600:
         return f"{seconds // 60} min {seconds % 60} s"
+    if seconds >= 2 * 86_400:
+        return f"{seconds // 86_400} days {seconds % 86_400 // 3600} h"
     return f"{seconds // 3600} h {seconds % 3600 // 60} min"

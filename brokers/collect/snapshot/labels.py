@@ -20,6 +20,7 @@ from brokers.collect.snapshot.slot_positions import NOBODY, IdArrayCache, Values
 from brokers.rabbitmq import exposition
 from brokers.rabbitmq.incremental_parser import Labels
 from brokers.registry.slots import UNDEFINED, ObjectIndex, ObjectName
+from brokers.registry.temporary_queues import is_deleted_if_unreported, is_known_as_temporary
 from brokers.series.metrics import Kind
 
 # Number of extra labels allowed before the cache is cleared. Objects are constantly created and deleted.
@@ -75,6 +76,9 @@ class LabelCache:
     _homes: dict[Kind, tuple[NDArray[np.int64], ValuesById, NDArray[np.int64]]] = field(default_factory=dict)
     _prefetch: tuple[int, ValuesById, ValuesById] = (-1, NOBODY, NOBODY)
     _declared: tuple[int, NDArray[np.int64], NDArray[np.int64]] = (-1, _NONE, _NONE)
+    _expected: tuple[int, NDArray[np.int64]] = (-1, _NONE)
+    # The queues that have left the snapshots. The next definitions refresh marks them as deleted.
+    _vanished: frozenset[int] = frozenset()
 
     @property
     def node_count(self) -> int:
@@ -188,6 +192,36 @@ class LabelCache:
         """
         return self._get_queue_ids_and_quorum_queue_ids()[0]
 
+    def get_expected_queue_ids(self) -> NDArray[np.int64]:
+        """Return the sorted IDs of the queues that stay in a snapshot even if a healthy broker doesn't report them.
+
+        A temporary queue that stops reporting has been deleted, which no definitions refresh needs to confirm.
+        """
+        if self._expected[0] != self.directory.revision:
+            queues = self.directory.by_slot.get(Kind.QUEUE, {})
+            expected = [
+                slot for slot in self.get_declared_queue_ids().tolist() if not is_deleted_if_unreported(queues[slot])
+            ]
+            self._expected = self.directory.revision, np.array(expected, dtype=np.int64)
+        return self._expected[1]
+
+    def select_lasting_queue_ids(self, slots: NDArray[np.int64] | NDArray[np.uint32]) -> NDArray[np.int64]:
+        """Return the IDs of the given queues whose settings have been read and that aren't temporary."""
+        queues = (self.directory.get_object(Kind.QUEUE, slot) for slot in slots.tolist())
+        lasting = [one.slot for one in queues if one and one.detail != UNDEFINED and not is_known_as_temporary(one)]
+        return np.array(lasting, dtype=np.int64)
+
+    def record_vanished_queues(self, present: NDArray[np.uint32]) -> None:
+        """Remember which queues are missing from the latest snapshot, whose queue IDs are `present`."""
+        self._vanished = frozenset()
+        if self.directory.count(Kind.QUEUE) > len(present):
+            self._vanished = frozenset(self.directory.by_slot[Kind.QUEUE]).difference(present.tolist())
+
+    def count_vanished_queues(self, directory: ObjectIndex) -> int:
+        """Return how many queues have left the snapshots, but aren't marked as deleted in `directory` yet."""
+        queues = directory.by_slot.get(Kind.QUEUE, {})
+        return sum(slot in queues and queues[slot].gone_ms is None for slot in self._vanished)
+
     def get_quorum_queue_ids(self) -> NDArray[np.int64]:
         """Return the IDs of the quorum queues in the broker's definitions."""
         return self._get_queue_ids_and_quorum_queue_ids()[1]
@@ -272,4 +306,5 @@ def get_label_cache(broker_id: int) -> LabelCache:
 
 def count_polled_objects(directory: ObjectIndex) -> int:
     """Return the larger of the queue and exchange counts, which determines the poll intervals."""
-    return max(directory.count(Kind.QUEUE), directory.count(Kind.EXCHANGE))
+    vanished = get_label_cache(directory.broker_id).count_vanished_queues(directory)
+    return max(directory.count(Kind.QUEUE) - vanished, directory.count(Kind.EXCHANGE))

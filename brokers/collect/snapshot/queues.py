@@ -40,7 +40,7 @@ class QueueTable:
     - `contested`: the queues that several nodes claim to lead.
     - `leaders`: the number of queues that each node leads.
     - `missing`: True if the reported queues differ from the expected ones, because a queue has stopped reporting
-      metrics or a deleted queue is still reporting them.
+      metrics or a deleted queue is still reporting them. Temporary queues don't count.
     """
 
     table: Table
@@ -78,16 +78,17 @@ def build_queue_table(
         nothing = (columns["capacity"] == 0) & maybe_quorum
         columns["capacity"] = np.where(nothing, np.nan, columns["capacity"])
     return replace(
-        queues, table=Table(slots, columns), missing=queues.missing or _has_any_queue_stopped_reporting(queues, last)
+        queues,
+        table=Table(slots, columns),
+        missing=queues.missing or _has_any_queue_stopped_reporting(queues, labels, last),
     )
 
 
-def _has_any_queue_stopped_reporting(queues: QueueTable, last: Snapshot | None) -> bool:
+def _has_any_queue_stopped_reporting(queues: QueueTable, labels: LabelCache, last: Snapshot | None) -> bool:
     if last is None or queues.reported.all():
         return False
-    return not np.isnan(
-        get_metric_values_for_objects(last.table(Kind.QUEUE), queues.table.slots[~queues.reported], "ready")
-    ).all()
+    unreported = labels.select_lasting_queue_ids(queues.table.slots[~queues.reported]).astype(np.uint32)
+    return not np.isnan(get_metric_values_for_objects(last.table(Kind.QUEUE), unreported, "ready")).all()
 
 
 def _build_table_from_scrape(
@@ -104,7 +105,8 @@ def _build_table_from_scrape(
     gauges, reported, contested, led = _collect_gauges(scrape.exposed, labels)
     if "consumers" in gauges:
         gauges["prefetch"] = _get_current_prefetch(labels, reported, gauges["consumers"])
-    slots = labels.placing.merge_sorted(reported, labels.get_declared_queue_ids())
+    expected = labels.get_expected_queue_ids() if all_answered else labels.get_declared_queue_ids()
+    slots = labels.placing.merge_sorted(reported, expected)
     figures = scrape.queues or scrape.listed
     listed = _build_table_from_management_api(figures, labels, None) if figures is not None else None
     if listed is not None and scrape.partial:
@@ -131,9 +133,8 @@ def _build_table_from_scrape(
     elif listed is not None:
         is_reported = _merge_management_api_metrics(columns, is_reported, listed.table, slots, scrape)
     leaders = {node: len(own) - int(np.isin(own, deleted).sum()) for node, own in led.items()}
-    return QueueTable(
-        Table(labels.placing.to_uint32(slots), columns), is_reported, contested, bool(len(deleted)), leaders
-    )
+    is_redeclared = bool(len(labels.select_lasting_queue_ids(deleted)))
+    return QueueTable(Table(labels.placing.to_uint32(slots), columns), is_reported, contested, is_redeclared, leaders)
 
 
 def _merge_management_api_metrics(
@@ -315,7 +316,7 @@ def _build_table_from_management_api(
     # A paginated list can repeat a name if it changes during the fetch.
     reported, order = np.unique(row_slots, return_index=True)
     reported, order = reported[reported >= 0], order[reported >= 0]
-    slots = labels.placing.merge_sorted(reported, labels.get_declared_queue_ids())
+    slots = labels.placing.merge_sorted(reported, labels.get_expected_queue_ids())
     columns = {
         name: _reorder_values_by_object_id(reported, values[order], slots) for name, values in figures.columns.items()
     }

@@ -9,7 +9,11 @@ import numpy as np
 
 from brokers.collect import previous_snapshots
 from brokers.collect.pacing import reasons
-from brokers.collect.pacing.definitions_refresh import build_definitions_fingerprint, determine_refresh_urgency
+from brokers.collect.pacing.definitions_refresh import (
+    build_definitions_fingerprint,
+    determine_refresh_urgency,
+    has_new_lasting_object,
+)
 from brokers.collect.pacing.plan_descriptions import map_metrics_to_fetch_errors
 from brokers.collect.pacing.poll_schedule import Tier
 from brokers.collect.poll_context import PollContext
@@ -45,11 +49,12 @@ def build_poll_snapshot(poll: PollContext, responses: PollResponses) -> BuiltSna
         broker.id, broker.poll_state.base_snapshot, broker.poll_state.base_parts
     )
     built = build_snapshot(answers, labels, base, reading, responses.check.capabilities.version)
+    labels.record_vanished_queues(built.frame.table(Kind.QUEUE).slots)
     poll.tallies = growth.capture_node_counters(answers, base.tallies)
     poll.refresh = determine_refresh_urgency(
         broker.id, build_definitions_fingerprint(built, answers, labels), poll.began_ms
     )
-    poll.consumers_changed = _has_any_consumer_count_changed(base.last, built.frame)
+    poll.consumers_changed = _has_any_consumer_count_changed(labels, base.last, built.frame)
     facts = derived_columns.PollInputs(
         reading.counters_exposed, built.heads, base.last, count_non_amqp091_traffic(answers)
     )
@@ -82,12 +87,12 @@ def _register_new_objects(poll: PollContext, labels: LabelCache, answers: Scrape
         if names:
             slots.assign_object_ids(poll.broker, kind, names, poll.began_ms)
     if any(fresh.values()):
-        poll.fresh_names = True
         labels.directory.refresh()
+        poll.fresh_names = has_new_lasting_object(fresh, labels.directory, poll.began_ms)
 
 
-def _has_any_consumer_count_changed(last: Snapshot | None, now: Snapshot) -> bool:
-    """Return whether any queue's consumer count differs from the previous snapshot."""
+def _has_any_consumer_count_changed(labels: LabelCache, last: Snapshot | None, now: Snapshot) -> bool:
+    """Return whether any lasting queue's consumer count differs from the previous snapshot."""
     if last is None:
         return False
     table = now.table(Kind.QUEUE)
@@ -95,7 +100,8 @@ def _has_any_consumer_count_changed(last: Snapshot | None, now: Snapshot) -> boo
         get_metric_values_for_objects(last.table(Kind.QUEUE), table.slots, "consumers"),
         table.column("consumers"),
     )
-    return bool((~np.isnan(earlier) & ~np.isnan(consumers) & (earlier != consumers)).any())
+    changed = ~np.isnan(earlier) & ~np.isnan(consumers) & (earlier != consumers)
+    return bool(len(labels.select_lasting_queue_ids(table.slots[changed])))
 
 
 def _explain_incomplete_totals(built: BuiltSnapshot) -> dict[str, str]:

@@ -14,6 +14,7 @@ from brokers.nul_characters import remove_nul_characters
 from brokers.registry.details import DOWN, QueueDetail
 from brokers.registry.models import BrokerObject
 from brokers.registry.slots import UNDEFINED, KnownObject
+from brokers.registry.temporary_queues import is_deleted_if_unreported
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry
@@ -191,11 +192,11 @@ def _find_last_audit_entry_for_vhost(broker_id: int, vhost: str) -> AuditEntry |
 
 
 def _find_deletion_time_ms(facts: VisibleBrokerState, row: KnownObject) -> int | None:
-    if row.gone_ms is not None or row.detail != UNDEFINED:
+    if row.gone_ms is not None or (row.detail != UNDEFINED and not is_deleted_if_unreported(row)):
         return row.gone_ms
     snapshot = facts.snapshot
     if snapshot is None or not snapshot.complete or snapshot.table(Kind.QUEUE).find_row(row.slot) is not None:
         return None
-    # The queue was deleted before its definition was ever read.
+    # The queue was deleted since the last definitions refresh, unless it is too new to have metrics.
     last = [frame.at_ms for frame in snapshot.spark_frames if row.slot in frame.table(Kind.QUEUE).slots]
-    return max(last, default=row.first_seen_ms)
+    return max(last, default=row.first_seen_ms if row.detail == UNDEFINED else None)
