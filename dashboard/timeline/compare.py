@@ -99,8 +99,12 @@ def _compare_objects(vhost: str, before: VhostState, after: VhostState) -> Itera
     for kind in sorted(before.objects.keys() & after.objects.keys()):
         old_objects, new_objects = before.objects[kind], after.objects[kind]
         is_policy = kind in POLICY_KINDS
+        # A queue can become temporary or lasting without being deleted, for example through a policy.
+        old_temporary = (before.temporary or {}) if kind == "queue" else {}
+        new_temporary = (after.temporary or {}) if kind == "queue" else {}
         for name in old_objects | new_objects:
-            old, new = old_objects.get(name), new_objects.get(name)
+            old = old_objects.get(name, old_temporary.get(name))
+            new = new_objects.get(name, new_temporary.get(name))
             if old == new or (old and new and _has_missing_settings(old, new)):
                 continue
             yield DetectedChange(
@@ -154,7 +158,7 @@ def _compare_consumers(vhost: str, before: VhostState, after: VhostState) -> Ite
         return
     for queue, old in before.consumers.items():
         new = after.consumers.get(queue)
-        if new is None or new == old:
+        if new is None or new == old or queue in (after.temporary or ()):
             continue
         objects, upgrades = (("queue", queue),), list(_find_client_upgrades(old, new))
         for client, previous in upgrades:

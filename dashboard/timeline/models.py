@@ -54,6 +54,26 @@ class AffectedObject(models.Model):
         ]
 
 
+class TemporaryQueueSummary(models.Model):
+    """How many temporary queues of one family were declared and deleted from `at_ms` to `end_ms`."""
+
+    # Without a constraint, so that earlier releases can still delete a broker.
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="+", db_constraint=False, db_index=False)
+    vhost = models.CharField(max_length=NAME_LENGTH)
+    # Such as `celeryev.*`. Empty for the families that exceed the vhost's limit.
+    family = models.TextField(blank=True)
+    at_ms = models.BigIntegerField()
+    end_ms = models.BigIntegerField()
+    declared = models.BigIntegerField(default=0)
+    deleted = models.BigIntegerField(default=0)
+
+    class Meta:
+        indexes: ClassVar[list[models.Index]] = [
+            models.Index(fields=["broker", "-at_ms", "-id"], name="temporary_summary_at"),
+            models.Index(fields=["end_ms"], name="temporary_summary_end"),
+        ]
+
+
 class Baseline(models.Model):
     """A broker's last known configuration and consumers, stored so that the next poll can detect changes."""
 

@@ -13,13 +13,21 @@ from brokers.collect.definitions.fetch import BrokerDefinitions
 from brokers.nul_characters import VISIBLE_NUL, replace_nul_characters
 from brokers.registry.models import Broker, BrokerObject
 from brokers.registry.slots import KnownObject
+from brokers.registry.temporary_queues import is_known_as_temporary
 from brokers.series.metrics import Kind
 from dashboard.timeline import compare
 from dashboard.timeline.authors import record_change_authors
 from dashboard.timeline.compare import DetectedChange
 from dashboard.timeline.models import AffectedObject, Baseline, ObservedChange
 from dashboard.timeline.own_changes import OwnChanges
-from dashboard.timeline.state import State, deserialize_state, extract_vhost_states, serialize_state
+from dashboard.timeline.state import (
+    State,
+    deserialize_state,
+    extract_vhost_states,
+    remove_temporary_queues_from_old_state,
+    serialize_state,
+)
+from dashboard.timeline.temporary_queues import summarize_temporary_queues
 from dashboard.timeline.timing import MAX_LOOKUPS, estimate_consumer_change_time
 
 # More changes of one kind in one vhost and reading become a single event, with one of these titles.
@@ -47,6 +55,7 @@ def record_changes(broker: Broker, definitions: BrokerDefinitions, began_ms: int
         return
     baseline = Baseline.objects.filter(broker=broker, management_url=broker.management_url).first()
     before = deserialize_state(bytes(baseline.state)) if baseline else {}
+    remove_temporary_queues_from_old_state(before, definitions)
     after = extract_vhost_states(definitions, before)
     if definitions.is_queue_list_paginated:
         _restore_queues_missed_by_pagination(broker, before, after)
@@ -72,12 +81,15 @@ def record_changes(broker: Broker, definitions: BrokerDefinitions, began_ms: int
             Baseline.objects.create(broker=broker, **changes)
         for finding, (since_ms, at_ms) in zip(events, intervals, strict=True):
             _store_change(broker, finding, since_ms, at_ms)
+        summarize_temporary_queues(broker, before, after, now_ms)
     if events:
         record_change_authors(broker.pk, now_ms)
 
 
 def record_requeue(broker: Broker, queue: KnownObject, action: str, title: str, detail: str, at_ms: int) -> None:
-    """Add a consumer's timeout or exit to the timeline, unless it is already there."""
+    """Add a consumer's timeout or exit to the timeline, unless it is already there or the queue is temporary."""
+    if is_known_as_temporary(queue):
+        return
     vhost, name = queue.vhost, queue.name
     if not AffectedObject.objects.filter(broker=broker, at_ms=at_ms, action=action, vhost=vhost, name=name).exists():
         with transaction.atomic():
@@ -93,7 +105,7 @@ def _restore_queues_missed_by_pagination(broker: Broker, before: State, after: S
         (vhost, name): settings
         for vhost in before.keys() & after.keys()
         for name, settings in before[vhost].objects.get("queue", {}).items()
-        if name not in after[vhost].objects["queue"]
+        if name not in after[vhost].objects["queue"] and name not in (after[vhost].temporary or ())
     }
     if missing:
         existing = BrokerObject.objects.filter(broker=broker, kind=Kind.QUEUE, gone_ms=None)

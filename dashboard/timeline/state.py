@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any, Final
 
 import msgspec
 import zstandard
 
 from brokers.collect.definitions.fetch import BrokerDefinitions
+from brokers.collect.definitions.object_details import find_temporary_queues
 from brokers.rabbitmq.own_queues import OWN_QUEUE_PREFIXES, REPLAY_EXCHANGE_PREFIX
+from brokers.rabbitmq.policy import find_matching_policy
 from brokers.rabbitmq.structs import Exchange, Policy, Queue
 from brokers.registry.slots import ObjectName, is_storable_name
 
@@ -17,8 +20,8 @@ Settings = dict[str, Any]
 # Source, destination type, destination, routing key, and arguments as JSON.
 BindingKey = tuple[str, str, str, str, str]
 POLICY_KINDS: Final = ("policy", "operator_policy")
-# Server-named objects, and the ones that Warren creates while it peeks, replays, probes or runs a load test.
-_TEMPORARY_NAMES: Final = ("amq.gen-", *OWN_QUEUE_PREFIXES, REPLAY_EXCHANGE_PREFIX, "warren-look-")
+# The objects that Warren creates while it peeks, replays, probes or runs a load test.
+_OWN_NAMES: Final = (*OWN_QUEUE_PREFIXES, REPLAY_EXCHANGE_PREFIX, "warren-look-")
 _MAX_SUBSCRIBERS: Final = 3
 _encoder = msgspec.json.Encoder(order="deterministic")
 
@@ -49,11 +52,14 @@ class VhostState(msgspec.Struct):
 
     `objects` holds each object's settings, keyed by kind and then by name. `bindings` and `consumers` are None if they
     haven't been fetched, and a kind that hasn't been fetched is absent from `objects`.
+
+    Temporary queues are in `temporary` instead of `objects`, and their bindings are left out.
     """
 
     objects: dict[str, dict[str, Settings]] = {}
     bindings: list[BindingKey] | None = None
     consumers: dict[str, Consumers] | None = None
+    temporary: dict[str, Settings] | None = None
 
 
 State = dict[str, VhostState]
@@ -69,15 +75,38 @@ def extract_vhost_states(definitions: BrokerDefinitions, previous: State) -> Sta
     names = {vhost.name for vhost in definitions.vhosts if is_storable_name(ObjectName(vhost.name, ""))}
     readable = {name: VhostState() for name in names - definitions.closed - definitions.unsure}
     _add_queues_exchanges_and_policies(readable, definitions)
-    _add_bindings(readable, definitions)
     _add_consumers(readable, definitions, previous)
+    _separate_temporary_queues(readable, definitions)
+    _add_bindings(readable, definitions)
     state = {}
     for name in names:
         old, new = previous.get(name, VhostState()), readable.get(name, VhostState())
         consumers = old.consumers if new.consumers is None else new.consumers
+        temporary = old.temporary if new.temporary is None else new.temporary
         # Large brokers stop listing bindings when their last dead-letter exchange goes, so old ones aren't kept.
-        state[name] = VhostState(old.objects | new.objects, new.bindings, consumers)
+        state[name] = VhostState(old.objects | new.objects, new.bindings, consumers, temporary)
     return state
+
+
+def remove_temporary_queues_from_old_state(state: State, definitions: BrokerDefinitions) -> None:
+    """Remove the temporary queues that Warren 1.1 and earlier stored among the lasting ones."""
+    queues = []
+    for vhost, old in state.items():
+        if old.temporary is not None:
+            continue
+        for name, settings in old.objects.get("queue", {}).items():
+            policy = find_matching_policy(definitions.policies or (), vhost, name, str(settings["type"]))
+            queue = Queue(
+                vhost=vhost,
+                name=name,
+                type=str(settings["type"]),
+                durable=settings["durable"],
+                arguments=settings,
+                policy=policy.name if policy else None,
+            )
+            queues.append(queue)
+    for vhost, name in find_temporary_queues(replace(definitions, queues=queues)):
+        del state[vhost].objects["queue"][name]
 
 
 def extract_policy_settings(record: Mapping[str, Any]) -> Settings:
@@ -120,16 +149,25 @@ def _add_queues_exchanges_and_policies(vhosts: State, definitions: BrokerDefinit
 
 
 def _extract_settings(item: Queue | Exchange | Policy) -> Settings | None:
-    """Return an object's settings, or None for temporary objects and built-in exchanges."""
-    if item.name.startswith(_TEMPORARY_NAMES) or not is_storable_name(ObjectName(item.vhost, item.name)):
+    """Return an object's settings, or None for Warren's own objects and for built-in or auto-delete exchanges."""
+    if item.name.startswith(_OWN_NAMES) or not is_storable_name(ObjectName(item.vhost, item.name)):
         return None
     if isinstance(item, Policy):
         return extract_policy_settings(msgspec.to_builtins(item))
-    if isinstance(item, Queue) and item.exclusive:
-        return None
-    if item.auto_delete or not item.name or item.name.startswith("amq."):
-        return None
-    return {"type": item.type, "durable": item.durable, **item.declared_arguments}
+    settings = {"type": item.type, "durable": item.durable, **item.declared_arguments}
+    if isinstance(item, Exchange):
+        return None if item.auto_delete or not item.name or item.name.startswith("amq.") else settings
+    flags = {"exclusive": item.exclusive, "auto-delete": item.auto_delete}
+    return settings | {name: True for name, is_set in flags.items() if is_set}
+
+
+def _separate_temporary_queues(vhosts: State, definitions: BrokerDefinitions) -> None:
+    if definitions.queues is None:
+        return
+    temporary = find_temporary_queues(definitions)
+    for vhost, state in vhosts.items():
+        queues = state.objects["queue"]
+        state.temporary = {name: queues.pop(name) for name in list(queues) if (vhost, name) in temporary}
 
 
 def _add_bindings(vhosts: State, definitions: BrokerDefinitions) -> None:
@@ -142,7 +180,7 @@ def _add_bindings(vhosts: State, definitions: BrokerDefinitions) -> None:
             arguments = _encoder.encode(binding.declared_arguments).decode() if binding.declared_arguments else ""
             found[binding.vhost].append((binding.source, kind, binding.destination, binding.routing_key, arguments))
     for name, bindings in found.items():
-        vhosts[name].bindings = sorted(key for key in bindings if not key[0].startswith(_TEMPORARY_NAMES))
+        vhosts[name].bindings = sorted(key for key in bindings if not key[0].startswith(_OWN_NAMES))
 
 
 def _add_consumers(vhosts: State, definitions: BrokerDefinitions, previous: State) -> None:

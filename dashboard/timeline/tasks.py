@@ -7,7 +7,7 @@ from typing import Final
 from brokers import clock
 from brokers.batch_delete import KEEPS_MS, delete_in_batches
 from brokers.registry.models import Broker
-from dashboard.timeline.models import AffectedObject, ObservedChange
+from dashboard.timeline.models import AffectedObject, ObservedChange, TemporaryQueueSummary
 
 # For each broker. Some applications declare and delete durable queues all day.
 MAX_AFFECTED_OBJECTS: Final = 200_000
@@ -18,6 +18,7 @@ def delete_old_changes() -> None:
 
     If a broker exceeds the limit on stored records, its oldest changes are deleted sooner.
     """
+    delete_in_batches(TemporaryQueueSummary.objects.filter(end_ms__lt=clock.now_ms() - KEEPS_MS))
     for broker_id in Broker.objects.values_list("pk", flat=True):
         affected = AffectedObject.objects.filter(broker_id=broker_id)
         excess = affected.order_by("-at_ms").values_list("at_ms", flat=True)[MAX_AFFECTED_OBJECTS:][:1]

@@ -57,7 +57,8 @@ def test_changes_inside_and_outside_warren_are_recorded_once(broker, vhost, amqp
     unbound = ("orders unbound from events", "Routing key order.#", True)
     assert list_events(shop.pk, vhost, "queue", "orders") == [own_policy, unbound]
     assert [title for title, _, _ in list_events(shop.pk, vhost, "queue", "mails")] == ["mails was bound to events"]
-    assert len(list_events(shop.pk, vhost)) == 4
+    assert len(list_events(shop.pk, vhost)) == 5
+    assert list_events(shop.pk, vhost)[-1] == ("Temporary queues amq.gen-*", "At least 1 declared", False)
 
     assert (
         "Policy “limits” will change: max-length 10 → 20."
@@ -74,7 +75,7 @@ def test_changes_inside_and_outside_warren_are_recorded_once(broker, vhost, amqp
         ("Policy limits changed", "max-length 20 → 10", True),
     ]
     assert list_events(shop.pk, vhost, "queue", "mails")[-1] == ("Exchange events was deleted", "", False)
-    assert len(list_events(shop.pk, vhost)) == 7
+    assert len(list_events(shop.pk, vhost)) == 8
 
 
 @pytest.mark.slow

@@ -26,6 +26,7 @@ from dashboard.problems.queries.summary import (
     format_problem_headline,
 )
 from dashboard.timeline.queries import Event, TimelineTarget, list_chart_markers, read_timeline
+from dashboard.timeline.queries.read import NOTABLE
 
 TOP_PROBLEMS = 5
 RECENT_EVENTS = 5
@@ -117,7 +118,9 @@ def build_overview(
 
 def _read_activity(rights: Rights, target: TimelineTarget, now_ms: int) -> tuple[Event, ...]:
     until_ms = max(now_ms, clock.now_ms())
-    return read_timeline(rights, target, limit=RECENT_EVENTS, until_ms=until_ms, open_alerts=False).events
+    return read_timeline(
+        rights, target, limit=RECENT_EVENTS, categories=NOTABLE, until_ms=until_ms, open_alerts=False
+    ).events
 
 
 def list_brokers_for_totals(problems: OpenProblems, vhost: str) -> tuple[VisibleBrokerState, ...]:

@@ -22,6 +22,8 @@ class Category(TextChoices):
     NODES = "nodes", "Nodes"
     ACCESS = "access", "Access"
     ALERTS = "alerts", "Alerts"
+    TEMPORARY = "temporary", "Temporary queues"
+    DOWNTIME = "downtime", "Warren downtime"
 
 
 class Position(NamedTuple):

@@ -84,7 +84,7 @@ def read_node_events(selection: EventSelection) -> Iterator[Event]:
     visible = Q(broker_id__in=whole) & selection.build_search_filter("title", "detail")
     if not selection.search:
         visible |= Q(broker_id__in=selection.brokers, kind=EventKind.NODE_RESTARTED)
-    rows = BrokerEvent.objects.filter(visible, selection.build_period_filter("at_ms"))
+    rows = BrokerEvent.objects.filter(visible, selection.build_period_filter("at_ms"), end_ms=None)
     for row in rows.order_by(*selection.get_ordering("at_ms"))[: selection.limit]:
         broker, sees_nodes = selection.brokers[row.broker_id], row.broker_id in whole
         title, _, reason = (

@@ -16,11 +16,14 @@ from dashboard.timeline.queries.alerts import read_alert_events
 from dashboard.timeline.queries.event import Category, Event, Position
 from dashboard.timeline.queries.notes import read_notes
 from dashboard.timeline.queries.observations import read_access_changes, read_node_events, read_observed_changes
+from dashboard.timeline.queries.periods import read_downtimes, read_temporary_queue_summaries
 from dashboard.timeline.queries.selection import EventSelection, TimelineTarget, convert_targets_to_scopes
 
 ALL: Final = frozenset(Category)
+# Short lists and charts have no space for routine churn.
+NOTABLE: Final = ALL - {Category.TEMPORARY}
 # An object's activity omits events that concern its whole vhost or broker.
-OF_OBJECTS: Final = ALL - {Category.NODES, Category.ACCESS}
+OF_OBJECTS: Final = NOTABLE - {Category.NODES, Category.ACCESS, Category.DOWNTIME}
 LOOKBACK_MS: Final = HOUR_MS
 # A note with a duration can reach into the lookback period. If it began longer ago than this, it is not a change.
 _MAX_LEAD_TIME_MS: Final = DAY_MS
@@ -32,6 +35,8 @@ _SOURCES: Final = (
     read_node_events,
     read_access_changes,
     read_alert_events,
+    read_temporary_queue_summaries,
+    read_downtimes,
 )
 
 
@@ -89,7 +94,7 @@ def list_changes_in_preceding_hour(
 
     Changes to related objects, such as a queue's policies, are included.
     """
-    categories = ALL - {Category.ALERTS}
+    categories = NOTABLE - {Category.ALERTS, Category.DOWNTIME}
     selection = EventSelection(
         rights,
         *convert_targets_to_scopes(rights, [target]),
@@ -116,7 +121,7 @@ def list_chart_markers(
     places, brokers = convert_targets_to_scopes(rights, targets)
     # On a chart of a whole broker or vhost, every queue's consumers would be noise.
     hidden = {Category.ACCESS} if all(place.objects for place in places) else {Category.ACCESS, Category.CONSUMERS}
-    selection = EventSelection(rights, places, brokers, ALL - hidden, MAX_MARKERS, alerts_on=targets)
+    selection = EventSelection(rights, places, brokers, NOTABLE - hidden, MAX_MARKERS, alerts_on=targets)
     later: list[Event] = []
     if end_ms is not None:
         later = _read_all_events(replace(selection, since_ms=end_ms + 1, oldest_first=True))[-MAX_MARKERS // 2 :]

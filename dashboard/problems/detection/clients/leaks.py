@@ -189,10 +189,12 @@ def _identify_client(broker: Broker, holder: _Holder, group: Sequence[Connection
     """Return the client's name and its queues."""
     names = {one.client_provided_name or holder.user for one in group}
     state = load_definitions(broker).get(holder.vhost)
+    temporary = (state.temporary if state else None) or {}
     consumed = [
         queue
         for queue, consumers in ((state.consumers if state else None) or {}).items()
-        if any(
+        if queue not in temporary
+        and any(
             (one.user, normalize_client_name(one.client)) == (holder.user, holder.client)
             for one in consumers.subscribers
         )
