@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import gc
 import os
 from importlib import import_module
@@ -25,6 +26,7 @@ from dashboard.core.config.heap import release_unused_memory  # noqa: E402
 from dashboard.core.config.keys.processes import KeyReporter  # noqa: E402
 from dashboard.core.config.open_files import raise_open_file_limit  # noqa: E402
 from dashboard.core.request_handler import RequestHandler  # noqa: E402
+from dashboard.install.supervisor.web_liveness import monitor_web_process  # noqa: E402
 from dashboard.shell.live.socket import serve_websocket  # noqa: E402
 
 _pages = RequestHandler()
@@ -60,12 +62,14 @@ async def handle_http_request(scope: Any, receive: Any, send: Any) -> None:
 
 
 async def handle_lifespan(_scope: Any, receive: Any, send: Any) -> None:
-    """Report this process's keys from the server's startup until its shutdown."""
+    """Report this process's keys and liveness from the server's startup until its shutdown."""
     await receive()
     reporter = KeyReporter()
     reporter.start()
+    monitor = asyncio.create_task(monitor_web_process(_pages), name="liveness")
     await send({"type": "lifespan.startup.complete"})
     await receive()
+    monitor.cancel()
     reporter.stop()
     await send({"type": "lifespan.shutdown.complete"})
 

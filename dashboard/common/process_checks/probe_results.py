@@ -8,12 +8,16 @@ from functools import cache
 from pathlib import Path
 
 from brokers import clock
+from dashboard.common.process_checks import liveness
 
 MAX_AGE_S = {"ready": 45, "live": 120}
 
 
 def write_result(data_dir: Path, process: str, probe: str, problem: str = "") -> None:
     """Store the result of a probe for this process. A full or read-only disk fails the probe, but not the process."""
+    if probe == "live":
+        liveness.record_problem(process, problem)
+        liveness.record_loop(process)
     path = data_dir / "probes" / f"{process}.{probe}"
     temporary = path.with_name(f"{path.name}.{os.getpid()}")
     try:

@@ -11,16 +11,19 @@ from pathlib import Path
 from typing import IO
 
 from brokers import clock
+from dashboard.common.process_checks.liveness import PIPE_VARIABLE, STACKS_SIGNAL
 from dashboard.core.config.json_logs import PROCESS_VARIABLE
-from dashboard.install.supervisor.forking import ForkedProcess
+from dashboard.install.supervisor.forking import ForkedProcess, InChild
 from dashboard.install.supervisor.plan import Child
 from dashboard.install.supervisor.portability import request_signal_on_parent_exit
+from dashboard.install.supervisor.watchdog import Watchdog
 
 # The first restart is almost immediate, to keep the gap in polling short. After that, the delay doubles each time.
 FIRST_WAIT_S = 0.2
 LONGEST_WAIT_S = 30.0
 # After a child has run this long, its restart delay is reset.
 WELL_AFTER_S = 20.0
+_PRINT_STACKS_S = 0.5
 
 
 def compute_restart_delay(restarts: int) -> float:
@@ -38,11 +41,39 @@ class ChildProcess:
         self.restarts = 0
         # The monotonic time of the next start, or None while the process is running.
         self.due_at: float | None = 0.0
+        self._watchdog: Watchdog | None = None
+        # The monotonic time at which the process was found to be hung.
+        self._hung_at: float | None = None
 
     def start(self, environment: Mapping[str, str]) -> int:
         """Start the process and return a file descriptor for its output. Raises OSError if it can't be started."""
         self.started_at = clock.monotonic()
         environment = {**environment, **self.child.environment, PROCESS_VARIABLE: self.child.name}
+        if self.child.hung_after_s is None:
+            self._spawn(environment)
+        else:
+            self._spawn_with_watchdog(environment, self.child.hung_after_s)
+        self.due_at = None
+        assert self.output_pipe is not None  # noqa: S101 - PIPE was asked for
+        os.set_blocking(self.output_pipe.fileno(), False)
+        return self.output_pipe.fileno()
+
+    def _spawn_with_watchdog(self, environment: Mapping[str, str], limit_s: float) -> None:
+        reading, writing = os.pipe()
+        try:
+            pid = self._spawn({**environment, PIPE_VARIABLE: str(writing)}, pass_fds=(writing,))
+        except InChild:
+            os.close(reading)
+            raise
+        except OSError:
+            os.close(reading)
+            os.close(writing)
+            raise
+        os.close(writing)
+        self._watchdog = Watchdog(pid, reading, limit_s)
+
+    def _spawn(self, environment: Mapping[str, str], pass_fds: tuple[int, ...] = ()) -> int:
+        """Create the process and return its ID."""
         bind = _build_preexec_hook(os.getpid(), self.child.parent_death_signal)
         if self.child.forked:
             self.process = ForkedProcess(self.child, environment, bind)
@@ -56,12 +87,10 @@ class ChildProcess:
                 stdin=subprocess.DEVNULL,
                 stdout=None if self.child.raw_stdout else subprocess.PIPE,
                 stderr=subprocess.PIPE if self.child.raw_stdout else subprocess.STDOUT,
+                pass_fds=pass_fds,
                 preexec_fn=bind,  # noqa: PLW1509 - the supervisor has one thread
             )
-        self.due_at = None
-        assert self.output_pipe is not None  # noqa: S101 - PIPE was asked for
-        os.set_blocking(self.output_pipe.fileno(), False)
-        return self.output_pipe.fileno()
+        return self.process.pid
 
     @property
     def output_pipe(self) -> IO[bytes] | None:
@@ -78,10 +107,39 @@ class ChildProcess:
         """Return the exit code, or None if the process has not exited. A code of -N means that signal N killed it."""
         return self.process.poll() if self.process else None
 
-    def schedule_restart(self) -> float:
-        """Schedule the next start, and return the delay in seconds."""
+    def stop_if_hung(self) -> str:
+        """Stop the process if it is hung: first with SIGTERM, and in a later call with SIGKILL.
+
+        Return the reason when the hang is first found, and otherwise "".
+        """
+        if self.process is None or self._watchdog is None:
+            return ""
+        if self._hung_at is not None:
+            if clock.monotonic() - self._hung_at > self.child.patience_s:
+                self.send_signal(signal.SIGKILL)
+            return ""
+        reason = self._watchdog.check()
+        if not reason or self.process.poll() is not None:
+            return ""
+        self._hung_at = clock.monotonic()
+        if self._watchdog.has_report:
+            os.kill(self.process.pid, STACKS_SIGNAL)
+            # Threads that exit while their stacks are being printed could crash the process.
+            clock.sleep(_PRINT_STACKS_S)
+        self.send_signal(signal.SIGTERM)
+        return reason
+
+    def close_pipes(self) -> None:
         if self.output_pipe is not None:
             self.output_pipe.close()
+        if self._watchdog is not None:
+            self._watchdog.close()
+            self._watchdog = None
+
+    def schedule_restart(self) -> float:
+        """Schedule the next start, and return the delay in seconds."""
+        self.close_pipes()
+        self._hung_at = None
         self.process = None
         now = clock.monotonic()
         if now - self.started_at >= WELL_AFTER_S:

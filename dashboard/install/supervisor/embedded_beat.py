@@ -16,6 +16,7 @@ from celery.signals import worker_ready, worker_shutting_down
 
 from dashboard.beat import Scheduler
 from dashboard.celery import app
+from dashboard.common.process_checks import liveness
 
 logger = logging.getLogger(__name__)
 
@@ -24,6 +25,8 @@ _service = Service(app, scheduler_cls=Scheduler)
 
 @worker_ready.connect
 def _start_beat(**_: object) -> None:
+    # Beat may hang before its first pass.
+    liveness.record_loop("beat")
     threading.Thread(target=_run_beat, name="beat", daemon=True).start()
 
 

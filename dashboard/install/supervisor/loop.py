@@ -59,6 +59,7 @@ class Supervisor:
                 self._print_welcome_if_ready()
                 self._read_available_output(self._compute_select_timeout())
                 self._restart_exited_children()
+                self._stop_hung_children()
         finally:
             if os.getpid() == pid:
                 self._stop_all_children()
@@ -73,8 +74,7 @@ class Supervisor:
         for descriptor in descriptors:
             os.close(descriptor)
         for running in self.running:
-            if running.output_pipe is not None:
-                running.output_pipe.close()
+            running.close_pipes()
 
     def _request_stop(self) -> None:
         self._ending = True
@@ -103,7 +103,7 @@ class Supervisor:
             moments.append(now + _LOOK_EVERY_S)
         if not self._ready:
             moments.append(self._ask_at)
-        # SIGCHLD wakes the loop when a child exits. The one-second limit covers a missed signal.
+        # SIGCHLD wakes the loop when a child exits. The one-second limit covers a missed signal and hangs.
         return max(0.0, min([1.0, *(moment - now for moment in moments)]))
 
     def _read_available_output(self, seconds: float) -> None:
@@ -139,6 +139,11 @@ class Supervisor:
             running.kill_process_group()
             wait = running.schedule_restart()
             self.log.write_line(f"{running.child.name} {describe_exit(code)}; restarting in {wait:g} s.", ERROR)
+
+    def _stop_hung_children(self) -> None:
+        for running in self.running:
+            if reason := running.stop_if_hung():
+                self.log.write_line(f"Restarting {running.child.name}, which {reason}", ERROR)
 
     def _drain_output(self, running: ChildProcess) -> None:
         if running.output_pipe is None:

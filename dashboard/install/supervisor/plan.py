@@ -33,6 +33,8 @@ class Child:
     raw_stdout: bool = False
     # The command is `python -m MODULE ...`, and runs in a fork of the supervisor.
     forked: bool = False
+    # If set, restart the child after this many seconds without a healthy report (see `watchdog`).
+    hung_after_s: float | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,9 @@ from __future__ import annotations
 import ctypes
 import os
 import sys
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
 
 _PR_SET_PDEATHSIG = 1
 _PR_SET_NAME = 15
@@ -27,6 +30,35 @@ def set_process_name(name: str) -> None:
     """On Linux, set the name that `top` and `ps -e` show."""
     if _prctl is not None:
         _prctl(_PR_SET_NAME, name.encode())
+
+
+@dataclass(frozen=True, slots=True)
+class CpuState:
+    cpu_s: float
+    # A thread is running, or is waiting for a core or a disk. A stopped or deadlocked process is not busy.
+    is_busy: bool
+
+
+def read_cpu_state(pid: int) -> CpuState | None:
+    """Return a process's CPU time and state, or None if the system doesn't report them."""
+    folder = Path("/proc", str(pid))
+    try:
+        user_ticks, system_ticks = _read_stat_fields(folder)[11:13]
+        threads = list((folder / "task").iterdir())
+    except (OSError, ValueError):
+        return None
+    states: set[bytes] = set()
+    for thread in threads:
+        # The thread may have exited.
+        with suppress(OSError):
+            states.update(_read_stat_fields(thread)[:1])
+    cpu_s = (int(user_ticks) + int(system_ticks)) / os.sysconf("SC_CLK_TCK")
+    return CpuState(cpu_s, is_busy=bool(states & {b"R", b"D"}))
+
+
+def _read_stat_fields(folder: Path) -> list[bytes]:
+    """Return the fields of proc_pid_stat(5) that follow the command name, starting with the state."""
+    return (folder / "stat").read_bytes().rpartition(b")")[2].split()
 
 
 def does_process_exist(pid: int) -> bool:

@@ -16,6 +16,7 @@ from dashboard.install.supervisor.portability import can_fork_without_exec
 _WORKER_THREADS = 16
 # More than the tasks of the jobs queue can use together, so a notification never waits. Threads start on demand.
 _JOBS_THREADS = 48
+_HUNG_AFTER_S = 60.0
 # Short-lived threads read large responses. With one glibc arena per thread, freed memory is not reused by other
 # threads. Blocks above the threshold return to the system immediately; allocating 5 MB again was measured at 2 ms.
 _MEMORY = {"MALLOC_ARENA_MAX": "2", "MALLOC_MMAP_THRESHOLD_": str(8 * 2**20)}
@@ -87,7 +88,7 @@ def list_processes_with_embedded_beat(wait_for_file: str) -> list[Child]:
         worker, argv=[*worker.argv, "--include", "dashboard.install.supervisor.embedded_beat"], after_file=wait_for_file
     )
     jobs = replace(jobs, after_file=wait_for_file)
-    return [replace(child, forked=can_fork_without_exec()) for child in (web, worker, jobs)]
+    return [replace(child, forked=can_fork_without_exec(), hung_after_s=_HUNG_AFTER_S) for child in (web, worker, jobs)]
 
 
 def get_local_url() -> str:

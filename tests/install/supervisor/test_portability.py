@@ -28,7 +28,7 @@ GNU_ONLY = re.compile(
 def test_linux_only_calls_are_confined_to_one_module():
     sources = {file: file.read_text() for top in ("brokers", "dashboard") for file in (BASE_DIR / top).rglob("*.py")}
     found = [(file.name, call) for file, text in sources.items() for call in LINUX_ONLY if call in text]
-    assert found == [("portability.py", "prctl")]
+    assert found == [("portability.py", '"/proc'), ("portability.py", "prctl")]
 
 
 @pytest.mark.parametrize("file", [BASE_DIR / "Makefile", *sorted(BASE_DIR.glob(".ci/*"))], ids=lambda file: file.name)

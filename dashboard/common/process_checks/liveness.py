@@ -1,0 +1,103 @@
+"""Reports to the supervisor whether this process's main loops are running. Without a supervisor, it does nothing.
+
+A report is one line: a problem that calls for a restart, or an empty line. Reports go through a pipe and have no
+timestamp, so that neither a full disk nor a clock change affects them.
+"""
+
+from __future__ import annotations
+
+import faulthandler
+import os
+import signal
+import threading
+from contextlib import suppress
+
+from brokers import clock
+
+# The environment variable with the pipe's file descriptor.
+PIPE_VARIABLE = "_WARREN_LIVENESS_PIPE"
+# On this signal, the process prints the stack of each thread, even if the interpreter is deadlocked.
+STACKS_SIGNAL = signal.SIGUSR2
+REPORT_INTERVAL_S = 2.0
+# Each loop normally runs at least every five seconds.
+STALLED_S = 15.0
+_DATABASE_TIMEOUT_S = 5.0
+# POSIX writes up to 512 bytes to a pipe in one piece.
+_MAX_REPORT_BYTES = 500
+
+
+class DatabaseCheck(threading.Thread):
+    """Queries the database on a new connection. A frozen server blocks this thread until the server is back."""
+
+    def __init__(self) -> None:
+        super().__init__(name="liveness database check", daemon=True)
+        self.passed = False
+
+    def run(self) -> None:
+        from django.db import Error, connection  # noqa: PLC0415 - the probe command imports this module without Django
+
+        # SQLite is part of this process, so it has no outage to wait for.
+        if connection.vendor == "sqlite":
+            self.passed = True
+            return
+        try:
+            with suppress(Error), connection.cursor() as cursor:
+                cursor.execute("SELECT 1")
+                self.passed = True
+        finally:
+            connection.close()
+
+
+class Liveness:
+    """The state of a process's main loops, by name."""
+
+    def __init__(self) -> None:
+        self.ran_at: dict[str, float] = {}
+        self.problems: dict[str, str] = {}
+        self._database_check: DatabaseCheck | None = None
+
+    def find_problem(self) -> str:
+        """Return why this process needs a restart, or "". During a database outage, a restart wouldn't help."""
+        problems = [problem for problem in self.problems.copy().values() if problem]
+        for name, ran_at in self.ran_at.copy().items():
+            if clock.monotonic() - ran_at > STALLED_S:
+                problems.append(f"The {name} loop is stuck.")
+        return " ".join(problems) if problems and self._is_database_responding() else ""
+
+    def _is_database_responding(self) -> bool:
+        if self._database_check is None or not self._database_check.is_alive():
+            self._database_check = DatabaseCheck()
+            self._database_check.start()
+        self._database_check.join(_DATABASE_TIMEOUT_S)
+        return self._database_check.passed
+
+
+_liveness = Liveness()
+_start_once = threading.Lock()
+
+
+def is_supervised() -> bool:
+    return PIPE_VARIABLE in os.environ
+
+
+def record_loop(name: str) -> None:
+    """Record that a main loop is running. From the first call on, the process counts as hung if the calls stop."""
+    _liveness.ran_at[name] = clock.monotonic()
+    if is_supervised() and _start_once.acquire(blocking=False):
+        faulthandler.register(STACKS_SIGNAL)
+        pipe = int(os.environ[PIPE_VARIABLE])
+        threading.Thread(target=_report_forever, args=(pipe,), name="liveness", daemon=True).start()
+
+
+def record_problem(name: str, problem: str) -> None:
+    """Record why a running loop needs a restart. An empty text clears the problem."""
+    _liveness.problems[name] = problem
+
+
+def _report_forever(pipe: int) -> None:
+    # The pipe breaks only if the supervisor has exited.
+    with suppress(BrokenPipeError):
+        while True:
+            line = " ".join(_liveness.find_problem().split())
+            os.write(pipe, line.encode(errors="replace")[:_MAX_REPORT_BYTES] + b"\n")
+            clock.sleep(REPORT_INTERVAL_S)
