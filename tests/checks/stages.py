@@ -119,6 +119,7 @@ _WITHOUT_OWN_STAGES = (
     "--ignore=tests/soak/test_channel_limit.py",
     "--ignore=tests/soak/test_conservation.py",
     "--ignore=tests/soak/test_open_dashboard.py",
+    "--ignore=tests/soak/test_unattended.py",
 )
 _ALL_EXAMPLES = {"WARREN_TEST_ALL_EXAMPLES": "1"}
 # The tests that depend most on the broker's behavior.
@@ -296,6 +297,12 @@ RELEASE = (
         "open-dashboard",
         "A 12-panel dashboard that stays open for 30 minutes, through a restart",
         (*_pytest("soak/test_open_dashboard.py", workers=0), "--capture=no"),
+        (NEWEST,),
+    ),
+    Stage(
+        "unattended",
+        "Warren through queue churn, a frozen worker, a broker restart and planted incidents",
+        (*_pytest("soak/test_unattended.py", workers=0), "--capture=no"),
         (NEWEST,),
     ),
     Stage("lag-4.0", "Consumer lag against the true age", _pytest("soak/test_lag_truth.py", workers=0), ("4.0",)),
