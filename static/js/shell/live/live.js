@@ -6,17 +6,12 @@
 //   subscribe(topic, params, handlers, name?) → { name, resubscribe(params), unsubscribe() }
 //   resubscribe(name, params)   the subscription of `<main data-topic>` is named "page"
 //   handlers: { frame(frame, view), refused(message) }, both optional; `view` is the full state after the frame.
-// A frame's points are dispatched on `[data-chart=KEY]` as a `warren:chart` event with this `detail`:
-//   points { times, values }   new points, which replace existing ones from their first timestamp on
-//   full                       true if `points` covers the whole time range
-//   start                      points older than this should be dropped
-//   whole { times, values }    all points after this frame, for listeners that redraw from scratch
-//   atMs                       the time of the latest poll (a point's timestamp is the start of its step)
 
 import { basePath } from "../../core/base_path.js";
-import { setClock, show } from "./cells.js";
+import { setClock } from "./cells.js";
 import { applied, emptyView } from "./frames.js";
 import { removeBanner, showBanner, setStatus, showNoConnection, showNoWebsocket } from "./live_state.js";
+import { showCells, showCharts } from "./render.js";
 import { createPageRefresher } from "../../core/refresh.js";
 import { setRowOrder } from "../../common/rows.js";
 
@@ -322,21 +317,6 @@ function flushFrames() {
     if (subscription.element) refresher.want(subscription.element, subscription.view.shape);
   }
   for (const seq of acks) send({ op: "ack", seq });
-}
-
-function showCells(markup) {
-  const elements = [...document.querySelectorAll("[data-live]")].filter(({ dataset }) => markup.has(dataset.live));
-  show(elements, markup);
-}
-
-function showCharts(frame, view) {
-  for (const [key, { times, values, full = false, start = 0 }] of Object.entries(frame.charts ?? {})) {
-    const whole = view.charts.get(key) ?? { times: [], values: {} };
-    const detail = { points: { times, values }, full, start, whole, atMs: view.atMs };
-    for (const element of document.querySelectorAll(`[data-chart="${CSS.escape(key)}"]`)) {
-      element.dispatchEvent(new CustomEvent("warren:chart", { detail }));
-    }
-  }
 }
 
 function showOrder(subscription) {
