@@ -10,6 +10,7 @@ import "./live/live.js";
 import "../messages/message_pane.js";
 import "./palette.js";
 import "./pins.js";
+import "../core/polling.js";
 import "../messages/reading.js";
 import "../messages/replay_dialog.js";
 import "./scope.js";
