@@ -127,6 +127,11 @@ class FrameCache:
         self._frames.clear()
 
 
+def build_keepalive_frame(sub: str, seq: int, now_ms: int) -> Frame:
+    """Return a WebSocket frame without changes, which confirms that the subscription's data is current."""
+    return {"op": "change", "sub": sub, "seq": seq, "now_ms": now_ms}
+
+
 def build_error_frame(sub: str | None, detail: str) -> Frame:
     """Return a WebSocket frame with an error message.
 

@@ -18,13 +18,15 @@ class Subscribe(msgspec.Struct, frozen=True, tag_field="op", tag="subscribe"):
     """A browser's request to subscribe to a topic.
 
     `sub` is a name that the browser chooses for the subscription. Subscribing again with the same name replaces the
-    earlier subscription. If `markup` is true, the server sends values as rendered HTML.
+    earlier subscription. If `markup` is true, the server sends values as rendered HTML. If `keepalive` is true, it
+    also sends empty updates while nothing changes.
     """
 
     sub: Annotated[str, Meta(min_length=1, max_length=64)]
     topic: Annotated[str, Meta(min_length=1, max_length=64)]
     params: dict[str, Any] = {}
     markup: bool = False
+    keepalive: bool = False
 
 
 class Unsubscribe(msgspec.Struct, frozen=True, tag_field="op", tag="unsubscribe"):

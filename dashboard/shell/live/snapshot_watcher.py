@@ -35,6 +35,7 @@ from dashboard.shell.live.threads import run_in_thread
 logger = logging.getLogger(__name__)
 
 INTERVAL_S = 0.25
+KEEPALIVE_INTERVAL_S = 10.0
 _POLLING_INTERVAL_S = 0.025
 # Check less often while the database is unavailable.
 _FAILED_INTERVAL_S = 2.0
@@ -150,6 +151,9 @@ class ChangeListener(Protocol):
         `epoch` is a counter that increases whenever user permissions change.
         """
 
+    def on_keepalive(self) -> None:
+        """Report that all changes so far have been announced. The calls stop if the watcher fails or hangs."""
+
     def on_database_unavailable(self) -> None:
         """Report that the database is unavailable, so no updates will arrive."""
 
@@ -181,9 +185,14 @@ class SnapshotWatcher:
 
     async def _watch_database(self) -> None:
         last: DatabaseState | None = None
+        keepalive_at = clock.monotonic()
         while True:
             began = clock.monotonic()
             before, last = last, await self._check_for_changes(last)
+            if not self._failed and began - keepalive_at >= KEEPALIVE_INTERVAL_S:
+                keepalive_at = began
+                for listener in list(self._listeners):
+                    listener.on_keepalive()
             pause = _FAILED_INTERVAL_S if self._failed else max(0.05, INTERVAL_S - (clock.monotonic() - began))
             # Right after a snapshot, wait the full interval, so that many brokers don't cause more updates.
             if before and last and last.is_poll_running and last.highest == before.highest and not self._failed:

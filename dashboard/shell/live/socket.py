@@ -128,6 +128,10 @@ class LiveSocket:
         self._subscriptions.schedule_updates(brokers)
         self._news.set()
 
+    def on_keepalive(self) -> None:
+        self._subscriptions.schedule_keepalives()
+        self._news.set()
+
     def on_database_unavailable(self) -> None:
         """Close the socket because the database is unavailable."""
         self._lost = True
@@ -175,7 +179,7 @@ class LiveSocket:
             self._report_client_error(message.sub, refused.detail)
             return
         if not self._subscriptions.subscribe(
-            message.sub, message.topic, message.params, brokers, markup=message.markup
+            message.sub, message.topic, message.params, brokers, markup=message.markup, keepalive=message.keepalive
         ):
             self._report_client_error(
                 message.sub, f"This page has reached the limit of {MOST_SUBSCRIPTIONS} live subscriptions."
@@ -228,6 +232,8 @@ class LiveSocket:
             if self._should_reload_permissions():
                 self._news.set()
                 return
+        while (keepalive := self._subscriptions.build_next_keepalive(clock.now_ms())) is not None:
+            await self._send_frame(keepalive)
 
     async def _send_subscription_update(self, subscription: Subscription) -> None:
         begun_in = subscription.round

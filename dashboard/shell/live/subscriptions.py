@@ -32,6 +32,8 @@ class Subscription:
     brokers: frozenset[int] | None
     # Send cells as HTML instead of values.
     markup: bool = False
+    keepalive: bool = False
+    is_keepalive_due: bool = False
     sent: View | None = None
     # The sequence number of the unacknowledged frame.
     unacked: int | None = None
@@ -52,14 +54,21 @@ class Subscriptions:
         return len(self._by_name)
 
     def subscribe(
-        self, sub: str, topic: str, params: Mapping[str, Any], brokers: frozenset[int] | None, *, markup: bool = False
+        self,
+        sub: str,
+        topic: str,
+        params: Mapping[str, Any],
+        brokers: frozenset[int] | None,
+        *,
+        markup: bool = False,
+        keepalive: bool = False,
     ) -> bool:
         """Add or replace a subscription. Return False if the socket has reached its limit."""
         if sub not in self._by_name and len(self._by_name) >= MOST_SUBSCRIPTIONS:
             return False
         # Use a new object, so that views in progress for the old one are discarded. It goes last in the order.
         self._by_name.pop(sub, None)
-        self._by_name[sub] = Subscription(sub, topic, params, brokers, markup)
+        self._by_name[sub] = Subscription(sub, topic, params, brokers, markup, keepalive)
         return True
 
     def unsubscribe(self, sub: str) -> None:
@@ -88,6 +97,20 @@ class Subscriptions:
         for subscription in self._by_name.values():
             if brokers is None or subscription.brokers is None or subscription.brokers & brokers:
                 subscription.due = True
+
+    def schedule_keepalives(self) -> None:
+        for subscription in self._by_name.values():
+            subscription.is_keepalive_due = subscription.keepalive
+
+    def build_next_keepalive(self, now_ms: int) -> Frame | None:
+        """Return a scheduled keepalive for a subscription whose browser has the newest data, if there is one."""
+        if self.hidden:
+            return None
+        for subscription in self._by_name.values():
+            if subscription.is_keepalive_due and not subscription.due and subscription.unacked is None:
+                self._record_frame(subscription)
+                return frames.build_keepalive_frame(subscription.sub, self._seq, now_ms)
+        return None
 
     def get_next_subscription_to_update(self) -> Subscription | None:
         """Return the subscription that has waited longest for an update, or None if no update can be sent now."""
@@ -120,12 +143,15 @@ class Subscriptions:
         build: _Builder = frames.build_full_or_incremental_frame,
     ) -> Frame | None:
         """Return a WebSocket frame with the changes since the subscription's last update, if there are any."""
-        seq = self._seq + 1
-        frame = build(subscription.sub, seq, subscription.sent, view, now_ms)
+        frame = build(subscription.sub, self._seq + 1, subscription.sent, view, now_ms)
         subscription.sent = view
         if frame is not None:
-            self._seq = seq
-            subscription.unacked = seq
+            self._record_frame(subscription)
             # Move it to the back, so that a busy subscription doesn't starve the others.
             self._by_name[subscription.sub] = self._by_name.pop(subscription.sub)
         return frame
+
+    def _record_frame(self, subscription: Subscription) -> None:
+        self._seq += 1
+        subscription.unacked = self._seq
+        subscription.is_keepalive_due = False

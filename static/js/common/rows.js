@@ -5,6 +5,7 @@ import { morphChildren } from "../core/morph.js";
 
 // The minimum time between requests for a table's rows.
 const MIN_INTERVAL_MS = 1000;
+const TIMEOUT_MS = 30_000;
 
 const tables = new WeakMap();
 let deferred = new Set();
@@ -14,6 +15,11 @@ export function setRowOrder(body, order, { swapped, signedOut }) {
   const table = tables.get(body) ?? { lastAsked: 0, asking: false, askedFor: null };
   tables.set(body, Object.assign(table, { order, swapped, signedOut }));
   syncRows(body);
+}
+
+/** Return whether a table shows the wrong rows because its request for new ones failed. */
+export function hasOutdatedRows() {
+  return [...document.querySelectorAll("[data-rows]")].some((body) => tables.get(body)?.isFailing);
 }
 
 /** Return whether a row is hovered, focused or checked, or contains selected text. */
@@ -39,6 +45,7 @@ function syncRows(body) {
   const remaining = table.order.filter((key) => present.has(key));
   const unmoved = findLongestAscending(remaining.map((key) => rows.indexOf(present.get(key))));
   const moving = remaining.length - unmoved.size;
+  if (added + removed === 0) table.isFailing = false;
   if (moving + added + removed === 0 || (moving === 0 && !body.dataset.rowsUrl)) {
     deferred.delete(body);
     showPendingMoves(body, 0);
@@ -100,7 +107,9 @@ async function fetchRows(body, table) {
   table.lastAsked = performance.now();
   table.askedFor = wanted;
   try {
-    const response = await fetch(body.dataset.rowsUrl, { headers: { "HX-Request": "true" } });
+    const signal = AbortSignal.timeout(TIMEOUT_MS);
+    const response = await fetch(body.dataset.rowsUrl, { headers: { "HX-Request": "true" }, signal });
+    table.isFailing = !response.ok;
     if (response.status === 401 || response.redirected) {
       table.signedOut();
       return;
@@ -109,7 +118,8 @@ async function fetchRows(body, table) {
     // A temporary server failure, such as during startup. The next frame triggers a retry.
     else table.askedFor = null;
   } catch {
-    // Network error. The connection indicator reports it, and the next full state triggers a retry.
+    // A network error or timeout. The next frame triggers a retry.
+    table.isFailing = true;
     table.askedFor = null;
   } finally {
     table.asking = false;

@@ -9,10 +9,14 @@ const MIN_INTERVAL_MS = 2000;
 const INTERACTION_DELAY_MS = 8000;
 // Extra delay after a server error.
 const ERROR_DELAY_MS = 3000;
+// The page counts as outdated if a refresh takes longer than this.
+const SLOW_MS = 15_000;
+const TIMEOUT_MS = 60_000;
 
 /**
- * Return two functions. `want(element, shape)` schedules a refresh if a subscribed element has a different shape.
+ * Return three functions. `want(element, shape)` schedules a refresh if a subscribed element has a different shape.
  * `fetchNow()` refreshes immediately and returns whether the request succeeded. `after` is called after each refresh.
+ * `isBehind()` returns whether a necessary refresh is failing or overdue.
  */
 export function createPageRefresher({ after, signedOut }) {
   // Wanted and already requested shapes, by element ID. Requesting the same shape again could loop forever.
@@ -20,6 +24,7 @@ export function createPageRefresher({ after, signedOut }) {
   let requested = new Map();
   let lastRequestAt = -Infinity;
   let inFlight = false;
+  let isFailing = false;
   let timer = 0;
 
   function want(element, shape) {
@@ -27,6 +32,7 @@ export function createPageRefresher({ after, signedOut }) {
     if (shape && !element.dataset.shape) element.dataset.shape = shape;
     if (!shape || element.dataset.shape === shape) {
       wanted.delete(element.id);
+      if (!wanted.size) isFailing = false;
       return;
     }
     wanted.set(element.id, shape);
@@ -45,7 +51,7 @@ export function createPageRefresher({ after, signedOut }) {
     inFlight = true;
     lastRequestAt = performance.now();
     requested = new Map(wanted);
-    await fetchNow();
+    isFailing = !(await fetchNow());
     inFlight = false;
     if ([...wanted].some(([id, shape]) => requested.get(id) !== shape)) scheduleRefresh();
   }
@@ -54,7 +60,8 @@ export function createPageRefresher({ after, signedOut }) {
     try {
       const headers = { Accept: "text/html", "Warren-Refresh": "1" };
       const query = location.search;
-      const response = await fetch(location.href, { headers, cache: "no-store" });
+      const signal = AbortSignal.timeout(TIMEOUT_MS);
+      const response = await fetch(location.href, { headers, signal, cache: "no-store" });
       const html = await response.text();
       if (response.redirected && new URL(response.url).pathname !== location.pathname) signedOut();
       // The user changed a filter in the meantime, so this response is outdated.
@@ -101,5 +108,9 @@ export function createPageRefresher({ after, signedOut }) {
     after();
   }
 
-  return { want, fetchNow };
+  function isBehind() {
+    return isFailing || (inFlight && performance.now() - lastRequestAt > SLOW_MS);
+  }
+
+  return { want, fetchNow, isBehind };
 }

@@ -234,6 +234,25 @@ def test_page_reconnects_after_web_process_is_killed(
     complaints.found[:] = [one for one in complaints.found if "net::ERR_" not in one]
 
 
+@pytest.mark.parametrize(("process", "status"), [("web", "Reconnecting…"), ("worker", "Data is stale")])
+def test_page_is_not_live_until_a_frozen_process_is_replaced(
+    watched: ProxiedDashboard,
+    opened: tuple[Page, str],
+    amqp: pika.BlockingConnection,
+    complaints: BrowserErrors,
+    process: str,
+    status: str,
+) -> None:
+    page, key = opened
+    watched.server.children()[process].suspend()
+    publish(amqp, 5)
+    expect(page.locator("#live-state")).to_have_text(status, timeout=SLOW_MS)
+    expect(page.locator(f'[data-live="{key}"]')).to_have_text("5", timeout=SLOW_MS)
+    expect(page.locator("#live-state")).to_have_text("Live", timeout=SLOW_MS)
+    assert f"Restarting {process}, which has not responded" in watched.server.log
+    complaints.found[:] = [one for one in complaints.found if "net::ERR_" not in one and "WebSocket" not in one]
+
+
 def test_open_page_shows_broker_outage_and_recovery(
     watched: ProxiedDashboard, new_context: Callable[..., BrowserContext]
 ) -> None:

@@ -55,7 +55,14 @@ def server(page: Page) -> FakeServer:
 def test_page_subscribes_and_shows_updated_values(server: FakeServer, bare_page: Show) -> None:
     page = bare_page(render_main('<b data-live="x">…</b><i data-live="kept">as drawn</i>'))
     asked = server.wait_for("subscribe")
-    assert asked == {"op": "subscribe", "sub": "page", "topic": "fleet", "params": {}, "markup": True}
+    assert asked == {
+        "op": "subscribe",
+        "sub": "page",
+        "topic": "fleet",
+        "params": {},
+        "markup": True,
+        "keepalive": True,
+    }
     server.send("state", cells={"x": make_cell("<i>5</i>")})
     expect(page.locator("b")).to_have_text("<i>5</i>")
     expect(page.locator("#live-state")).to_have_text("Live")
@@ -158,9 +165,10 @@ def test_page_reports_visibility_changes(server: FakeServer, bare_page: Show) ->
 def test_page_reconnects_when_the_server_stays_silent(server: FakeServer, bare_page: Show) -> None:
     page = bare_page(render_main('<b data-live="x">…</b>'))
     server.wait_for("subscribe")
-    server.send("state", ack=False, cells={"x": make_cell("5")})
-    page.clock.run_for(80_000)
+    server.send("state", cells={"x": make_cell("5")})
+    page.clock.run_for(26_000)
     server.wait_for("subscribe")
+    expect(page.locator("#live-state")).not_to_have_text("Live")
     page.clock.run_for(8_000)
     server.wait_for("subscribe")
     assert len(server.sockets) == 2
@@ -415,6 +423,7 @@ def test_modules_can_subscribe_resubscribe_and_unsubscribe(server: FakeServer, b
         "topic": "queue",
         "params": {"range": "1h"},
         "markup": True,
+        "keepalive": True,
     }
     server.send("state", sub="chart", cells={}, at_ms=5)
     assert page.evaluate("window.got") == [5]

@@ -350,3 +350,21 @@ def test_socket_origins_match_csrf_trusted_origins(settings: Any, origin: str, o
 
 async def test_unknown_socket_path_is_rejected() -> None:
     assert await Socket(None, path="/ws/other").handshake() == "websocket.close"
+
+
+@pytest.mark.slow
+async def test_keepalives_are_sent_on_request_while_the_watcher_works(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(snapshot_watcher, "KEEPALIVE_INTERVAL_S", 0)
+    monkeypatch.setitem(topics.TOPICS, "quiet", Topic(lambda *_: View({})))
+    socket = await open_socket(await make_viewer())
+    await socket.subscribe("quiet", sub="released client")
+    await socket.send_json(op="subscribe", sub="page", topic="quiet", keepalive=True)
+    received = [await socket.receive_frame() for _ in range(5)]
+    assert [frame["seq"] for frame in received] == [1, 2, 3, 4, 5]
+    assert {(frame["op"], frame["sub"]) for frame in received[2:]} == {("change", "page")}
+    assert received[-1].keys() == {"op", "sub", "seq", "now_ms"}
+
+    monkeypatch.setattr(snapshot_watcher, "read_database_state", lambda *_: 1 / 0)
+    await socket.drain_frames()
+    assert await socket.is_silent(3)
+    await socket.leave()

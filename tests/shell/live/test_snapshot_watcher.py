@@ -163,6 +163,8 @@ class RecordingListener:
         self.woken.append((brokers, epoch))
         self.event.set()
 
+    def on_keepalive(self) -> None: ...
+
     def on_database_unavailable(self) -> None:
         self.lost = True
 

@@ -5,30 +5,24 @@
 // API for other modules:
 //   subscribe(topic, params, handlers, name?) → { name, resubscribe(params), unsubscribe() }
 //   resubscribe(name, params)   the subscription of `<main data-topic>` is named "page"
-//   handlers: { frame(frame, view), refused(message) }, both optional; `view` is the full state after the frame.
+//   handlers: { frame(frame, view) }, optional; `view` is the full state after the frame.
 
 import { basePath } from "../../core/base_path.js";
 import { setClock } from "./cells.js";
 import { applied, emptyView } from "./frames.js";
+import { SubscriptionHealth, computeBackoffMs } from "./health.js";
 import { removeBanner, showBanner, setStatus, showNoConnection, showNoWebsocket } from "./live_state.js";
 import { showCells, showCharts } from "./render.js";
 import { createPageRefresher } from "../../core/refresh.js";
-import { setRowOrder } from "../../common/rows.js";
+import { hasOutdatedRows, setRowOrder } from "../../common/rows.js";
 
-const MIN_BACKOFF_MS = 500;
-const MAX_BACKOFF_MS = 30_000;
 // The longest delay between retries while Warren's database is unavailable.
 const DATABASE_RETRY_MS = 5_000;
 // Show a warning banner after being disconnected for this long.
 const BANNER_DELAY_MS = 15_000;
-// After this many failures, fetch the page over HTTP. If that works, a proxy is blocking WebSockets, so fall back to
-// refreshing the page periodically.
+// After this many failures, fetch the page over HTTP. If that works, fall back to refreshing the page periodically.
 const FALLBACK_FAILURES = 3;
 const FALLBACK_REFRESH_MS = 10_000;
-// Brokers are polled at least once a minute, so a socket that is idle for longer may have died without closing.
-const IDLE_TIMEOUT_MS = 75_000;
-// Counted in runs of the one-second timer, because a page that is busy drawing can't receive the response.
-const RESPONSE_TIMEOUT_S = 6;
 const SESSION_RETRY_MS = 1_000;
 // If the one-second timer takes this long, the computer was asleep and the connection is probably dead.
 const SLEEP_THRESHOLD_MS = 10_000;
@@ -44,9 +38,8 @@ let failures = 0;
 let lostAt = 0;
 let noDatabase = false;
 let httpWorks = false;
-let lastFrameAt = 0;
-// Seconds left for the server to respond, or 0 if no response is expected.
-let responseCountdown = 0;
+// Whether the last failed connection was opened, in which case no proxy is blocking it.
+let wasOpened = false;
 let lastCheckAt = Date.now();
 let lastSeq = 0;
 let timer = 0;
@@ -58,7 +51,8 @@ const refresher = createPageRefresher({ after: handlePageRefresh, signedOut: sto
 
 /** Subscribe to a topic. Returns a handle for changing the parameters and unsubscribing. */
 export function subscribe(topic, params = {}, handlers = {}, name = `s${subscriptions.size + 1}-${Date.now()}`) {
-  subscriptions.set(name, { name, topic, params, handlers, view: emptyView(), element: null });
+  const health = new SubscriptionHealth();
+  subscriptions.set(name, { name, topic, params, handlers, health, view: emptyView(), element: null });
   send(buildSubscribe(name, topic, params));
   connect();
   return {
@@ -118,38 +112,38 @@ function connect() {
   socket = newSocket;
   newSocket.addEventListener("open", () => {
     if (socket !== newSocket) return;
-    lastFrameAt = performance.now();
-    subscribeAll();
+    wasOpened = true;
+    lastSeq = 0;
+    if (document.hidden) send({ op: "hide" });
+    subscriptions.forEach(requestState);
   });
   newSocket.addEventListener("message", (event) => {
     if (socket === newSocket) handleFrame(JSON.parse(event.data));
+  });
+  newSocket.addEventListener("error", () => {
+    if (socket === newSocket) wasOpened = false;
   });
   newSocket.addEventListener("close", (event) => {
     if (socket === newSocket) handleDisconnect(event.code);
   });
 }
 
-function subscribeAll() {
-  lastSeq = 0;
-  if (document.hidden) send({ op: "hide" });
-  for (const { name, topic, params } of subscriptions.values()) send(buildSubscribe(name, topic, params));
-  startResponseTimeout();
+/** Subscribe again. The response proves that the subscription works, and makes up for missed updates. */
+function requestState({ name, topic, params, health }) {
+  send(buildSubscribe(name, topic, params));
+  health.expectResponse();
 }
 
-/** Treat the connection as dead unless a frame arrives within RESPONSE_TIMEOUT_S. */
-function startResponseTimeout() {
-  responseCountdown = document.hidden || !subscriptions.size ? 0 : RESPONSE_TIMEOUT_S;
-}
-
-/** Resubscribe to everything. The response proves that the connection is alive, and makes up for missed updates. */
 function checkConnection() {
-  if (document.hidden || socket?.readyState !== WebSocket.OPEN) return;
-  for (const { name, topic, params } of subscriptions.values()) send(buildSubscribe(name, topic, params));
-  startResponseTimeout();
+  if (!document.hidden && socket?.readyState === WebSocket.OPEN) subscriptions.forEach(requestState);
+}
+
+function findSubscription(matches) {
+  return [...subscriptions.values()].find(({ health }) => matches(health));
 }
 
 function buildSubscribe(sub, topic, params) {
-  return { op: "subscribe", sub, topic, params, markup: true };
+  return { op: "subscribe", sub, topic, params, markup: true, keepalive: true };
 }
 
 function send(message) {
@@ -161,6 +155,7 @@ function disconnect() {
   const dropped = socket;
   socket = null;
   dropped?.close();
+  for (const { health } of subscriptions.values()) health.expectResponse();
 }
 
 function handleDisconnect(code) {
@@ -179,10 +174,9 @@ function handleDisconnect(code) {
   lostAt ||= performance.now();
   failures += 1;
   noDatabase = code === NO_DATABASE;
-  const maxDelay = noDatabase ? DATABASE_RETRY_MS : httpWorks ? FALLBACK_REFRESH_MS : MAX_BACKOFF_MS;
-  const delay = Math.min(maxDelay, MIN_BACKOFF_MS * 2 ** (failures - 1)) * (0.5 + Math.random() / 2);
-  showDisconnected();
-  timer = setTimeout(retry, delay);
+  const maxDelay = noDatabase ? DATABASE_RETRY_MS : httpWorks ? FALLBACK_REFRESH_MS : undefined;
+  showStatus();
+  timer = setTimeout(retry, computeBackoffMs(failures, maxDelay));
 }
 
 async function retry() {
@@ -192,9 +186,8 @@ async function retry() {
 }
 
 function showDisconnected() {
-  if (stopped || !lostAt) return;
   if (httpWorks && failures > FALLBACK_FAILURES) {
-    showNoWebsocket(FALLBACK_REFRESH_MS / 1000);
+    showNoWebsocket(FALLBACK_REFRESH_MS / 1000, { isBlocked: !wasOpened });
     return;
   }
   setStatus("reconnecting", navigator.onLine ? "Reconnecting…" : "Offline");
@@ -216,27 +209,37 @@ function stopSignedOut() {
   });
 }
 
-/** Update the status indicator. The data can be stale even if the connection is healthy. */
-function showConnected() {
-  if (document.hidden) setStatus("paused", "Paused");
+/** Update the status indicator. The page is live only if all of its subscriptions work and their data is displayed. */
+function showStatus() {
+  if (stopped || !subscriptions.size) return;
+  const refused = findSubscription((health) => health.error);
+  if (refused) showBanner("refused", refused.health.error);
+  else removeBanner("refused");
+
+  if (refused) setStatus("stopped", "Not live");
+  else if (lostAt) showDisconnected();
+  else if (document.hidden) setStatus("paused", "Paused");
+  else if (!lastSeq || findSubscription((health) => health.isWaiting)) setStatus("reconnecting", "Connecting…");
   else if (document.querySelector("[data-late]")) setStatus("late", "Data is stale");
+  else if (refresher.isBehind() || hasOutdatedRows()) setStatus("late", "Page is outdated");
   else setStatus("live", "Live");
 }
 
-function handleReconnect() {
-  failures = 0;
-  lostAt = 0;
-  noDatabase = httpWorks = false;
-  removeBanner("lost");
-  removeBanner("no-websocket");
-  showConnected();
+/** End an outage once every subscription has a response. One that works must not hide another that hangs. */
+function handleResponse() {
+  if (lostAt && !findSubscription((health) => health.isWaiting)) {
+    failures = 0;
+    lostAt = 0;
+    noDatabase = httpWorks = false;
+    removeBanner("lost");
+    removeBanner("no-websocket");
+  }
+  showStatus();
 }
 
 // Frames
 
 function handleFrame(frame) {
-  lastFrameAt = performance.now();
-  responseCountdown = 0;
   if (frame.op === "refused") {
     handleRejection(frame);
     return;
@@ -256,6 +259,7 @@ function handleFrame(frame) {
   setClock(frame.now_ms);
   const subscription = subscriptions.get(frame.sub);
   if (subscription) {
+    subscription.health.recordFrame();
     subscription.view = applied(subscription.view, frame);
     const queued = pendingFrames.get(frame.sub) ?? [];
     queued.push(frame);
@@ -263,8 +267,7 @@ function handleFrame(frame) {
   }
   pendingAcks.push(frame.seq);
   scheduleFlush();
-  if (failures || lostAt || !["live", "late"].includes(document.getElementById("live-state")?.dataset.state))
-    handleReconnect();
+  handleResponse();
 }
 
 function handleRejection({ sub, sentence: detail }) {
@@ -272,19 +275,8 @@ function handleRejection({ sub, sentence: detail }) {
     console.warn(`Live updates: ${detail}`);
     return;
   }
-  const subscription = subscriptions.get(sub);
-  if (!subscription) return;
-  subscriptions.delete(sub);
-  if (subscription.handlers.refused) subscription.handlers.refused(detail);
-  else {
-    setStatus("stopped", "Not live");
-    showBanner("refused", detail);
-  }
-  // Disconnect if no subscriptions remain. Otherwise the page would keep reporting on an unused connection.
-  if (subscriptions.size) return;
-  lostAt = 0;
-  removeBanner("lost");
-  disconnect();
+  subscriptions.get(sub)?.health.recordRefusal(detail);
+  handleResponse();
 }
 
 /** Apply pending frames on the next animation frame, or after a timeout if the browser isn't rendering. */
@@ -334,12 +326,12 @@ function handlePageRefresh() {
   for (const subscription of subscriptions.values()) {
     if (subscription.element) subscription.drawnParams = subscription.element.dataset.params;
     // While disconnected, the refreshed page is newer than the stored state.
-    if (lostAt) subscription.view = emptyView();
+    if (lostAt && subscription.health.isWaiting) subscription.view = emptyView();
   }
   reapply();
   const { now } = document.getElementById("main").dataset;
   if (lostAt && now) setClock(Number(now));
-  else if (lastSeq && !lostAt) showConnected();
+  showStatus();
 }
 
 /** Apply the stored state again after all or part of the page was re-rendered. */
@@ -354,17 +346,14 @@ function reapply() {
 
 document.addEventListener("visibilitychange", () => {
   send({ op: document.hidden ? "hide" : "show" });
-  if (document.hidden) {
-    responseCountdown = 0;
-    if (socket) setStatus("paused", "Paused");
-  } else {
-    lastFrameAt = performance.now();
+  if (!document.hidden) {
     lastCheckAt = Date.now();
-    startResponseTimeout();
+    // The server responds to "show" with the state of each subscription that it still has.
+    for (const { health } of subscriptions.values()) if (!health.error) health.expectResponse();
     failures = 0;
     connect();
-    showDisconnected();
   }
+  showStatus();
 });
 addEventListener("online", () => {
   failures = 0;
@@ -382,15 +371,16 @@ setInterval(() => {
   // In most browsers performance.now() pauses while the computer sleeps, but Date.now() doesn't.
   const slept = Date.now() - lastCheckAt > SLEEP_THRESHOLD_MS;
   lastCheckAt = Date.now();
-  showDisconnected();
-  if (document.hidden || socket?.readyState !== WebSocket.OPEN) return;
-  if (responseCountdown) {
-    responseCountdown -= 1;
-    if (!responseCountdown) handleDisconnect(0);
-  } else if (slept || performance.now() - lastFrameAt > IDLE_TIMEOUT_MS) {
-    checkConnection();
+  if (slept) checkConnection();
+  if (!document.hidden && socket?.readyState === WebSocket.OPEN) {
+    for (const subscription of subscriptions.values()) {
+      subscription.health.countSecond();
+      if (subscription.health.shouldResubscribe()) requestState(subscription);
+    }
+    if (findSubscription((health) => health.hasTimedOut(failures))) handleDisconnect(0);
   }
+  showStatus();
 }, 1000);
 
 syncSubscriptions();
-if (subscriptions.size) setStatus("reconnecting", "Connecting…");
+showStatus();

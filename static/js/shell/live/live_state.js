@@ -45,9 +45,14 @@ export function showNoConnection(since, shownAt, { noDatabase }) {
   showBanner("lost", `${reason} since ${formatTime(since)}. ${age} Reconnecting…`);
 }
 
-/** Report that WebSockets are blocked, so the page only refreshes periodically. */
-export function showNoWebsocket(seconds) {
+/** Report that the WebSocket is blocked or gets no response, so the page only refreshes periodically. */
+export function showNoWebsocket(seconds, { isBlocked }) {
   removeBanner("lost");
+  if (!isBlocked) {
+    setStatus("stopped", "Not live");
+    showBanner("no-websocket", "Live updates aren’t responding, so this page only refreshes periodically.");
+    return;
+  }
   setStatus("late", `Updated every ${seconds} s`);
   showBanner(
     "no-websocket",
