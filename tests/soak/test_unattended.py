@@ -43,8 +43,10 @@ pytestmark = [pytest.mark.slow, pytest.mark.faults, pytest.mark.timeout(SECONDS 
 
 
 def test_resources_level_off_and_each_incident_notifies_once(
-    make_dashboard: Callable[..., DashboardServer], tmp_path: Path
+    make_dashboard: Callable[..., DashboardServer], tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
+    # The application reconnects every second while the broker is down.
+    caplog.set_level("CRITICAL", "pika")
     shutil.rmtree(FOLDER, ignore_errors=True)
     FOLDER.mkdir(parents=True)
     journal = Journal(FOLDER)
