@@ -52,17 +52,18 @@ class Liveness:
     """The state of a process's main loops, by name."""
 
     def __init__(self) -> None:
-        self.ran_at: dict[str, float] = {}
+        # The monotonic time by which each loop must run again.
+        self.deadlines: dict[str, float] = {}
         self.problems: dict[str, str] = {}
         self._database_check: DatabaseCheck | None = None
 
     def find_problem(self) -> str:
         """Return why this process needs a restart, or "". During a database outage, a restart wouldn't help."""
-        problems = [problem for problem in self.problems.copy().values() if problem]
-        for name, ran_at in self.ran_at.copy().items():
-            if clock.monotonic() - ran_at > STALLED_S:
-                problems.append(f"The {name} loop is stuck.")
-        return " ".join(problems) if problems and self._is_database_responding() else ""
+        problems = {problem for problem in self.problems.copy().values() if problem}
+        for name, deadline in self.deadlines.copy().items():
+            if clock.monotonic() > deadline:
+                problems.add(f"The {name} loop is stuck.")
+        return " ".join(sorted(problems)) if problems and self._is_database_responding() else ""
 
     def _is_database_responding(self) -> bool:
         if self._database_check is None or not self._database_check.is_alive():
@@ -80,9 +81,12 @@ def is_supervised() -> bool:
     return PIPE_VARIABLE in os.environ
 
 
-def record_loop(name: str) -> None:
-    """Record that a main loop is running. From the first call on, the process counts as hung if the calls stop."""
-    _liveness.ran_at[name] = clock.monotonic()
+def record_loop(name: str, *, extra_s: float = 0.0) -> None:
+    """Record that a main loop is running. From the first call on, the process counts as hung if the calls stop.
+
+    A slow loop gets `extra_s` more for its next pass.
+    """
+    _liveness.deadlines[name] = clock.monotonic() + STALLED_S + extra_s
     if is_supervised() and _start_once.acquire(blocking=False):
         faulthandler.register(STACKS_SIGNAL)
         pipe = int(os.environ[PIPE_VARIABLE])

@@ -21,12 +21,14 @@ from django.db import close_old_connections
 
 from brokers import clock
 from brokers.jobs import QUEUE
-from dashboard.common.process_checks import probe_results
+from dashboard.common.process_checks import liveness, probe_results
 
 logger = logging.getLogger(__name__)
 
 _INTERVAL_S = 5.0
 _STALLED_S = 30.0
+# The checks can be slow in a busy process. If they hang, nothing watches the tasks.
+_CHECKS_LIMIT_S = 600.0
 # When each main loop last ran, by process name. With `warren up`, the worker's process also runs beat.
 _last_loop: dict[str, float] = {}
 
@@ -40,6 +42,7 @@ def start_monitoring(process: str) -> None:
 def record_loop(process: str) -> None:
     if process in _last_loop:
         _last_loop[process] = clock.monotonic()
+        liveness.record_loop(process)
 
 
 class MonitorStep(bootsteps.StartStopStep):
@@ -91,6 +94,9 @@ def update_probes() -> str:
     # Before the checks, which can block on a frozen server.
     for process in running:
         probe_results.write_result(settings.WARREN_DATA_DIR, process, "live", watchdog.find_reason_to_restart())
+    # The first record ends the supervisor's wait for the start, so it requires that a main loop has run.
+    if any(map(math.isfinite, _last_loop.copy().values())):
+        liveness.record_loop("monitor", extra_s=_CHECKS_LIMIT_S)
     announce_processes(running)
     watchdog.check_running_tasks()
     failures = {check: finding for check, finding in run_checks(Stage.WORKER_PROBE) if finding.remedy}

@@ -11,7 +11,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from dashboard.common.process_checks.liveness import Liveness
+from dashboard.common.process_checks import liveness
 from dashboard.install.supervisor import watchdog
 from dashboard.install.supervisor.portability import CpuState
 from tests.install.supervisor.test_supervisor import SLEEPS, SupervisorRun, supervise
@@ -71,11 +71,18 @@ def test_only_time_in_which_the_child_could_run_counts(
     assert clock.monotonic() - started == pytest.approx(expected_s, abs=10)
 
 
-def test_clock_change_does_not_stall_a_loop(clock: Clock) -> None:
-    liveness = Liveness()
-    liveness.ran_at["beat"] = clock.monotonic()
+def test_loop_is_stuck_after_elapsed_time_but_not_after_a_clock_change(
+    clock: Clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    state = liveness.Liveness()
+    monkeypatch.setattr(liveness, "_liveness", state)
+    monkeypatch.setattr(state, "_is_database_responding", lambda: True)
+    liveness.record_loop("beat")
+    liveness.record_loop("monitor", extra_s=600)
     clock.freeze(clock.now_ms + 3_600_000)
-    assert liveness.find_problem() == ""
+    assert state.find_problem() == ""
+    clock.advance(20)
+    assert state.find_problem() == "The beat loop is stuck."
 
 
 @pytest.mark.faults
