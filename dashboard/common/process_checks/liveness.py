@@ -8,16 +8,12 @@ from __future__ import annotations
 
 import faulthandler
 import os
-import signal
 import threading
 from contextlib import suppress
 
 from brokers import clock
+from dashboard.common.process_checks.liveness_protocol import PIPE_VARIABLE, STACKS_SIGNAL
 
-# The environment variable with the pipe's file descriptor.
-PIPE_VARIABLE = "_WARREN_LIVENESS_PIPE"
-# On this signal, the process prints the stack of each thread, even if the interpreter is deadlocked.
-STACKS_SIGNAL = signal.SIGUSR2
 REPORT_INTERVAL_S = 2.0
 # Each loop normally runs at least every five seconds.
 STALLED_S = 15.0

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import IO
 
 from brokers import clock
-from dashboard.common.process_checks.liveness import PIPE_VARIABLE, STACKS_SIGNAL
+from dashboard.common.process_checks.liveness_protocol import PIPE_VARIABLE, STACKS_SIGNAL
 from dashboard.core.config.json_logs import PROCESS_VARIABLE
 from dashboard.install.supervisor.forking import ForkedProcess, InChild
 from dashboard.install.supervisor.plan import Child
