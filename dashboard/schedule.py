@@ -77,6 +77,16 @@ DELIVER = PeriodicTask(
     lease=False,
     queue=QUEUE,
 )
+# On the same queue as delivery, so that it can report a stopped polling worker.
+SELF_CHECK = PeriodicTask(
+    name="dashboard.problems.system.check",
+    label="Self-check",
+    run="dashboard.problems.system.self_check.check_system",
+    interval_s=30,
+    limit_s=30,
+    lease=False,
+    queue=QUEUE,
+)
 HEARTBEAT = PeriodicTask(
     name="dashboard.notifying.heartbeat.beat",
     label="Heartbeat",
@@ -121,6 +131,7 @@ TASKS = (
     TRACK,
     NOTIFY,
     DELIVER,
+    SELF_CHECK,
     HEARTBEAT,
     START_JOBS,
     HISTORY,
@@ -203,10 +214,22 @@ TASKS = (
     PeriodicTask(
         name="brokers.topology.tasks.copy_definitions",
         label="Definitions backup",
-        run="brokers.topology.tasks.copy_definitions",
+        run="brokers.topology.definition_backups.run_nightly_backup",
         interval_s=1800,
         limit_s=600,
+        brokers="brokers.periodic.status.list_broker_ids",
         queue=QUEUE,
+    ),
+    _cleanup(
+        name="brokers.topology.delete_expired_uploads",
+        label="Upload cleanup",
+        run="brokers.topology.definition_uploads.delete_expired_uploads",
+        interval_s=1800,
+    ),
+    _cleanup(
+        name="dashboard.problems.system.delete_old_records",
+        label="System problem cleanup",
+        run="dashboard.problems.system.self_check.delete_old_records",
     ),
     _cleanup(
         name="brokers.periodic.delete_unused_state",

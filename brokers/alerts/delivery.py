@@ -30,6 +30,7 @@ from brokers.leases import Lease
 from brokers.messages.scans.job import ScanOutdatedError
 from brokers.periodic import calls
 from brokers.periodic.parts import run_part, store_part_results
+from brokers.problems.models import SYSTEM_GROUP_PREFIX, SystemProblem
 
 logger = logging.getLogger(__name__)
 
@@ -277,11 +278,22 @@ def _drop_outdated_alerts(notification: Notification, message: Message) -> tuple
         if set(message.recipients) & set(message.incidents):
             return message, True  # these incidents are resolved, even if new alerts have fired since
         return message, not rows.filter(group=notification.group, sent_ms__gt=notification.created_ms).exists()
+    if notification.group.startswith(SYSTEM_GROUP_PREFIX):
+        return message, _is_current_system_notification(notification)
     if notification.kind != Notification.Kind.FIRING:
         return message, True
     firing = {alert or -pk for alert, pk in rows.filter(notification=notification).values_list("alert", "pk")}
     objects = tuple(subject for subject in message.objects if subject.alert in firing)
     return msgspec.structs.replace(message, objects=objects, count=len(firing)), bool(firing)
+
+
+def _is_current_system_notification(notification: Notification) -> bool:
+    """Return whether the system problem is still open, and the channel has no newer notification about it."""
+    problem_id = int(notification.group.removeprefix(SYSTEM_GROUP_PREFIX))
+    newer = Notification.objects.filter(
+        channel=notification.channel_id, group=notification.group, pk__gt=notification.pk
+    )
+    return SystemProblem.objects.filter(pk=problem_id, ended_ms=None).exists() and not newer.exists()
 
 
 def _record_attempt(
@@ -300,16 +312,20 @@ def _record_attempt(
     channel = Channel.objects.filter(pk=notification.channel_id)
     if receipt.is_delivered:
         repeat_ms = KINDS[notification.channel.kind].repeat_ms
-        repeats = repeat_ms and notification.kind == Notification.Kind.FIRING
+        is_system = notification.group.startswith(SYSTEM_GROUP_PREFIX)
+        is_channel_problem = is_system and notification.kind == Notification.Kind.CHANNEL
+        repeats = repeat_ms and (notification.kind == Notification.Kind.FIRING or is_channel_problem)
         lease.release(outcome=Outcome.SENT, tries=tries, next_try_ms=now + repeat_ms if repeats else None)
         _retry_notifications_after_outage(notification.channel_id, now)
         channel.update(last_ms=now, last_error="", failing_since_ms=None, failure_told_ms=None)
         # Otherwise, two channels that reject the same alert would report each other's failures forever.
-        if not is_repeated and notification.kind != Notification.Kind.CHANNEL:
+        if not (is_repeated or is_system or notification.kind == Notification.Kind.CHANNEL):
             requeue_undelivered_alerts(notification.channel_id)
         return
     channel.update(last_ms=now, last_error=receipt.detail)
-    channel.filter(failing_since_ms=None).update(failing_since_ms=began_ms)
+    # A failed test loses no alert, and the user who sent it sees the error.
+    if notification.kind != Notification.Kind.TEST:
+        channel.filter(failing_since_ms=None).update(failing_since_ms=began_ms)
     again_ms = now + (receipt.again_ms or compute_backoff_ms(1 if is_repeated else tries))
     if is_repeated:
         lease.release(next_try_ms=again_ms)

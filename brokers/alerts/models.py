@@ -206,7 +206,7 @@ class Channel(models.Model):
     kind = models.CharField(max_length=20)
     sealed = models.BinaryField(default=bytes)
     enabled = models.BooleanField(default=True)
-    # Receives other channels' failure reports, and alerts from rules that name no channel.
+    # Receives system problems, and alerts from rules that name no channel.
     fallback = models.BooleanField(default=False)
     # Also receives the problems that Warren detects without a rule.
     problems = models.BooleanField(default=False, db_default=False)
@@ -220,7 +220,7 @@ class Channel(models.Model):
     last_ms = models.BigIntegerField(null=True)
     last_error = models.TextField(blank=True, default="")
     failing_since_ms = models.BigIntegerField(null=True)
-    # When this channel's failure was reported through another channel. Reset on success.
+    # When this channel's failure was reported through another channel. Only Warren 1.0 and 1.1 read it.
     failure_told_ms = models.BigIntegerField(null=True)
 
     def __str__(self) -> str:

@@ -68,17 +68,17 @@ class ProblemRouter:
 
     def __init__(self, enabled: Sequence[Channel], teams: Collection[Team]) -> None:
         self._channels = [channel for channel in enabled if channel.problems]
-        self._catch_all = [channel for channel in self._channels if channel.fallback]
-        if not self._catch_all:
+        self.catch_all = [channel for channel in self._channels if channel.fallback]
+        if not self.catch_all:
             reserved = {name for team in teams for name in (*team.notify, *team.escalate_to)}
             reserved.update(*Rule.objects.values_list("escalate_to", flat=True))
             is_only_channel = Channel.objects.count() == 1
-            self._catch_all = [one for one in self._channels if one.name not in reserved or is_only_channel]
+            self.catch_all = [one for one in self._channels if one.name not in reserved or is_only_channel]
 
     def choose_channels(self, severity: str, owner: Team | None) -> NotificationRoute:
         """Choose the owner's channels, or else the fallback channels, or else those without a special purpose."""
         has_channel = owner is not None and any(channel.name in owner.notify for channel in self._channels)
-        names = [] if has_channel else [channel.name for channel in self._catch_all]
+        names = [] if has_channel else [channel.name for channel in self.catch_all]
         return choose_notification_channels(
             Rule(severity=severity, notify=names, notify_owners=True), owner, self._channels
         )
@@ -91,5 +91,11 @@ class ProblemRouter:
 
     def choose_member_channels(self, severity: str, username: str) -> NotificationRoute:
         """Choose the channels of a member's teams, or else those for problems without an owner."""
-        names = [channel.name for channel in self.list_member_channels(username) or self._catch_all]
+        names = [channel.name for channel in self.list_member_channels(username) or self.catch_all]
         return choose_notification_channels(Rule(severity=severity, notify=names), None, self._channels)
+
+
+def list_general_channels(enabled: Sequence[Channel]) -> list[Channel]:
+    """Return the fallback channels, or else those that get the problems without an owner."""
+    fallbacks = [channel for channel in enabled if channel.fallback]
+    return fallbacks or ProblemRouter(enabled, list(Team.objects.all())).catch_all

@@ -14,9 +14,10 @@ from cryptography.fernet import InvalidToken
 
 from brokers import clock
 from brokers.clock import DAY_MS, HOUR_MS
+from brokers.periodic import backup_results
 from brokers.rabbitmq.definitions.comparison import Target, compare_definitions
 from brokers.rabbitmq.definitions.export import export_definitions
-from brokers.rabbitmq.errors import BrokerError, ForbiddenError
+from brokers.rabbitmq.errors import BrokerError, ForbiddenError, NoVhostPermissionsError
 from brokers.rabbitmq.hosting import NOT_ON_SHARED_PLANS
 from brokers.registry.connections import get_management_user_client
 from brokers.registry.credentials import DecryptionError, get_fernet
@@ -43,18 +44,25 @@ def export_broker_definitions(broker: Broker) -> dict[str, Any]:
     return definitions
 
 
-def run_due_backups() -> int:
-    """Run the nightly backups that are due, and return how many ran. Backups are due at 02:00 UTC."""
+def run_nightly_backup(broker_id: int) -> bool:
+    """Back up a broker unless it has a backup since 02:00 UTC. Return whether a backup was taken."""
     night = (clock.now_ms() - _AT_MS) // DAY_MS * DAY_MS + _AT_MS
-    done = 0
-    for broker in Broker.objects.filter(paused=False):
-        if not DefinitionsCopy.objects.filter(broker=broker, checked_ms__gte=night).exists():
-            try:
-                save_backup(broker, export_broker_definitions(broker))
-                done += 1
-            except BrokerError as error:
-                logger.info("Could not back up the definitions of %s: %s", broker.name, error.detail)
-    return done
+    # An unreachable broker is already a problem.
+    broker = Broker.objects.filter(pk=broker_id, paused=False, poll_state__failures=0).first()
+    if broker is None or DefinitionsCopy.objects.filter(broker=broker, checked_ms__gte=night).exists():
+        return False
+    try:
+        save_backup(broker, export_broker_definitions(broker))
+    except BrokerError as error:
+        # Many installations give Warren only a monitoring user, on purpose.
+        is_refused = isinstance(error, ForbiddenError | NoVhostPermissionsError)
+        if is_refused and not backup_results.has_backup_succeeded(broker_id, broker.revision):
+            backup_results.record_skipped_backup(broker_id, error.detail)
+        else:
+            logger.warning("Could not back up the definitions of %s: %s", broker.name, error.detail)
+            backup_results.record_backup_failure(broker_id, error.detail)
+        return False
+    return True
 
 
 def save_backup(broker: Broker, definitions: Mapping[str, Any]) -> DefinitionsCopy:
@@ -62,6 +70,12 @@ def save_backup(broker: Broker, definitions: Mapping[str, Any]) -> DefinitionsCo
 
     In that case, update the latest backup's `checked_ms` and return it.
     """
+    copy = _store_if_changed(broker, definitions)
+    backup_results.record_backup_success(broker.pk, broker.revision)
+    return copy
+
+
+def _store_if_changed(broker: Broker, definitions: Mapping[str, Any]) -> DefinitionsCopy:
     now = clock.now_ms()
     packed = _serialize_definitions(definitions)
     digest = hashlib.sha256(packed).hexdigest()

@@ -14,6 +14,8 @@ from dashboard.accounts.models import ApiToken, Role, User
 
 SCHEME = "wrn_"
 MAX_PER_MEMBER = 50
+# `warren mcp` extends its own token whenever the token is used.
+MCP_TOKEN_NAME = "warren mcp"  # noqa: S105 - not a secret
 # `last_used_at` is updated at most this often, so that a busy token doesn't cause a write per request.
 USE_NOTED_EVERY = timedelta(minutes=1)
 _PREFIX_LENGTH = 12

@@ -1,10 +1,11 @@
 """The URL patterns of this package's pages."""
 
-from dashboard.problems.views import actions, group_resolution, problems, silences_and_history
+from dashboard.problems.views import actions, group_resolution, problems, silences_and_history, system_problems
 
 urlpatterns = [
     *problems.urlpatterns,
     *actions.urlpatterns,
     *group_resolution.urlpatterns,
     *silences_and_history.urlpatterns,
+    *system_problems.urlpatterns,
 ]

@@ -99,10 +99,10 @@ SETTINGS = Section(
             manual="brokers.html",
         ),
         Page(
-            "Collector",
-            "collector",
+            "Status",
+            "status",
             allowed=Rights.can_see_whole_broker,
-            manual="troubleshooting.html#metrics-are-missing-or-old",
+            manual="status.html",
         ),
         Page("Members", "users", subpages=("user", "user_*"), allowed=_is_global_admin, manual="members.html"),
         Page("Teams", "teams", subpages=("team", "team_*"), manual="teams.html"),

@@ -299,7 +299,7 @@ class Navigation:
         None if all data is current, or if the page doesn't show data from brokers.
         """
         broker_id = self._in_url.broker_id
-        shown = self._page_uses_selected_broker or broker_id is not None or self._url_name == "collector"
+        shown = self._page_uses_selected_broker or broker_id is not None or self._url_name == "status"
         if not shown or self._url_name in _FORMS:
             return None
         return build_stale_data_warning(self.rights, self._rows.values(), self._now_ms, broker_id)

@@ -21,8 +21,10 @@ from brokers.alerts.delivery import attempt_delivery, send_due_notifications
 from brokers.alerts.message import Message
 from brokers.alerts.models import Channel, Notification, Rule
 from brokers.clock import now_ms
+from brokers.problems.models import SystemProblem
 from brokers.registry.models import Broker
 from dashboard.problems.notifications.compose import create_due_notifications
+from dashboard.problems.system.self_check import check_faults
 from tests.alerts.rows import end_alerts, make_alerts, make_rule, make_webhook
 from tests.support.builders import make_broker
 from tests.support.cases import all_cases
@@ -183,10 +185,12 @@ def test_resolving_alerts_closes_their_incidents(caught: CapturedRequests, pager
 def test_repeated_channel_failure_opens_a_new_incident(caught: CapturedRequests, pager: Channel) -> None:
     mail, now, opened = make_webhook("mail"), now_ms(), []
     for at_ms in (now - 30 * MINUTE, now):
-        Channel.objects.filter(pk=mail.pk).update(failing_since_ms=at_ms - 9 * MINUTE, failure_told_ms=None)
+        for minute, since_ms in enumerate([at_ms - 9 * MINUTE, None, None]):
+            Channel.objects.filter(pk=mail.pk).update(failing_since_ms=since_ms)
+            check_faults(SystemProblem.Kind.CHANNEL, at_ms + minute * MINUTE)
         opened += deliver_events(pager, caught, at_ms)
-    assert [action for action, _ in opened] == ["trigger", "trigger"]
-    assert len(set(opened)) == 2
+    assert [action for action, _ in opened] == ["trigger", "resolve"] * 2
+    assert opened[0][1] == opened[1][1] != opened[2][1]
 
 
 def test_incident_closes_after_rule_and_broker_are_renamed(caught: CapturedRequests, pager: Channel) -> None:

@@ -8,7 +8,9 @@ import pytest
 
 from brokers.alerts.channels import services
 from brokers.alerts.models import Channel, Notification, Recipient
+from brokers.problems.models import SystemProblem
 from dashboard.problems.notifications.compose import create_due_notifications
+from dashboard.problems.system.self_check import check_faults
 from tests.alerts.rows import NOW, end_alerts, make_alerts, make_rule, make_webhook
 from tests.support.builders import make_broker
 
@@ -16,15 +18,23 @@ pytestmark = [pytest.mark.gate, pytest.mark.django_db]
 SECOND, MINUTE = 1000, 60_000
 
 
+def notify(at_ms: int) -> int:
+    """Return the number of new notifications about alerts and failing channels."""
+    before = Notification.objects.count()
+    create_due_notifications(at_ms)
+    check_faults(SystemProblem.Kind.CHANNEL, at_ms)
+    return Notification.objects.count() - before
+
+
 def test_failing_channel_is_reported_once() -> None:
     failing = make_webhook("on-call", fallback=True)
     make_webhook("mail", fallback=True)
     make_alerts(make_rule("Orders wait", notify=["on-call"]), make_broker("shop"), "q")
-    create_due_notifications(NOW + MINUTE)
+    notify(NOW + MINUTE)
     Channel.objects.filter(pk=failing.pk).update(failing_since_ms=NOW + MINUTE, last_error="It refuses connections.")
-    assert create_due_notifications(NOW + 5 * MINUTE) == 0
-    assert create_due_notifications(NOW + 6 * MINUTE) == 1
-    assert create_due_notifications(NOW + 7 * MINUTE) == 0
+    assert notify(NOW + 5 * MINUTE) == 0
+    assert notify(NOW + 6 * MINUTE) == 1
+    assert notify(NOW + 7 * MINUTE) == 0
     found = Notification.objects.last()
     assert found.channel.name == "mail"
     assert found.message["lines"] == [
@@ -42,10 +52,10 @@ def test_disabling_a_channel_reroutes_its_undelivered_alerts(act: Callable[[Chan
     make_alerts(make_rule("Orders wait", notify=["pager"]), shop, "q")
     make_alerts(make_rule("Mails wait", notify=["pager", "team"]), shop, "q")
     (over,) = make_alerts(make_rule("Bills wait", notify=["pager"]), shop, "q")
-    create_due_notifications(NOW + MINUTE)
+    notify(NOW + MINUTE)
     end_alerts(over, at_ms=NOW + 2 * MINUTE)
     act(pager)
-    assert [create_due_notifications(NOW + minute * MINUTE) for minute in (3, 9)] == [1, 0]
+    assert [notify(NOW + minute * MINUTE) for minute in (3, 9)] == [1, 0]
     found = Notification.objects.last()
     assert (found.channel.name, found.message["rule"]) == ("mail", "Orders wait")
 
@@ -55,13 +65,12 @@ def test_failing_channel_is_reported_again_for_new_alerts() -> None:
     make_webhook("mail", fallback=True)
     shop = make_broker("shop")
     make_alerts(make_rule("Orders wait", notify=["on-call"]), shop, "q")
-    create_due_notifications(NOW + MINUTE)
-    # Both channels fail. They must not report each other forever.
-    Channel.objects.update(failing_since_ms=NOW + MINUTE)
-    assert [create_due_notifications(NOW + minute * MINUTE) for minute in (6, 12, 60)] == [2, 0, 0]
+    notify(NOW + MINUTE)
+    Channel.objects.filter(name="on-call").update(failing_since_ms=NOW + MINUTE)
+    assert [notify(NOW + minute * MINUTE) for minute in (6, 12, 60)] == [1, 0, 0]
     make_alerts(make_rule("Mails wait", notify=["on-call"]), shop, "q", fired_ms=NOW + 70 * MINUTE)
     # One notification for the alert and one for the failing channel.
-    assert [create_due_notifications(NOW + minute * MINUTE) for minute in (71, 72, 77)] == [2, 0, 0]
+    assert [notify(NOW + minute * MINUTE) for minute in (71, 72, 77)] == [2, 0, 0]
     found = Notification.objects.last()
     assert (found.channel.name, found.kind) == ("mail", "channel")
     assert found.message["lines"][3] == "Warning: Mails wait (q on shop)"
@@ -71,30 +80,30 @@ def test_channel_failure_is_not_reported_again_if_alerts_get_through() -> None:
     failing, _ = make_webhook("on-call", fallback=True), make_webhook("mail", fallback=True)
     shop = make_broker("shop")
     make_alerts(make_rule("Orders wait"), shop, "q")
-    create_due_notifications(NOW + MINUTE)
+    notify(NOW + MINUTE)
     Channel.objects.filter(pk=failing.pk).update(failing_since_ms=NOW + MINUTE)
-    assert create_due_notifications(NOW + 6 * MINUTE) == 1
+    assert notify(NOW + 6 * MINUTE) == 1
     make_alerts(make_rule("Mails wait"), shop, "q", fired_ms=NOW + 70 * MINUTE)
-    assert [create_due_notifications(NOW + minute * MINUTE) for minute in (71, 72, 77)] == [2, 0, 0]
+    assert [notify(NOW + minute * MINUTE) for minute in (71, 72, 77)] == [2, 0, 0]
 
 
 def test_failures_of_two_channels_are_sent_to_the_fallback() -> None:
     _ = make_webhook("pager"), make_webhook("team"), make_webhook("mail", fallback=True)
     shop = make_broker("shop")
     make_alerts(make_rule("Orders wait", notify=["pager", "team"]), shop, "q")
-    create_due_notifications(NOW + MINUTE)
+    notify(NOW + MINUTE)
     Channel.objects.exclude(name="mail").update(failing_since_ms=NOW + MINUTE)
-    assert create_due_notifications(NOW + 6 * MINUTE) == 2
+    assert notify(NOW + 6 * MINUTE) == 2
     make_alerts(make_rule("Mails wait", notify=["pager", "team"]), shop, "q", fired_ms=NOW + 70 * MINUTE)
-    assert create_due_notifications(NOW + 71 * MINUTE) == 4
+    assert notify(NOW + 71 * MINUTE) == 4
     assert Notification.objects.last().channel.name == "mail"
 
 
 def test_fallback_channel_replaces_a_disabled_channel() -> None:
     pager, _ = make_webhook("pager"), make_webhook("mail", fallback=True)
     make_alerts(make_rule(notify=["pager"]), make_broker("shop"), "q")
-    create_due_notifications(NOW + MINUTE)
+    notify(NOW + MINUTE)
     Recipient.objects.update(due_ms=0)
     services.update_channel(pager, enabled=False)
-    assert create_due_notifications(NOW + 2 * MINUTE) == 1
+    assert notify(NOW + 2 * MINUTE) == 1
     assert Notification.objects.last().channel.name == "mail"

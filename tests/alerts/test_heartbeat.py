@@ -9,7 +9,8 @@ import pytest
 from brokers.alerts.address_guard import parse_networks
 from brokers.clock import now_ms
 from brokers.collect.models import PollState
-from dashboard.problems.notifications.heartbeat import LATE_MS, beat
+from dashboard.problems.notifications.heartbeat import beat
+from dashboard.problems.system.stalls import POLL_LATE_MS
 from tests.alerts.receivers import http_receiver, status
 from tests.support.builders import make_broker
 
@@ -26,7 +27,7 @@ def test_heartbeat_is_sent_only_while_polling(settings: Any) -> None:
         broker = make_broker()
         PollState.objects.update_or_create(broker=broker, defaults={"last_tick_ms": now_ms()})
         assert beat()
-        PollState.objects.update(last_tick_ms=now_ms() - LATE_MS - 1000)
+        PollState.objects.update(last_tick_ms=now_ms() - POLL_LATE_MS - 1000)
         assert not beat()
         PollState.objects.update(last_tick_ms=now_ms(), last_ok_ms=now_ms() + 3_600_000)
         assert not beat()

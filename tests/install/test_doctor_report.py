@@ -54,7 +54,8 @@ def test_healthy_report_has_one_line_per_component(any_broker: TestBroker) -> No
     call_command("doctor", stdout=out)
     *lines, _, verdict = out.getvalue().splitlines()
     parts = ["Settings", "Data folder", "Database", "Redis", "Migrations", "Keys", "Clock"]
-    parts += ["web", "worker", "jobs", "beat", "shop"]
+    parts += ["web", "worker", "jobs", "beat"]
+    parts += ["Tasks", "Channels", "Backups", "Data disk", "API tokens", "Heartbeat", "shop"]
     assert [line.partition(":")[0] for line in lines] == [f"ok     {part}" for part in parts]
     assert verdict == "All checks passed."
     assert not Job.objects.exists()
@@ -82,5 +83,6 @@ def test_report_suggests_fixes_for_failures(settings: Any, monkeypatch: pytest.M
     assert f"wrong  Data folder: {settings.WARREN_DATA_DIR} has only" in report
     assert "wrong  Clock: The last poll's timestamp is" in report
     assert "ok     Brokers: No brokers are being polled." in report
-    assert report.count("→") == 4
-    assert report.endswith("\n4 checks failed.\n")
+    failed = 4 + ("wrong  Data disk:" in report)  # only with SQLite
+    assert report.count("→") == failed
+    assert report.endswith(f"\n{failed} checks failed.\n")

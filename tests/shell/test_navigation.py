@@ -81,8 +81,8 @@ def test_every_menu_link_points_to_an_existing_page():
 @pytest.mark.parametrize(
     ("role", "pattern", "settings"),
     [
-        (Role.ADMINISTRATOR, "", ["Brokers", "Collector", "Teams", "Audit log"]),
-        (Role.VIEWER, "", ["Collector", "Teams", "Audit log"]),
+        (Role.ADMINISTRATOR, "", ["Brokers", "Status", "Teams", "Audit log"]),
+        (Role.VIEWER, "", ["Status", "Teams", "Audit log"]),
         (Role.OPERATOR, "tenant-*", ["Teams", "Audit log"]),
     ],
 )

@@ -1,4 +1,4 @@
-"""The page at /settings/collector, which shows the status and cost of polling each broker."""
+"""The Status page, which shows Warren's own health and the cost of polling each broker."""
 
 from __future__ import annotations
 
@@ -10,15 +10,20 @@ from django.views.decorators.http import require_safe
 
 from brokers import clock
 from dashboard.accounts.rights import get_request_rights
-from dashboard.cluster.queries.collector.page import build_collector_page
+from dashboard.cluster.queries.status_page import build_status_page
 
 
 @require_safe
-def polling_status_page(request: HttpRequest) -> HttpResponse:
-    """Show the polling status of each broker. Brokers where the user can access only some vhosts are left out."""
+def status_page(request: HttpRequest) -> HttpResponse:
+    """Users without a role on all brokers see only polling, and only for the brokers that they can see in full."""
     rights = get_request_rights(request)
-    page = build_collector_page(rights, clock.now_ms())
-    return render(request, "cluster/collector.html", {"collector": page, "live": page.cells, "rights": rights})
+    page = build_status_page(rights, clock.now_ms())
+    context = {"page": page, "collector": page.collector, "live": page.cells, "rights": rights}
+    return render(request, "cluster/collector.html", context)
 
 
-urlpatterns: list[URLPattern] = [path("settings/collector", polling_status_page, name="collector")]
+urlpatterns: list[URLPattern] = [
+    # The former URL. `reverse` picks the last pattern with a name.
+    path("settings/collector", status_page, name="status"),
+    path("settings/status", status_page, name="status"),
+]

@@ -19,7 +19,7 @@ from dashboard.core.config.postgresql import is_behind_connection_pooler
 from dashboard.install.backup.contents import BackupError, build_read_only_uri
 
 # Their tables describe one database, so they are neither backed up nor replaced.
-_LOCAL_APPS = frozenset({"backup", "keys"})
+_LOCAL_APPS = frozenset({"backup", "keys", "periodic"})
 _SQLITE = "django.db.backends.sqlite3"
 # An incomplete file is discarded anyway, so its journal doesn't need to survive a crash.
 _NEW_FILE = "PRAGMA journal_mode=MEMORY; PRAGMA synchronous=OFF"

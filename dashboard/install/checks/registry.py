@@ -88,7 +88,7 @@ CHECKS = (
         "redis",
         "dashboard.common.process_checks.redis_status.check_redis_without_blocking",
         warns=Stage.WEB_PROBE,
-        public=("Redis is responding.", "Redis is unavailable. See the Collector page."),
+        public=("Redis is responding.", "Redis is unavailable. See the Status page."),
     ),
     Check(
         "redis certificate",
@@ -149,6 +149,7 @@ CHECKS = (
         Stage.DOCTOR,
         needs=(*_TABLES, "redis"),
     ),
+    Check("status", "dashboard.install.checks.system_check.check_system_status", Stage.DOCTOR, needs=_TABLES),
     Check("brokers", "dashboard.install.checks.broker_check.check_brokers", Stage.DOCTOR, needs=_TABLES),
 )
 _DATABASE = next(check for check in CHECKS if check.name == "database")

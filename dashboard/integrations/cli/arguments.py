@@ -52,6 +52,7 @@ def _add_problems_arguments(parser: ArgumentParser) -> None:
         default="include",
         help="whether to list problems that need no action today (default: include)",
     )
+    parser.add_argument("--own", action="store_true", help="list Warren's own problems instead of the brokers'")
     parser.add_argument("--json", action="store_true", help="print the REST API's items")
 
 

@@ -3,12 +3,22 @@
 from __future__ import annotations
 
 from argparse import Namespace
+from http import HTTPStatus
 
-from dashboard.integrations.cli.client import Client
+from dashboard.integrations.cli.client import ApiError, Client
 from dashboard.integrations.cli.output import print_json, print_table, print_to_stderr
 
 
 def run(client: Client, options: Namespace) -> int:
+    if options.own:
+        _print_system_problems(client, options)
+    else:
+        _print_broker_problems(client, options)
+        _mention_system_problems(client)
+    return 0
+
+
+def _print_broker_problems(client: Client, options: Namespace) -> None:
     broker_id = None if options.broker is None else client.find_broker_id(options.broker)
     problems = client.get_all_pages(
         "/problems",
@@ -37,4 +47,28 @@ def run(client: Client, options: Namespace) -> int:
             for problem in problems
         ]
         print_table(("SEVERITY", "STATUS", "BROKER", "VHOST", "OBJECT", "PROBLEM"), rows)
-    return 0
+
+
+def _print_system_problems(client: Client, options: Namespace) -> None:
+    problems = client.get_all_pages("/system/problems", severity=options.severity, status=options.status)
+    if options.json:
+        print_json(problems)
+    elif not problems:
+        print_to_stderr("No problems found.")
+    else:
+        rows = [(problem["severity"], problem["status"], problem["title"], problem["detail"]) for problem in problems]
+        print_table(("SEVERITY", "STATUS", "PROBLEM", "DETAIL"), rows)
+
+
+def _mention_system_problems(client: Client) -> None:
+    """Use standard error, because scripts expect a broker in each row of the output."""
+    try:
+        count = len(client.get_all_pages("/system/problems"))
+    except ApiError as error:
+        if error.status == HTTPStatus.NOT_FOUND:  # Warren 1.1 or earlier
+            return
+        raise
+    if count:
+        print_to_stderr(
+            f"Warren itself has {count:,} open {'problem' if count == 1 else 'problems'}. Add --own for details."
+        )

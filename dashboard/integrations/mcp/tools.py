@@ -92,11 +92,12 @@ def attention(recommendation: bool | None = None) -> str:
         headline = format_recommendation_headline(problems.active)
     else:
         headline = (
-            f"{format_severity_counts(collapse_incidents(problems.active))}."
+            f"{format_severity_counts([*problems.system, *collapse_incidents(problems.active)])}."
             if problems.active
             else format_problem_headline(problems)
         )
     lines = [headline, describe_broker_reachability(problems.facts)]
+    lines += [f"- {one.severity}: {one.title} (Warren itself). {one.detail}" for one in problems.system[:PER_PAGE]]
     # An assistant can't expand an incident's row.
     groups: list[Sequence[Problem]] = []
     for group in group_similar_problems(problems.active)[:PER_PAGE]:

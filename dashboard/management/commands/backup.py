@@ -3,11 +3,17 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 from django.core.management.base import CommandError, CommandParser
+from django.db import Error, connection
 
+from brokers.periodic import backup_results
+from brokers.periodic.models import BackupResult
+from brokers.periodic.parts import describe_error
 from dashboard.core.config.keys.fingerprints import describe_keys
 from dashboard.install.backup.backup_writer import write_backup_file, write_backup_stream
 from dashboard.install.backup.command_output import convert_to_command_error, format_row_counts
@@ -24,10 +30,10 @@ class Command(WarrenCommand):
         parser.add_argument("file", help="the file to write, or - for standard output; overwrites an existing backup")
 
     def handle(self, *_args: Any, **options: Any) -> None:
-        with convert_to_command_error("The backup was not written"):
+        if options["file"] == "-" and sys.stdout.isatty():
+            raise CommandError("Backups are binary. Specify a file, or redirect standard output to one.")
+        with self._record_result(), convert_to_command_error("The backup was not written"):
             if options["file"] == "-":
-                if sys.stdout.isatty():
-                    raise CommandError("Backups are binary. Specify a file, or redirect standard output to one.")
                 done = write_backup_stream(sys.stdout.buffer)
             else:
                 done = write_backup_file(Path(options["file"]))
@@ -39,3 +45,28 @@ class Command(WarrenCommand):
         else:
             note = "Verified. The backup has no encrypted secrets, so restoring needs no key."
         self.write_note_to_stderr(note)
+
+    @contextmanager
+    def _record_result(self) -> Iterator[None]:
+        """Let a running Warren report a failure, because the output of a scheduled backup is rarely read."""
+        try:
+            yield
+        except Exception as error:
+            self._store(str(error) if isinstance(error, CommandError) else describe_error(error))
+            raise
+        self._store("")
+
+    def _store(self, error: str) -> None:
+        try:
+            # A backup before an upgrade runs on the old schema.
+            if BackupResult._meta.db_table not in connection.introspection.table_names():  # noqa: SLF001 - public API
+                return
+            if error:
+                # A path can contain bytes that aren't UTF-8.
+                backup_results.record_backup_failure(
+                    backup_results.WARREN_DATA, error.encode(errors="replace").decode()
+                )
+            else:
+                backup_results.record_backup_success(backup_results.WARREN_DATA)
+        except Error as failure:
+            self.write_note_to_stderr(f"Could not record the result for the Status page. {describe_error(failure)}")

@@ -11,8 +11,8 @@ from dashboard.management.base import WarrenCommand
 
 class Command(WarrenCommand):
     help = (
-        "Check the settings, data folder, keys, database, Redis, clock, proxy, processes and brokers, and suggest a "
-        "fix for each problem. The exit status is 0 only if all checks pass."
+        "Check the settings, data folder, keys, database, Redis, clock, proxy, processes, system problems and brokers, "
+        "and suggest a fix for each problem. The exit status is 0 only if all checks pass."
     )
 
     def handle(self, *_args: Any, **_options: Any) -> None:

@@ -40,7 +40,7 @@ class Command(WarrenCommand):
         if not user.is_active:
             raise CommandError(f"{user.username} is deactivated. Activate this user, or choose another one.")
         expires = clock.now() + _TOKEN_LIFETIME
-        token, row = tokens.create_token(user, "warren mcp", expires, assistants_act=options["may_act"])
+        token, row = tokens.create_token(user, tokens.MCP_TOKEN_NAME, expires, assistants_act=options["may_act"])
         place = f"{settings.WARREN_HOST}:{settings.WARREN_PORT}"
         origin = settings.PUBLIC_URL or f"http://{place}"
         CALLER.set(

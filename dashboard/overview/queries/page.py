@@ -25,10 +25,13 @@ from dashboard.problems.queries.summary import (
     describe_empty_problem_list,
     format_problem_headline,
 )
+from dashboard.problems.queries.system_problems import SystemProblemRow
 from dashboard.timeline.queries import Event, TimelineTarget, list_chart_markers, read_timeline
 from dashboard.timeline.queries.read import NOTABLE
 
 TOP_PROBLEMS = 5
+# The remaining rows are for brokers, so that expiring tokens never hide an outage.
+TOP_SYSTEM_PROBLEMS = 2
 RECENT_EVENTS = 5
 
 
@@ -41,6 +44,7 @@ class Overview:
 
     problems: OpenProblems
     top_problems: tuple[ProblemRow, ...]
+    top_system_problems: tuple[SystemProblemRow, ...]
     rows: tuple[BrokerRow, ...]
     counted: tuple[VisibleBrokerState, ...]
     top: TopQueues
@@ -68,7 +72,7 @@ class Overview:
     def build_live_view(self, charts: dict[str, ChartPoints] | None = None) -> View:
         problems = [problem.static_content_key for problem in self.top_problems], self.problems.count
         charted = self.charted_queues, self.is_selected_vhost_missing
-        shape = hash_static_content(self.rows, problems, self.activity, charted)
+        shape = hash_static_content(self.rows, problems, self.problems.system, self.activity, charted)
         at_ms = max((facts.at_ms or 0 for facts in self.problems.facts), default=0)
         return View(self.cells, [row.key for row in self.rows], charts or {}, at_ms, shape)
 
@@ -81,7 +85,8 @@ def build_overview(
     if broker_id is not None and not problems.facts:
         return None
     counted = list_brokers_for_totals(problems, vhost)
-    top_problems = build_top_problem_rows(rights, problems, TOP_PROBLEMS, now_ms)
+    system = problems.system[: max(TOP_SYSTEM_PROBLEMS, TOP_PROBLEMS - len(problems.active))]
+    top_problems = build_top_problem_rows(rights, problems, TOP_PROBLEMS - len(system), now_ms)
     top = rank_top_queues(counted, now_ms)
     cells = {
         **build_live_problem_values(top_problems),
@@ -108,6 +113,7 @@ def build_overview(
     return Overview(
         problems=problems,
         top_problems=top_problems,
+        top_system_problems=system,
         rows=tuple(build_broker_row(facts, problems) for facts in problems.facts),
         counted=counted,
         top=top,

@@ -8,22 +8,18 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import partial
 
-from brokers.periodic.parts import run_part
-from django.db import transaction
-
 from brokers import clock
 from brokers.alerts.legacy_notifications import adopt_legacy_notifications
-from brokers.alerts.models import Channel, Notification, Silence
+from brokers.alerts.models import Channel, Silence
 from brokers.alerts.silences import BrokerSilences, get_active_silences
+from brokers.periodic.parts import run_part
 from brokers.problems.unchecked import UncheckedProblems
 from brokers.teams.ownership import load_owners
 from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.problems.detection.tracking import EVERYTHING
-from dashboard.problems.notifications import messages
-from dashboard.problems.notifications.due_check import get_ended_silences, get_failing_channels, get_open_recipients
+from dashboard.problems.notifications.due_check import get_ended_silences, get_open_recipients
 from dashboard.problems.notifications.firing import FiringNotifier
 from dashboard.problems.notifications.firing_message import FiringMessageBuilder
-from dashboard.problems.notifications.outbox import enqueue_notification
 from dashboard.problems.notifications.recipients import Entry, RecipientList
 from dashboard.problems.notifications.resolutions import notify_about_resolutions, record_ended_alerts
 from dashboard.problems.queries.audience import Audience
@@ -49,7 +45,6 @@ def create_due_notifications(now: int | None = None, problems: OpenProblems | No
         problems = problems or list_open_problems(EVERYTHING, None, None, now)
         counts += _notify_about_problems(problems, channels, ended, now)
         counts.append(notify_about_resolutions(now))
-        counts.append(_notify_about_failing_channels(now))
     # A broker that failed has yet to report what outlasted these silences.
     if None not in counts:
         Silence.objects.filter(pk__in=[silence.pk for silence in ended]).update(done=True)
@@ -90,19 +85,3 @@ def _schedule_after_silence(recipients: RecipientList, entries: Sequence[Entry],
     for row, evidence in entries:
         if row.sent_ms and row.sent_ms < silence.ends_ms and not row.escalation and evidence.is_silenced_by(index):
             recipients.update(row, due_ms=silence.ends_ms)
-
-
-def _notify_about_failing_channels(now: int) -> int:
-    """Report each failing notification channel, with its undelivered messages, to the fallback channels."""
-    written = 0
-    for channel in get_failing_channels(now):
-        others = list(Channel.objects.filter(enabled=True, fallback=True).exclude(pk=channel.pk))
-        if not others:
-            continue
-        waiting = Notification.objects.filter(channel=channel, outcome=Notification.Outcome.DUE).order_by("-pk")
-        titles = [row.message["title"] for row in waiting[: messages.MOST_LINES]]
-        message = messages.build_channel_failure_message(channel, titles, waiting.count(), now)
-        with transaction.atomic():
-            if get_failing_channels(now).filter(pk=channel.pk).update(failure_told_ms=now):
-                written += len([enqueue_notification(message, other.pk) for other in others])
-    return written

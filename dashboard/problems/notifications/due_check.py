@@ -12,7 +12,6 @@ from brokers.alerts.models import (
     Alert,
     AlertPhase,
     AlertSeverity,
-    Channel,
     Hold,
     Notification,
     Recipient,
@@ -23,8 +22,6 @@ from brokers.periodic.models import TaskStatus
 from brokers.problems.faults import FAILURE_PREFIX
 from dashboard.schedule import TRACK
 
-# A channel that fails for this long is reported through other channels, at most once per this interval.
-FAILS_MS = 300_000
 # An alert without a channel never gets a recipient, so it counts as new for only this long.
 _NEW_MS = 30_000
 
@@ -32,7 +29,7 @@ _NEW_MS = 30_000
 def has_pending_notifications(now: int) -> bool:
     """Return whether any notification may be due. Raises DatabaseError.
 
-    Newly detected problems, recipients on hold and failing channels are checked whenever problems are tracked.
+    Newly detected problems and recipients on hold are checked whenever problems are tracked.
     """
     if TaskStatus.objects.filter(name=TRACK.label, failures__gt=0).exists():
         return True  # This task takes over until tracking works again.
@@ -71,27 +68,3 @@ def get_reminder_cutoff_ms(now: int) -> int:
 def get_ended_silences(now: int) -> QuerySet[Silence]:
     """Return the silences that have ended but have not been processed yet."""
     return Silence.objects.filter(done=False, ends_ms__lte=now)
-
-
-def get_failing_channels(now: int) -> QuerySet[Channel]:
-    """Return the failing notification channels that users need to be warned about.
-
-    After one warning, a channel is returned again only if it fails to deliver a new alert and no other channel delivers
-    that alert either.
-    """
-    elsewhere = Notification.objects.filter(group=OuterRef("group"), created_ms=OuterRef("created_ms")).exclude(
-        Q(channel=OuterRef("channel"))
-        | Q(outcome=Notification.Outcome.GIVEN_UP)
-        # A notification waiting on another failing channel hasn't reached anyone either.
-        | Q(outcome=Notification.Outcome.DUE, channel__failing_since_ms__lte=now - FAILS_MS)
-    )
-    more = Notification.objects.filter(
-        ~Exists(elsewhere),
-        channel=OuterRef("pk"),
-        # Only count alerts. Otherwise two failing channels would report each other forever.
-        kind=Notification.Kind.FIRING,
-        outcome=Notification.Outcome.DUE,
-        created_ms__gt=OuterRef("failure_told_ms"),
-    )
-    again = Q(Exists(more), failure_told_ms__lte=now - FAILS_MS)
-    return Channel.objects.filter(Q(failure_told_ms=None) | again, enabled=True, failing_since_ms__lte=now - FAILS_MS)

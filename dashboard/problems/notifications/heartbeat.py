@@ -1,44 +1,39 @@
-"""Pings a dead man's switch URL, such as a Healthchecks check, once a minute."""
+"""Pings a dead man's switch URL, such as a Healthchecks check, while polling, evaluating and delivering all work."""
 
 from __future__ import annotations
 
 import logging
 
 from django.conf import settings
-from django.db import DatabaseError
 
 from brokers import clock
 from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.outgoing import post, summarize_response_or_raise
-from brokers.collect.models import PollState
+from brokers.periodic.parts import record_failure
+from brokers.problems.models import SystemProblem
+from dashboard.problems.system.self_check import check_faults
+from dashboard.problems.system.status import read_system_status
 
 logger = logging.getLogger(__name__)
 
-# The longest poll interval is five minutes.
-LATE_MS = 600_000
-_CLOCKS_DIFFER_MS = 60_000
-
 
 def beat() -> bool:
-    """Ping WARREN_HEARTBEAT_URL if Warren is polling its brokers. Return whether the ping succeeded."""
+    """Ping WARREN_HEARTBEAT_URL unless an alert might reach nobody. Return whether the ping succeeded."""
+    status = read_system_status(clock.now_ms())
+    if not status.is_self_check_running:
+        # The self-check can't report its own failure. If this fails too, no ping is sent.
+        check_faults(SystemProblem.Kind.TASK, status.now_ms)
     url = settings.WARREN_HEARTBEAT_URL
-    try:
-        if not url or not has_polled_recently(clock.now_ms()):
-            return False
-        summarize_response_or_raise(url, post(url, b"", {}, is_from_settings=True))
-    except DatabaseError as error:
-        logger.warning("Skipped the heartbeat because the database is unavailable: %s", error)
+    if not url:
         return False
+    if status.heartbeat_blockers:
+        logger.warning("Withheld the heartbeat. %s", " ".join(status.heartbeat_blockers))
+        return False
+    try:
+        summarize_response_or_raise(url, post(url, b"", {}, is_from_settings=True))
     except DeliveryError as error:
         logger.warning("Could not send the heartbeat: %s", error.detail)
+        # Users see the text of an OSError, but only the type of an unknown exception.
+        record_failure(ConnectionError(0, error.detail.removesuffix(".")))
         return False
     return True
-
-
-def has_polled_recently(now: int) -> bool:
-    """Return whether Warren recently tried to poll a broker, or has no brokers to poll."""
-    watched = PollState.objects.filter(broker__paused=False)
-    # While polling waits for the clock to catch up, rules see no metrics. Allow for some clock skew.
-    if watched.filter(last_ok_ms__gt=now + _CLOCKS_DIFFER_MS).exists():
-        return False
-    return watched.filter(last_tick_ms__gte=now - LATE_MS).exists() or not watched.exists()

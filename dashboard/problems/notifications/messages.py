@@ -1,4 +1,4 @@
-"""The layout that all notifications share, and the messages about resolutions and failing channels."""
+"""The layout that all notifications share, and the messages about resolutions."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from django.urls import reverse
 from msgspec.structs import replace
 
 from brokers.alerts.message import MOST_OBJECTS, AlertedObject, Message
-from brokers.alerts.models import Alert, AlertSeverity, Channel, Notification, Recipient
+from brokers.alerts.models import Alert, AlertSeverity, Notification, Recipient
 from brokers.alerts.occurrences import get_problem_identity_for_alert
 from brokers.problems.models import Occurrence
 from brokers.rabbitmq.errors import truncate_as_single_line
@@ -161,7 +161,7 @@ def build_message(
         status=kind.value,
         title=truncate_as_single_line(f"{prefix}: {subjects.title} ({place})", 300),
         at_ms=now_ms,
-        lines=(*_truncate_lines(lines, subjects.count), *more, "", f"As of {at} UTC."),
+        lines=(*truncate_lines(lines, subjects.count), *more, "", f"As of {at} UTC."),
         count=subjects.count,
         severity=subjects.severity,
         rule=subjects.title,
@@ -174,26 +174,7 @@ def build_message(
     )
 
 
-def build_channel_failure_message(channel: Channel, waiting: Sequence[str], count: int, now_ms: int) -> Message:
-    """Return the message that warns about a failing notification channel.
-
-    - `waiting`: the titles of the channel's most recent undelivered notifications.
-    - `count`: the total number of its undelivered notifications.
-    """
-    since = formats.format_time_of_day(channel.failing_since_ms, dt.UTC, now_ms)
-    lines = [f"Notifications to {channel.name} have failed since {since} UTC: {channel.last_error}"]
-    if waiting:
-        lines += ["", "Not delivered so far:", *_truncate_lines(waiting, count)]
-    return Message(
-        status=Notification.Kind.CHANNEL.value,
-        title=f"Notification channel {channel.name} is failing",
-        at_ms=now_ms,
-        lines=tuple(lines),
-        severity=AlertSeverity.WARNING.value,
-    )
-
-
-def _truncate_lines(lines: Sequence[str], count: int) -> list[str]:
+def truncate_lines(lines: Sequence[str], count: int) -> list[str]:
     more = count - MOST_LINES
     return [*lines[:MOST_LINES], *([f"and {more:,} more"] if more > 0 else [])]
 

@@ -40,6 +40,7 @@ from dashboard.problems.queries.sources import (
     iter_failed_health_checks,
     iter_stored_problems,
 )
+from dashboard.problems.queries.system_problems import SystemProblemRow, list_open_system_problems
 
 MOST_RESOLVED = 1_000
 # The sidebar is on every page, so its counts may be this old. Overview and Problems refresh them.
@@ -74,6 +75,8 @@ class OpenProblems:
     duplicates: frozenset[int]
     active: tuple[Problem, ...]
     inactive: tuple[Problem, ...]
+    # Warren's own problems, which are listed whichever broker is selected.
+    system: tuple[SystemProblemRow, ...] = ()
 
     @property
     def all(self) -> tuple[Problem, ...]:
@@ -85,6 +88,8 @@ class OpenProblems:
         """The number of active problems and their worst severity, as shown in badges."""
         urgent = [problem for problem in self.active if not problem.is_recommendation]
         severities = [problem.severity for problem in collapse_incidents(urgent)]
+        severities += [problem.severity for problem in self.system]
+        severities.sort(key=RANKS.__getitem__)
         recommendations = len(self.active) - len(urgent)
         if not severities:
             return ProblemCount(recommendations=recommendations)
@@ -101,6 +106,7 @@ class OpenProblems:
             self,
             active=tuple(one for one in self.active if one.is_recommendation == recommendations),
             inactive=tuple(one for one in self.inactive if one.is_recommendation == recommendations),
+            system=() if recommendations else self.system,
         )
 
     @property
@@ -128,6 +134,7 @@ def list_open_problems(
         return entry[2]
     began, last_action = time.thread_time(), _get_last_audit_entry_id()
     problems = _load_open_problems(rights, broker_id, ProblemSelection(vhost or ""), now_ms)
+    problems = replace(problems, system=list_open_system_problems(rights))
     took_s, now = time.thread_time() - began, clock.monotonic()
     for expired in [other for other, (until, *_) in list(entries.items()) if until < now or other == key]:
         entries.pop(expired, None)

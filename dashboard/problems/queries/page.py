@@ -30,6 +30,7 @@ from dashboard.problems.queries.summary import (
     format_problem_headline,
     format_recommendation_headline,
 )
+from dashboard.problems.queries.system_problems import SystemProblemRow, filter_system_problems
 
 PER_PAGE = 25
 # An expanded group shows this many problems, and links to the rest.
@@ -55,6 +56,8 @@ class ProblemsPage:
     members: tuple[ProblemRow, ...]
     # The number of problems on the other tab that match the filters.
     on_other_tab: int
+    # These come first on the first page.
+    system: tuple[SystemProblemRow, ...]
 
     def build_live_view(self, minute: int = 0) -> View:
         """Return the data for live updates of the page.
@@ -69,7 +72,9 @@ class ProblemsPage:
         return View(
             cells=self.cells,
             at_ms=at_ms,
-            shape=hash_static_content([row.static_content_key for row in self.rows + self.members], counts),
+            shape=hash_static_content(
+                [row.static_content_key for row in self.rows + self.members], counts, self.system
+            ),
         )
 
 
@@ -128,16 +133,19 @@ def build_problem_list_page(
     group = next((group for row, group in zip(rows, page, strict=True) if row.group and row.key == expanded), ())
     members = build_problem_rows(rights, problems.facts, [(one,) for one in group[:EXPANDED_MEMBERS]], now_ms)
     inactive = () if filters.status else filter_by_owner(filters.filter_problems(tab.inactive), filters.owner, my_teams)
+    system = () if recommendations else filter_system_problems(rights, problems.system, filters)
+    system_by_owner = {"": system, NO_OWNER: system}
     owners = []
     for owner, label in _list_owner_choices(filters.owner, listed, has_teams=bool(my_teams)):
         owned = filter_by_owner(matching, owner, my_teams)
-        owners.append((owner, label, len(owned if is_unfolded else collapse_incidents(owned))))
+        count = len(owned if is_unfolded else collapse_incidents(owned))
+        owners.append((owner, label, count + len(system_by_owner.get(owner, ()))))
     headline = format_recommendation_headline(tab.active) if recommendations else format_problem_headline(tab)
     cells = {
         **build_live_problem_values(rows + members),
         "page.headline": Cell(text=headline),
-        "page.open": Cell(text=formats.format_count(len(collapse_incidents(tab.active)))),
-        "page.acknowledged": Cell(text=format_acknowledged_count(tab.active)),
+        "page.open": Cell(text=formats.format_count(len(collapse_incidents(tab.active)) + len(tab.system))),
+        "page.acknowledged": Cell(text=format_acknowledged_count(tab)),
         "page.quiet": Cell(
             text=describe_empty_problem_list(problems.facts, has_failed_checks=bool(problems.failed_checks))
         ),
@@ -153,6 +161,7 @@ def build_problem_list_page(
         by_team=Counter(problem.team.id if problem.team else None for problem in matching),
         members=members,
         on_other_tab=len(filter_by_owner(on_both_tabs, filters.owner, my_teams)) - len(listed),
+        system=system_by_owner.get(filters.owner, ()) if page.number == 1 else (),
     )
 
 

@@ -15,6 +15,7 @@ from dashboard.core.wording import format_quantity
 from dashboard.problems.queries.filters import collapse_incidents
 from dashboard.problems.queries.open_problems import OpenProblems
 from dashboard.problems.queries.problem import Problem, ProblemStatus
+from dashboard.problems.queries.system_problems import SystemProblemRow
 
 # Singular and plural, worst first.
 _SEVERITIES = {
@@ -25,7 +26,7 @@ _SEVERITIES = {
 }
 
 
-def format_severity_counts(problems: Iterable[Problem]) -> str:
+def format_severity_counts(problems: Iterable[Problem | SystemProblemRow]) -> str:
     """Return text such as `2 critical, 1 warning`."""
     counts = Counter(problem.severity for problem in problems)
     return ", ".join(
@@ -46,9 +47,9 @@ def format_problem_headline(problems: OpenProblems) -> str:
 
     If no problems are known but data is missing, the headline says so instead of "No problems.".
     """
-    if counts := format_severity_counts(collapse_incidents(problems.active)) or format_silenced_count(
-        problems.inactive
-    ):
+    if counts := format_severity_counts(
+        [*problems.system, *collapse_incidents(problems.active)]
+    ) or format_silenced_count(problems.inactive):
         return f"{counts}."
     if not problems.facts:
         return "No brokers."
@@ -69,10 +70,11 @@ def build_quiet_cell(problems: OpenProblems, broker_id: int, vhost: str | None =
     return Cell(text="No problems", state="ok")
 
 
-def format_acknowledged_count(active: Sequence[Problem]) -> str:
+def format_acknowledged_count(problems: OpenProblems) -> str:
     """Return text such as `2 of 5 acknowledged.`, or an empty string if none are acknowledged."""
-    total = len(collapse_incidents(active))
-    count = total - len(collapse_incidents(one for one in active if one.status is not ProblemStatus.ACKNOWLEDGED))
+    total = len(collapse_incidents(problems.active)) + len(problems.system)
+    waiting = collapse_incidents(one for one in problems.active if one.status is not ProblemStatus.ACKNOWLEDGED)
+    count = total - len(waiting) - sum(one.status is ProblemStatus.OPEN for one in problems.system)
     return f"{formats.format_count(count)} of {formats.format_count(total)} acknowledged." if count else ""
 
 

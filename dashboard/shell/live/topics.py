@@ -27,9 +27,9 @@ from dashboard.alerts.queries.live import build_live_update_for_alerts
 from dashboard.charts.dashboards.page import build_live_dashboard_view
 from dashboard.charts.plots.chart_url import ChartUrl, parse_chart_url
 from dashboard.charts.queries.page import build_chart_page, build_live_update_for_chart
-from dashboard.cluster.queries.collector.page import build_collector_page
 from dashboard.cluster.queries.nodes.charts import read_live_broker_chart_points
 from dashboard.cluster.queries.nodes.page import build_broker_page
+from dashboard.cluster.queries.status_page import build_status_page
 from dashboard.common.lists.page import build_list_page
 from dashboard.common.metrics.data_age import build_stale_data_warning, load_brokers_with_status_fields
 from dashboard.common.queues.visible_queue import find_queue
@@ -302,7 +302,7 @@ TOPICS: dict[str, Topic] = {
     "timeline": Topic(_build_timeline_view),
     "late": Topic(_build_stale_data_warning_view),
     "broker": Topic(_build_broker_view),
-    "collector": Topic(lambda rights, _params, _zone, now_ms: build_collector_page(rights, now_ms).build_live_view()),
+    "collector": Topic(lambda rights, _params, _zone, now_ms: build_status_page(rights, now_ms).build_live_view()),
     "queue": Topic(_build_queue_view),
     "queues": Topic(_build_view_function_for_list("queues")),
     "list": Topic(_build_list_view),

@@ -18,11 +18,11 @@ from tests.support.builders import make_broker
 
 @pytest.mark.django_db(transaction=True)
 def test_each_broker_is_backed_up_once_a_night(any_broker: TestBroker, clock) -> None:
-    register(any_broker)
+    row = register(any_broker)
     now = now_ms()
-    assert [definition_backups.run_due_backups(), definition_backups.run_due_backups()] == [1, 0]
+    assert [definition_backups.run_nightly_backup(row.pk) for _ in range(2)] == [True, False]
     clock.freeze(now + DAY_MS)
-    assert [definition_backups.run_due_backups(), definition_backups.run_due_backups()] == [1, 0]
+    assert [definition_backups.run_nightly_backup(row.pk) for _ in range(2)] == [True, False]
 
 
 @pytest.mark.django_db

@@ -171,7 +171,7 @@ def test_a_nightly_backup_restores_an_empty_broker(own_broker, admin, api):
     shop, names = register_test_broker(rabbit), Namespace(rabbit)
     rabbit.api("POST", "definitions", whole_broker_file(rabbit, names.prefix))
     expected = broker_state(names)
-    assert definition_backups.run_due_backups() == 1
+    assert definition_backups.run_nightly_backup(shop.pk)
     backup = shop.definitions_copies.get()
     assert names.prefix.encode() not in bytes(backup.sealed)
     names.clear()

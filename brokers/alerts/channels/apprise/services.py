@@ -83,7 +83,7 @@ def list_incident_keys(url: str, message: Message) -> tuple[str, ...]:
         return ("",)
     if message.still and not (message.recipients or message.incidents):
         return ()
-    # Tests and channel failure reports are never resolved, so each needs a unique key to page someone again.
+    # Tests are never resolved, so each needs a unique key to page someone again.
     unnamed = (
         get_legacy_incident_key(message.rule, message.broker) if message.rule else f"{message.title} ({message.at_ms})"
     )

@@ -1,0 +1,36 @@
+"""Reports Warren's own health in `doctor`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from brokers import clock
+from brokers.problems.models import SystemProblem
+from dashboard.common.process_checks.finding import Finding
+from dashboard.integrations.cli.output import escape_for_terminal
+from dashboard.problems.system.report import summarize_status
+from dashboard.problems.system.status import read_system_status
+
+Kind = SystemProblem.Kind
+_AREAS: dict[str, str] = {
+    Kind.TASK: "Tasks",
+    Kind.STALL: "Tasks",
+    Kind.CHANNEL: "Channels",
+    Kind.BACKUP: "Backups",
+    Kind.DISK: "Data disk",
+    Kind.TOKEN: "API tokens",
+}
+
+
+def check_system_status() -> Iterator[Finding]:
+    """Yield each area's problems, or else its summary."""
+    status = read_system_status(clock.now_ms())
+    for line in summarize_status(status):
+        problems = [one for one in status.problems if _AREAS[one.kind] == line.name and one.missing_ms is None]
+        for problem in problems:
+            detail = f"{problem.title}. {problem.detail} {problem.error}".strip()
+            yield Finding(line.name, escape_for_terminal(detail), problem.advice)
+        if not problems:
+            yield Finding(
+                line.name, escape_for_terminal(line.text), "See Settings › Status." if line.is_failing else ""
+            )

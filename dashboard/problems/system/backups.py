@@ -1,0 +1,77 @@
+"""The health of `warren backup` and of the nightly definitions backups."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from django.db.models import Max
+
+from brokers.clock import MINUTE_MS
+from brokers.periodic.backup_results import WARREN_DATA
+from brokers.periodic.models import BackupResult
+from brokers.registry.models import Broker
+from brokers.topology.models import DefinitionsCopy
+from dashboard.core.config.data_folder import COMMAND
+from dashboard.problems.system.fault import Fault, format_names
+
+# A nightly backup is retried every half hour, so it fails only if a retry fails too.
+_RETRIED_MS = 20 * MINUTE_MS
+# After a mistyped path, a user has this long to run the command again.
+_RERUN_MS = 5 * MINUTE_MS
+
+
+@dataclass(frozen=True, slots=True)
+class BackupHealth:
+    """`broker` is empty for `warren backup`. Unless the backup is failing, `error` is why it was skipped or retried."""
+
+    broker: str
+    succeeded_ms: int | None
+    is_failing: bool
+    result: BackupResult
+
+    @property
+    def name(self) -> str:
+        return f"Definitions of {self.broker}" if self.broker else "Warren’s data"
+
+    @property
+    def error(self) -> str:
+        return self.result.error
+
+
+def list_backup_health(now_ms: int) -> list[BackupHealth]:
+    """Return `warren backup` first, then each broker that isn't paused."""
+    results = BackupResult.objects.in_bulk()
+    own = results.get(WARREN_DATA, BackupResult())
+    is_failing = own.failing_since_ms is not None and now_ms - own.failing_since_ms >= _RERUN_MS
+    backups = [BackupHealth("", own.succeeded_ms, is_failing, own)]
+    saved_ms = dict(DefinitionsCopy.objects.order_by().values_list("broker_id").annotate(Max("checked_ms")))
+    for broker_id, name in Broker.objects.filter(paused=False).values_list("pk", "name"):
+        result = results.get(broker_id, BackupResult())
+        is_failing = result.attempted_ms - (result.failing_since_ms or result.attempted_ms) >= _RETRIED_MS
+        backups.append(BackupHealth(name, saved_ms.get(broker_id), is_failing, result))
+    return backups
+
+
+def iter_backup_faults(now_ms: int) -> Iterator[Fault]:
+    own, *nightly = list_backup_health(now_ms)
+    if own.is_failing:
+        yield Fault(
+            subject="data",
+            name=own.name,
+            title="Backup of Warren’s data failed",
+            detail="The last run of the backup command wrote no backup.",
+            advice=f"Fix the error, then run `{COMMAND} backup` again.",
+            error=own.error,
+            started_ms=own.result.failing_since_ms,
+        )
+    if failing := [backup for backup in nightly if backup.is_failing]:
+        yield Fault(
+            subject="definitions",
+            name="Definitions",
+            title="Nightly definitions backup failed",
+            detail=f"The backup and its retry failed on {format_names([backup.broker for backup in failing])}.",
+            advice="Check the broker and its management user. Warren retries every 30 minutes.",
+            error=failing[0].error,
+            started_ms=failing[0].result.failing_since_ms,
+        )

@@ -1,0 +1,61 @@
+"""Finds failing notification channels, and the alerts that they haven't delivered."""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Iterator
+
+from django.db.models import Exists, OuterRef, Q, QuerySet
+
+from brokers.alerts.models import Channel, Notification
+from brokers.clock import DAY_MS, MINUTE_MS
+from brokers.problems.models import SYSTEM_GROUP_PREFIX
+from dashboard.core import formats
+from dashboard.problems.system.fault import Fault
+
+# A channel that fails for this long is a problem.
+FAILS_MS = 5 * MINUTE_MS
+
+
+def is_channel_failing(channel: Channel, now_ms: int) -> bool:
+    return channel.failing_since_ms is not None and now_ms - channel.failing_since_ms >= FAILS_MS
+
+
+def list_enabled_channels() -> list[Channel]:
+    return list(Channel.objects.filter(enabled=True).order_by("name"))
+
+
+def iter_channel_faults(now_ms: int) -> Iterator[Fault]:
+    for channel in list_enabled_channels():
+        if is_channel_failing(channel, now_ms):
+            since = formats.format_time_of_day(channel.failing_since_ms, dt.UTC, now_ms)
+            yield Fault(
+                subject=str(channel.pk),
+                name=channel.name,
+                title=f"Notification channel {channel.name} is failing",
+                detail=f"Notifications to {channel.name} have failed since {since} UTC.",
+                advice="Fix the channel or its receiver, then send a test in Settings › Notifications.",
+                error=channel.last_error,
+                started_ms=channel.failing_since_ms,
+            )
+
+
+def get_undelivered_notifications(channel_id: int, since_ms: int) -> QuerySet[Notification]:
+    """Return the notifications that are waiting, or were abandoned since `since_ms`, newest first."""
+    # A notification is created shortly before its first attempt, and retried for a day.
+    abandoned = Q(outcome=Notification.Outcome.GIVEN_UP, created_ms__gte=since_ms - MINUTE_MS)
+    rows = Notification.objects.filter(channel=channel_id, created_ms__gte=since_ms - DAY_MS)
+    rows = rows.filter(Q(outcome=Notification.Outcome.DUE) | abandoned)
+    return rows.exclude(kind=Notification.Kind.TEST).order_by("-pk")
+
+
+def has_lost_alerts(channel_id: int, since_ms: int, now_ms: int) -> bool:
+    """Return whether the channel hasn't delivered an alert created after `since_ms`, and no other channel has."""
+    elsewhere = Notification.objects.filter(group=OuterRef("group"), created_ms=OuterRef("created_ms")).exclude(
+        Q(channel=channel_id)
+        | Q(outcome=Notification.Outcome.GIVEN_UP)
+        # A notification waiting on another failing channel hasn't reached anyone either.
+        | Q(outcome=Notification.Outcome.DUE, channel__failing_since_ms__lte=now_ms - FAILS_MS)
+    )
+    rows = get_undelivered_notifications(channel_id, since_ms).exclude(group__startswith=SYSTEM_GROUP_PREFIX)
+    return rows.filter(~Exists(elsewhere), kind=Notification.Kind.FIRING, created_ms__gt=since_ms).exists()

@@ -1,0 +1,105 @@
+"""Forecasts when the database's disk will be too full for polling."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from itertools import pairwise
+
+from brokers.clock import DAY_MS, HOUR_MS, MINUTE_MS
+from brokers.collect.disk import ON_SERVER, REMEDY, get_disk_space
+from brokers.collect.models import PollState
+from brokers.periodic.models import DiskSample
+from brokers.problems.models import SystemProblem
+from dashboard.core import formats
+from dashboard.problems.system.fault import Fault
+
+SAMPLE_MS = 10 * MINUTE_MS
+# Space must shrink in this many periods in a row, so that one large file isn't a trend.
+_PERIODS = 3
+# The length of a period, and how far ahead its trend is trusted.
+_HORIZONS_MS = {SAMPLE_MS: 2 * HOUR_MS, HOUR_MS: 12 * HOUR_MS, DAY_MS: 7 * DAY_MS}
+_KEEP_MS = (_PERIODS + 1) * DAY_MS
+# With less than this above the reserve, no trend is needed.
+_LEAST_SPARE_BYTES = 128 * 2**20
+_FILLING = "filling"
+
+
+@dataclass(frozen=True, slots=True)
+class DiskHealth:
+    # None on a database server.
+    free_bytes: int | None
+    is_full: bool
+    is_filling: bool = False
+    full_in_ms: float | None = None
+
+    @property
+    def summary(self) -> str:
+        if self.free_bytes is None:
+            return f"{ON_SERVER}." if self.is_full else "Warren can’t measure the free space on the database’s disk."
+        free = f"{formats.format_size(self.free_bytes)} free."
+        if self.is_full:
+            return f"{free} Polling has stopped."
+        if self.full_in_ms is not None:
+            return f"{free} At this rate, polling stops in {formats.format_duration(self.full_in_ms / 1000)}."
+        return f"{free} Polling stops before the disk is full." if self.is_filling else free
+
+
+def record_disk_sample(now_ms: int) -> None:
+    free = get_disk_space().free
+    if free is None:
+        return
+    _, created = DiskSample.objects.get_or_create(at_ms=now_ms - now_ms % SAMPLE_MS, defaults={"free_bytes": free})
+    if created:
+        DiskSample.objects.exclude(at_ms__range=(now_ms - _KEEP_MS, now_ms)).delete()
+
+
+def read_disk_health(now_ms: int) -> DiskHealth:
+    space = get_disk_space()
+    if space.free is None:
+        return DiskHealth(None, PollState.objects.filter(broker__paused=False, error_kind="storage").exists())
+    is_open = SystemProblem.objects.filter(kind=SystemProblem.Kind.DISK, subject=_FILLING, ended_ms=None).exists()
+    if space.is_low:
+        return DiskHealth(space.free, is_full=True, is_filling=is_open)
+    # An open problem needs twice the margin to resolve, so that it doesn't flap.
+    margin = 2 if is_open else 1
+    spare = space.free + space.reusable - space.least
+    samples = dict(DiskSample.objects.values_list("at_ms", "free_bytes"))
+    forecasts = []
+    for period_ms, horizon_ms in _HORIZONS_MS.items():
+        if losses := _list_losses(samples, period_ms, now_ms):
+            loss = sum(losses) / _PERIODS if is_open else min(losses)
+            if loss > 0 and (left_ms := spare / loss * period_ms) < horizon_ms * margin:
+                forecasts.append(left_ms)
+    is_filling = bool(forecasts) or spare < _LEAST_SPARE_BYTES * margin
+    return DiskHealth(space.free, is_full=False, is_filling=is_filling, full_in_ms=min(forecasts, default=None))
+
+
+def iter_disk_faults(now_ms: int) -> Iterator[Fault]:
+    disk = read_disk_health(now_ms)
+    if disk.is_filling:
+        advice = "Free up disk space or shorten the retention."
+        yield Fault(
+            subject=_FILLING, name="Data disk", title="Data disk is filling", detail=disk.summary, advice=advice
+        )
+    if disk.is_full:
+        yield Fault(
+            subject="full",
+            name="Data disk",
+            title="Data disk is full",
+            detail=disk.summary,
+            advice=REMEDY,
+            severity="critical",
+        )
+
+
+def _list_losses(samples: Mapping[int, int], period_ms: int, now_ms: int) -> list[int]:
+    """Return the bytes lost in each of the latest periods, or nothing if the samples don't cover them."""
+    free = []
+    for number in range(_PERIODS + 1):
+        wanted_ms = now_ms - now_ms % SAMPLE_MS - number * period_ms
+        nearest_ms = min(((abs(at_ms - wanted_ms), at_ms) for at_ms in samples), default=(0, 0))[1]
+        if abs(nearest_ms - wanted_ms) > period_ms / 2:
+            return []
+        free.append(samples[nearest_ms])
+    return [earlier - later for later, earlier in pairwise(free)]

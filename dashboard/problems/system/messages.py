@@ -1,0 +1,80 @@
+"""The text of system problems' notifications."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from django.conf import settings
+from django.urls import reverse
+from msgspec.structs import replace
+
+from brokers.alerts.message import AlertedObject, Message
+from brokers.alerts.models import Notification
+from brokers.problems.models import SystemProblem
+from brokers.rabbitmq.errors import truncate_as_single_line
+from dashboard.core import formats
+from dashboard.problems.notifications.messages import MOST_LINES, truncate_lines
+from dashboard.problems.system.channels import get_undelivered_notifications
+
+# Receivers match a resolution by `AlertedObject.alert`. Brokers' problems count down from -1.
+_FIRST_ALERT_ID = -1_000_000_000
+
+
+def build_firing_message(problem: SystemProblem, first: Message | None, now_ms: int, *, with_details: bool) -> Message:
+    """`first` is the problem's first message, if any. Receivers identify an alert by the names in that message."""
+    is_channel = problem.kind == SystemProblem.Kind.CHANNEL
+    lines = _list_details(problem) if with_details else ["Contact an administrator of Warren."]
+    subject = AlertedObject(
+        alert=_FIRST_ALERT_ID - problem.pk,
+        kind="system",
+        name=first.objects[0].name if first else problem.name,
+        line=problem.title,
+        fired_ms=problem.started_ms,
+    )
+    return Message(
+        status=(Notification.Kind.CHANNEL if is_channel else Notification.Kind.FIRING).value,
+        title=problem.title if is_channel else _format_title(problem.severity.capitalize(), problem),
+        at_ms=now_ms,
+        lines=tuple(lines),
+        count=1,
+        severity=problem.severity,
+        rule=first.rule if first else problem.title,
+        link=f"{settings.PUBLIC_URL}{reverse('pages:status')}" if settings.PUBLIC_URL else "",
+        objects=(subject,),
+        # A pager doesn't page again for an incident that is already open.
+        incidents=(f"warren-system-{problem.pk}-{now_ms}",),
+        advice=problem.advice if with_details else "",
+    )
+
+
+def build_resolved_message(problem: SystemProblem, sent: Sequence[Message], now_ms: int) -> Message:
+    """Return the message that resolves what one channel was sent."""
+    duration = formats.format_duration(max(0, (problem.ended_ms or now_ms) - problem.started_ms) / 1000)
+    line = f"Resolved after {duration}."
+    if problem.kind == SystemProblem.Kind.TOKEN:
+        line = "The token was revoked, or is no longer in use."
+    return replace(
+        sent[0],
+        status=Notification.Kind.RESOLVED.value,
+        title=_format_title("Resolved", problem),
+        at_ms=now_ms,
+        lines=(line,),
+        objects=(replace(sent[0].objects[0], line=line, ended_ms=problem.ended_ms),),
+        incidents=tuple(incident for message in sent for incident in message.incidents),
+        recipients=(),
+        advice="",
+    )
+
+
+def _format_title(prefix: str, problem: SystemProblem) -> str:
+    return truncate_as_single_line(f"{prefix}: {problem.title} (Warren)", 300)
+
+
+def _list_details(problem: SystemProblem) -> list[str]:
+    if problem.kind != SystemProblem.Kind.CHANNEL:
+        return [line for line in (problem.detail, problem.error) if line]
+    lines = [f"{problem.detail.removesuffix('.')}: {problem.error}"]
+    undelivered = get_undelivered_notifications(int(problem.subject), problem.started_ms)
+    if titles := [row.message["title"] for row in undelivered[:MOST_LINES]]:
+        lines += ["", "Not delivered so far:", *truncate_lines(titles, undelivered.count())]
+    return lines

@@ -1,0 +1,73 @@
+"""Queues the notifications of system problems. The caller locks the problem's row in a transaction."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from django.db.models import QuerySet
+
+from brokers.alerts.message import deserialize_notification
+from brokers.alerts.models import AlertSeverity, Channel, Notification
+from brokers.problems.models import SystemProblem
+from brokers.teams.routing import list_general_channels
+from dashboard.problems.notifications.due_check import get_reminder_cutoff_ms
+from dashboard.problems.notifications.outbox import enqueue_notification
+from dashboard.problems.system.channels import FAILS_MS, has_lost_alerts, is_channel_failing, list_enabled_channels
+from dashboard.problems.system.messages import build_firing_message, build_resolved_message
+
+Outcome = Notification.Outcome
+
+
+def get_notifications(problem: SystemProblem) -> QuerySet[Notification]:
+    # The time limit lets the query use an index.
+    rows = Notification.objects.filter(group=problem.notification_group, created_ms__gte=problem.found_ms)
+    return rows.order_by("created_ms", "pk")
+
+
+def notify_about_problem(problem: SystemProblem, now_ms: int) -> None:
+    working = [channel for channel in list_enabled_channels() if not is_channel_failing(channel, now_ms)]
+    general = list_general_channels(working)
+    channels = _choose_channels(problem, general, working)
+    history = list(get_notifications(problem))
+    latest = {row.channel_id: row for row in history}
+    due = [channel for channel in channels if _is_due(problem, channel, latest.get(channel.pk), now_ms)]
+    if not due:
+        return
+    first = deserialize_notification(history[0].message) if history else None
+    for channel in due:
+        # The details can name any broker or queue, so a team's channel gets only the title.
+        message = build_firing_message(problem, first, now_ms, with_details=channel in general)
+        enqueue_notification(message, channel.pk, group=problem.notification_group)
+    if problem.kind == SystemProblem.Kind.CHANNEL:
+        # Otherwise the previous release would report the channel again during a rolling upgrade.
+        Channel.objects.filter(pk=problem.subject).update(failure_told_ms=now_ms)
+
+
+def notify_about_resolution(problem: SystemProblem, now_ms: int) -> None:
+    history = list(get_notifications(problem).filter(channel__enabled=True).exclude(outcome=Outcome.GIVEN_UP))
+    for channel_id in sorted({row.channel_id for row in history}):
+        sent = [deserialize_notification(row.message) for row in history if row.channel_id == channel_id]
+        enqueue_notification(
+            build_resolved_message(problem, sent, now_ms), channel_id, group=problem.notification_group
+        )
+
+
+def _choose_channels(problem: SystemProblem, general: list[Channel], working: list[Channel]) -> Sequence[Channel]:
+    # These problems can cost a critical alert, so any channel is better than none.
+    if problem.severity == AlertSeverity.CRITICAL or problem.kind == SystemProblem.Kind.CHANNEL:
+        return general or working
+    return [channel for channel in general if channel.least != AlertSeverity.CRITICAL]
+
+
+def _is_due(problem: SystemProblem, channel: Channel, latest: Notification | None, now_ms: int) -> bool:
+    is_acknowledged = problem.acknowledged_ms is not None
+    if latest is None:
+        return not is_acknowledged
+    if latest.outcome == Outcome.GIVEN_UP:
+        return not is_acknowledged and channel.failing_since_ms is None
+    if problem.kind == SystemProblem.Kind.CHANNEL:
+        # This report is the only trace of those alerts, so an acknowledgment doesn't stop it.
+        has_waited = now_ms - latest.created_ms >= FAILS_MS
+        return has_waited and has_lost_alerts(int(problem.subject), latest.created_ms, now_ms)
+    needs_reminder = problem.severity == AlertSeverity.CRITICAL and not is_acknowledged
+    return needs_reminder and latest.outcome == Outcome.SENT and latest.created_ms <= get_reminder_cutoff_ms(now_ms)

@@ -1,0 +1,121 @@
+"""Describes Warren's own health in words, for the Status page and `doctor`."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from django.conf import settings
+
+from brokers.alerts.models import Channel
+from dashboard.core import formats
+from dashboard.core.wording import format_quantity
+from dashboard.problems.system.backups import BackupHealth
+from dashboard.problems.system.status import SystemStatus
+from dashboard.problems.system.task_health import TaskHealth
+
+
+@dataclass(frozen=True, slots=True)
+class StatusLine:
+    """`state` is the name of a state icon. Only administrators may see `error`."""
+
+    name: str
+    state: str
+    text: str
+    error: str = ""
+    succeeded_ms: int | None = None
+
+    @property
+    def is_failing(self) -> bool:
+        return self.state in {"warning", "critical"}
+
+
+def summarize_status(status: SystemStatus) -> list[StatusLine]:
+    """Return one line for each area."""
+    return [
+        _summarize_tasks(status),
+        _summarize_channels(status),
+        _summarize_backups(status),
+        _summarize_disk(status),
+        _summarize_tokens(status),
+        _summarize_heartbeat(status),
+    ]
+
+
+def describe_task(task: TaskHealth) -> StatusLine:
+    if task.is_failing:
+        state = "critical" if task.is_essential else "warning"
+        return StatusLine(task.name, state, "Failing", task.error, task.succeeded_ms)
+    error = f"Last error, {formats.format_time_of_day(task.failed_ms)}: {task.error}" if task.error else ""
+    if (task.failed_ms or 0) > (task.succeeded_ms or 0):
+        return StatusLine(task.name, "notice", "Last run failed", error, task.succeeded_ms)
+    if task.succeeded_ms:
+        return StatusLine(task.name, "ok", "OK", error, task.succeeded_ms)
+    return StatusLine(task.name, "idle", "Not run yet")
+
+
+def describe_channel(status: SystemStatus, channel: Channel) -> StatusLine:
+    if channel in status.failing_channels:
+        return StatusLine(channel.name, "warning", "Failing", channel.last_error)
+    if channel.last_error:
+        return StatusLine(channel.name, "notice", "Last attempt failed", channel.last_error)
+    if channel.last_ms:
+        return StatusLine(channel.name, "ok", "OK", succeeded_ms=channel.last_ms)
+    return StatusLine(channel.name, "idle", "Nothing sent yet")
+
+
+def describe_backup(backup: BackupHealth) -> StatusLine:
+    if backup.is_failing:
+        return StatusLine(backup.name, "warning", "Failing", backup.error, backup.succeeded_ms)
+    if backup.error:
+        text = "Last attempt failed" if backup.result.failing_since_ms else "Skipped"
+        return StatusLine(backup.name, "notice", text, backup.error, backup.succeeded_ms)
+    if backup.succeeded_ms:
+        return StatusLine(backup.name, "ok", "OK", succeeded_ms=backup.succeeded_ms)
+    return StatusLine(backup.name, "idle", "None recorded")
+
+
+def _summarize_tasks(status: SystemStatus) -> StatusLine:
+    if failing := [task for task in status.tasks if task.is_failing]:
+        names = ", ".join(task.name for task in failing)
+        return StatusLine("Tasks", describe_task(failing[0]).state, f"Failing: {names}.")
+    if not status.is_self_check_running:
+        return StatusLine("Tasks", "unknown", "The self-check hasn’t run in the last 3 minutes.")
+    return StatusLine("Tasks", "ok", "No task is failing.")
+
+
+def _summarize_channels(status: SystemStatus) -> StatusLine:
+    if status.failing_channels:
+        return StatusLine("Channels", "warning", f"Failing: {', '.join(one.name for one in status.failing_channels)}.")
+    if not status.channels:
+        return StatusLine("Channels", "notice", "No channel is enabled, so nobody is notified.")
+    return StatusLine("Channels", "ok", "No channel is failing.")
+
+
+def _summarize_backups(status: SystemStatus) -> StatusLine:
+    if failing := [backup.name for backup in status.backups if backup.is_failing]:
+        return StatusLine("Backups", "warning", f"Failing: {', '.join(failing)}.")
+    return StatusLine("Backups", "ok", "No backup is failing.")
+
+
+def _summarize_disk(status: SystemStatus) -> StatusLine:
+    disk = status.disk
+    if disk.is_full or disk.is_filling:
+        return StatusLine("Data disk", "critical" if disk.is_full else "warning", disk.summary)
+    return StatusLine("Data disk", "unknown" if disk.free_bytes is None else "ok", disk.summary)
+
+
+def _summarize_tokens(status: SystemStatus) -> StatusLine:
+    if count := len(status.expiring_tokens):
+        return StatusLine("API tokens", "warning", f"Expiring or expired: {format_quantity(count, 'token')} in use.")
+    return StatusLine("API tokens", "ok", "No token in use is about to expire.")
+
+
+def _summarize_heartbeat(status: SystemStatus) -> StatusLine:
+    if not settings.WARREN_HEARTBEAT_URL:
+        text = "Nobody is notified if Warren stops. Set WARREN_HEARTBEAT_URL to a monitor such as Healthchecks."
+        return StatusLine("Heartbeat", "notice", text)
+    if status.heartbeat_blockers:
+        return StatusLine("Heartbeat", "critical", " ".join(["Withheld.", *status.heartbeat_blockers]))
+    if status.is_heartbeat_running:
+        return StatusLine("Heartbeat", "ok", "Sent every minute.")
+    return StatusLine("Heartbeat", "unknown", "Not sent recently.")

@@ -1,0 +1,109 @@
+"""The facts about Warren's own health that the Status page, /metrics, `doctor` and the heartbeat share."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import cached_property
+
+from brokers.alerts.models import Channel, Notification
+from brokers.clock import MINUTE_MS
+from brokers.problems.models import SystemProblem
+from brokers.problems.system import list_system_problems
+from dashboard import schedule
+from dashboard.accounts.models import ApiToken
+from dashboard.problems.system.backups import BackupHealth, list_backup_health
+from dashboard.problems.system.channels import is_channel_failing, list_enabled_channels
+from dashboard.problems.system.disk import DiskHealth, read_disk_health
+from dashboard.problems.system.notifications import get_notifications
+from dashboard.problems.system.stalls import has_polled_recently, is_delivery_stalled
+from dashboard.problems.system.task_health import TaskHealth, list_task_health
+from dashboard.problems.system.tokens import list_expiring_tokens
+
+# The self-check and the heartbeat run at least once a minute.
+_LATE_MS = 3 * MINUTE_MS
+
+
+def read_system_status(now_ms: int) -> SystemStatus:
+    """Return Warren's own health. This doesn't check permissions."""
+    return SystemStatus(now_ms)
+
+
+class SystemStatus:
+    """Each fact is read on first use, so the heartbeat depends only on the facts that it needs."""
+
+    def __init__(self, now_ms: int) -> None:
+        self.now_ms = now_ms
+
+    @cached_property
+    def problems(self) -> list[SystemProblem]:
+        return list_system_problems()
+
+    @cached_property
+    def tasks(self) -> list[TaskHealth]:
+        return list_task_health(self.now_ms)
+
+    @cached_property
+    def channels(self) -> list[Channel]:
+        return list_enabled_channels()
+
+    @cached_property
+    def failing_channels(self) -> list[Channel]:
+        return [channel for channel in self.channels if is_channel_failing(channel, self.now_ms)]
+
+    @cached_property
+    def backups(self) -> list[BackupHealth]:
+        return list_backup_health(self.now_ms)
+
+    @cached_property
+    def disk(self) -> DiskHealth:
+        return read_disk_health(self.now_ms)
+
+    @cached_property
+    def expiring_tokens(self) -> list[ApiToken]:
+        return list_expiring_tokens(self.now_ms)
+
+    @cached_property
+    def heartbeat_blockers(self) -> list[str]:
+        """Why an alert might reach nobody. Empty if polling, evaluating and delivering all work."""
+        return list(self._iter_blockers())
+
+    @property
+    def is_self_check_running(self) -> bool:
+        return self._is_running(schedule.SELF_CHECK.label)
+
+    @property
+    def is_heartbeat_running(self) -> bool:
+        return self._is_running(schedule.HEARTBEAT.label)
+
+    def _is_running(self, name: str) -> bool:
+        task = next(task for task in self.tasks if task.name == name)
+        return not task.is_failing and abs(self.now_ms - (task.succeeded_ms or 0)) < _LATE_MS
+
+    def _iter_blockers(self) -> Iterator[str]:
+        is_disk_full = any(
+            one.kind == SystemProblem.Kind.DISK and one.severity == "critical" and one.missing_ms is None
+            for one in self.problems
+        )
+        if is_disk_full or not has_polled_recently(self.now_ms):
+            yield "No broker is being polled."
+        if is_delivery_stalled(self.now_ms):
+            yield "Notifications are overdue."
+        for task in self.tasks:
+            if not (task.is_failing and task.is_essential):
+                continue
+            if task.fails_everywhere or not self._is_known(SystemProblem.Kind.TASK, task.name):
+                yield f"{task.name} is failing."
+        if self.channels and self.failing_channels == self.channels:
+            yield "Every notification channel is failing."
+            return
+        for channel in self.failing_channels:
+            if not self._is_known(SystemProblem.Kind.CHANNEL, str(channel.pk)):
+                yield f"Channel {channel.name} is failing, and nobody has been notified."
+
+    def _is_known(self, kind: str, subject: str) -> bool:
+        """Return whether a fault's problem was delivered or acknowledged."""
+        return any(
+            problem.acknowledged_ms or get_notifications(problem).filter(outcome=Notification.Outcome.SENT).exists()
+            for problem in self.problems
+            if (problem.kind, problem.subject) == (kind, subject)
+        )

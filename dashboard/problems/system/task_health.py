@@ -1,0 +1,117 @@
+"""The health of periodic tasks and their parts, summarized over all brokers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from brokers.alerts.apps import EVALUATION, RULE_PART
+from brokers.alerts.delivery import CHANNEL_PART
+from brokers.alerts.models import Rule
+from brokers.health.detectors import Detector
+from brokers.periodic.models import TaskStatus
+from brokers.periodic.status import list_task_statuses
+from brokers.registry.models import Broker
+from dashboard import schedule
+from dashboard.problems.notifications.compose import ROUTING_PART
+from dashboard.problems.system.fault import Fault, format_names
+
+# Each rule is a separate part, but one fault in twenty rules must not page twenty times.
+RULES = "Alert rule evaluation"
+# Without any one of these, an alert reaches nobody.
+_ESSENTIAL = frozenset(
+    {
+        *(task.label for task in (schedule.DISPATCH, schedule.POLL, schedule.TRACK, schedule.NOTIFY, schedule.DELIVER)),
+        schedule.OUTAGE_ALERTS.label,
+        EVALUATION,
+        RULES,
+        ROUTING_PART,
+        Detector.BROKER_STATE,
+        Detector.SNAPSHOT,
+        Detector.HEALTH_LIST,
+        Detector.ALERT_LIST,
+        Detector.PROBLEM_LIST,
+    }
+)
+
+
+@dataclass(frozen=True, slots=True)
+class TaskHealth:
+    name: str
+    succeeded_ms: int | None
+    failed_ms: int | None
+    error: str
+    # Set only if the task keeps failing.
+    failing_since_ms: int | None
+    failing_brokers: tuple[str, ...]
+    fails_everywhere: bool
+
+    @property
+    def is_failing(self) -> bool:
+        return self.failing_since_ms is not None
+
+    @property
+    def is_essential(self) -> bool:
+        return self.name in _ESSENTIAL or self.is_delivery
+
+    @property
+    def is_delivery(self) -> bool:
+        return self.name == schedule.DELIVER.label or self.name.startswith(CHANNEL_PART.format(""))
+
+
+def list_task_health(now_ms: int) -> list[TaskHealth]:
+    """Return every declared task, and every part that has failed, with the failing ones first."""
+    by_name: dict[str, list[TaskStatus]] = {task.label: [] for task in schedule.TASKS}
+    for status in list_task_statuses(now_ms):
+        name = RULES if status.name.startswith(RULE_PART) else status.name
+        by_name.setdefault(name, []).append(status)
+    brokers = Broker.objects.only("name", "paused").in_bulk()
+    tasks = [_summarize(name, statuses, brokers, now_ms) for name, statuses in by_name.items()]
+    return sorted(tasks, key=lambda task: (not task.is_failing, not task.is_essential, task.name))
+
+
+def iter_task_faults(now_ms: int) -> Iterator[Fault]:
+    for task in list_task_health(now_ms):
+        if not task.is_failing:
+            continue
+        place = f" on {format_names(task.failing_brokers)}" if task.failing_brokers else ""
+        effect = " Alerts may not be sent." if task.is_essential else ""
+        yield Fault(
+            subject=task.name,
+            name=task.name,
+            title=f"{task.name} is failing",
+            detail=f"This background task keeps failing{place}.{effect}",
+            advice="Warren keeps retrying. See its log for the full error.",
+            error=task.error,
+            severity="critical" if task.is_essential else "warning",
+            started_ms=task.failing_since_ms,
+        )
+
+
+def _summarize(name: str, statuses: Sequence[TaskStatus], brokers: Mapping[int, Broker], now_ms: int) -> TaskHealth:
+    failing = [status for status in statuses if status.keeps_failing(now_ms)]
+    failing_ids = {status.broker_id for status in failing}
+    active_ids = {pk for pk, broker in brokers.items() if not broker.paused}
+    # A success on another broker must not hide a failure.
+    shown = failing or statuses
+    last_failure = max(shown, key=lambda status: status.failed_ms or 0, default=TaskStatus())
+    task = TaskHealth(
+        name=name,
+        succeeded_ms=max((status.succeeded_ms for status in shown if status.succeeded_ms), default=None),
+        failed_ms=last_failure.failed_ms,
+        error=last_failure.error,
+        failing_since_ms=min((status.failing_since_ms for status in failing if status.failing_since_ms), default=None),
+        failing_brokers=tuple(sorted(brokers[pk].name for pk in failing_ids if pk in brokers)),
+        fails_everywhere=0 in failing_ids or (bool(active_ids) and active_ids <= failing_ids),
+    )
+    return _name_failing_rules(task, failing) if name == RULES and failing else task
+
+
+def _name_failing_rules(task: TaskHealth, failing: Sequence[TaskStatus]) -> TaskHealth:
+    parts = {status.name for status in failing}
+    rules = list(Rule.objects.filter(enabled=True).order_by("name").values_list("pk", "name"))
+    names = [name for pk, name in rules if f"{RULE_PART} {pk}" in parts]
+    if not names:
+        return replace(task, failing_since_ms=None)  # The rules were disabled or deleted.
+    error = f"Rules: {format_names(names)}. {task.error}"
+    return replace(task, error=error, fails_everywhere=task.fails_everywhere and len(names) == len(rules))

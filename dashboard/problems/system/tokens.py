@@ -1,0 +1,43 @@
+"""Finds the API tokens that something still uses, and that are about to expire."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
+
+from django.db.models import F
+
+from dashboard.accounts.models import ApiToken
+from dashboard.accounts.tokens import MCP_TOKEN_NAME
+from dashboard.problems.system.fault import Fault
+
+_WARN_BEFORE = timedelta(days=7)
+# Long enough for a weekly pipeline.
+_USED_WITHIN = timedelta(days=8)
+# A token that was created for less time is meant to expire.
+_SHORT_LIVED = timedelta(days=15)
+
+
+def list_expiring_tokens(now_ms: int) -> list[ApiToken]:
+    """Return the tokens in use that expire soon or have just expired, the earliest first."""
+    now = datetime.fromtimestamp(now_ms / 1000, UTC)
+    tokens = ApiToken.objects.filter(
+        user__is_active=True,
+        last_used_at__gte=now - _USED_WITHIN,
+        expires_at__lte=now + _WARN_BEFORE,
+        expires_at__gt=F("created_at") + _SHORT_LIVED,
+    )
+    return list(tokens.exclude(name=MCP_TOKEN_NAME).select_related("user").order_by("expires_at", "pk"))
+
+
+def iter_token_faults(now_ms: int) -> Iterator[Fault]:
+    for token in list_expiring_tokens(now_ms):
+        name = f"{token.name} of {token.user.username}"
+        state = "has expired" if token.has_expired else "is about to expire"
+        yield Fault(
+            subject=str(token.pk),
+            name=name,
+            title=f"API token {name} {state}",
+            detail=f"Valid until {token.expires_at:%Y-%m-%d %H:%M} UTC. Last used on {token.last_used_at:%Y-%m-%d}.",
+            advice="Create a new token, update the clients that use this one, then revoke it.",
+        )

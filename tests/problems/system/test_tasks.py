@@ -1,0 +1,124 @@
+"""Failing tasks become system problems, and only some of them stop the heartbeat."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+import pytest
+
+from brokers.alerts.channels import services
+from brokers.alerts.models import Rule
+from brokers.clock import now_ms
+from brokers.problems.models import SystemProblem
+from dashboard import schedule
+from dashboard.problems.system import self_check
+from tests.alerts.receivers import http_receiver, status
+from tests.alerts.rows import make_rule
+from tests.problems.system.support import Installation, crash, list_payloads, list_received, list_titles, record_run
+from tests.support.builders import make_broker
+
+pytestmark = [pytest.mark.gate, pytest.mark.planted_fault]
+
+
+@pytest.mark.parametrize("brokers", [0, 50])
+def test_side_task_notifies_once_and_resolves(warren: Installation, brokers: int) -> None:
+    ops = warren.add_channel("ops", fallback=True)
+    ids = [make_broker().pk for _ in range(brokers)]
+    assert warren.run(1, partial(record_run, "Job cleanup", *ids))
+    assert not list_titles()
+    assert warren.run(2, partial(record_run, "Job cleanup", *ids))
+    assert list_titles() == ["Job cleanup is failing"]
+    warren.run(3, partial(record_run, "Job cleanup", *ids, function=list))
+    firing, resolved = list_payloads(ops)
+    assert firing["title"] == "Warning: Job cleanup is failing (Warren)"
+    assert resolved["status"] == "resolved"
+    assert resolved["objects"][0]["alert"] == firing["objects"][0]["alert"]
+    assert not list_titles()
+
+
+def test_failing_notify_task_notifies_and_stops_the_heartbeat(warren: Installation) -> None:
+    ops = warren.add_channel("ops", least="critical")
+    fail = partial(record_run, schedule.NOTIFY.label)
+    assert not warren.run(3, fail)
+    assert list_received(ops) == ["Critical: Notification creation is failing (Warren)"]
+    warren.run(1, fail, minutes=240)
+    assert len(ops.requests) == 2
+    SystemProblem.objects.update(acknowledged_ms=now_ms())
+    assert not warren.run(1, fail, minutes=240)
+    assert len(ops.requests) == 2
+
+
+def test_failure_on_one_broker_stops_the_heartbeat_until_it_is_delivered(warren: Installation) -> None:
+    ids = [make_broker().pk for _ in range(2)]
+    fail = partial(record_run, "Alert evaluation", ids[0])
+    assert not warren.run(2, fail)
+    warren.add_channel("ops")
+    assert warren.run(1, fail)
+    assert not warren.run(2, partial(record_run, "Alert evaluation", *ids))
+
+
+def test_failing_self_check_is_reported_or_stops_the_heartbeat(warren: Installation, monkeypatch: Any) -> None:
+    ops = warren.add_channel("ops")
+    monkeypatch.setattr(self_check, "check_system", crash)
+    warren.run(3)
+    assert list_received(ops) == ["Warning: Self-check is failing (Warren)"]
+    monkeypatch.setattr(self_check, "notify_about_problem", crash)
+    assert not warren.run(1)
+
+
+def test_failing_detector_keeps_its_problem_open(warren: Installation, monkeypatch: Any) -> None:
+    make_broker()
+    warren.is_polling = False
+    assert not warren.run(3)
+    monkeypatch.setitem(self_check.DETECTORS, SystemProblem.Kind.STALL, crash)
+    warren.run(3)
+    assert list_titles() == ["Polling has stopped", "Stall self-check is failing"]
+
+
+def test_start_after_a_week_off_is_no_problem(warren: Installation) -> None:
+    make_broker()
+    warren.run(1)
+    warren.is_polling = False
+    warren.run(1, minutes=7 * 24 * 60)
+    warren.is_polling = True
+    assert warren.run(1)
+    assert not SystemProblem.objects.exists()
+
+
+def test_stalled_delivery_stops_the_heartbeat(warren: Installation) -> None:
+    warren.add_channel("ops")
+    warren.is_delivering = False
+    assert not warren.run(5, partial(record_run, "Job cleanup"), minutes=3)
+    assert "Delivery has stopped" in list_titles()
+
+
+def test_rejected_heartbeat_is_a_problem(warren: Installation) -> None:
+    ops = warren.add_channel("ops")
+    warren.monitor.answer = status(404)
+    warren.run(3)
+    [payload] = list_payloads(ops)
+    assert "returned 404" in payload["text"]
+    assert "hush" not in payload["text"]
+
+
+def test_alertmanager_gets_repeats_until_the_resolution(warren: Installation) -> None:
+    with http_receiver() as receiver:
+        services.create_channel("am", "alertmanager", {"url": f"http://127.0.0.1:{receiver.port}"})
+        warren.run(3, partial(record_run, "Job cleanup"))
+        assert len(receiver.requests) == 2
+        warren.run(4, partial(record_run, "Job cleanup", function=list))
+    alerts = [payload[0] for payload in list_payloads(receiver)]
+    assert all(alert["labels"] == alerts[0]["labels"] for alert in alerts)
+    assert alerts[-1]["annotations"]["summary"].startswith("Resolved")
+
+
+def test_failing_rules_are_one_problem(warren: Installation) -> None:
+    ops = warren.add_channel("ops")
+    broker = make_broker()
+    rules = [make_rule(name) for name in ("Depth", "Lag", "Memory")]
+    assert warren.run(2, lambda: [record_run(f"Alert rule {rule.pk}", broker.pk) for rule in rules[:2]])
+    [payload] = list_payloads(ops)
+    assert "Rules: Depth, Lag." in payload["text"]
+    Rule.objects.filter(name="Memory").delete()
+    assert not warren.run(1)
