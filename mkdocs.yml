@@ -62,6 +62,7 @@ nav:
       - kubernetes.md
       - infrastructure.md
       - backup.md
+      - status.md
       - troubleshooting.md
   - Secure:
       - members.md

@@ -122,7 +122,7 @@ SETTINGS: dict[str, tuple[Setting, ...]] = {
         ),
         Setting(
             "WARREN_HEARTBEAT_URL",
-            "A URL that Warren calls every minute, so that you [notice if Warren is down](notifications.md)",
+            "A URL that Warren calls every minute, so that you [notice if Warren is down](status.md#heartbeat)",
         ),
     ),
     "Outbound proxy": (
