@@ -158,6 +158,9 @@ class LabelCache:
         """
         for kind in (Kind.QUEUE, Kind.EXCHANGE, Kind.VHOST):
             lists = [slots for _, slots in self._same.get(kind, ())]
+            if kind is Kind.VHOST and Kind.QUEUE in self._homes:
+                # The vhost list can omit a vhost whose queues are still reported.
+                lists.append(self._homes[Kind.QUEUE][2])
             gone = self.directory.list_evictable_object_ids(kind, now_ms)
             # Exchanges are not reported in every poll.
             if gone and (lists or kind is not Kind.EXCHANGE):
