@@ -29,7 +29,7 @@ from brokers.clock import DAY_MS
 from brokers.leases import Lease
 from brokers.messages.scans.job import ScanOutdatedError
 from brokers.periodic import calls
-from brokers.periodic.parts import run_part, store_part_results
+from brokers.periodic.parts import record_skip, run_part, store_part_results
 from brokers.problems.models import SYSTEM_GROUP_PREFIX, SystemProblem
 
 logger = logging.getLogger(__name__)
@@ -166,6 +166,7 @@ def _send_next_notification(channel_id: int) -> bool:
     due = get_due_notifications().filter(channel_id=channel_id)
     row = due.values_list("pk", flat=True).first()
     if row is None:
+        record_skip()
         return False
     lease = leases.acquire_lease(
         Notification.objects.filter(pk=row), LEASE_MS, where=Q(next_try_ms__lte=clock.now_ms())

@@ -23,6 +23,7 @@ from brokers.jobs.services import BusyError
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.scans import SCAN, store
 from brokers.messages.scans.job import start_scan
+from brokers.periodic.parts import record_skip
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from brokers.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
@@ -57,6 +58,7 @@ def start_next_scan(broker_id: int) -> Job | None:
     now_ms = clock.now_ms()
     jobs = Job.objects.filter(broker=broker_id, kind=SCAN, params__automatic=1)
     if jobs.filter(state__in=ACTIVE).exists() or not find_due_rules(now_ms).filter(broker=broker_id).exists():
+        record_skip()
         return None
     broker = Broker.objects.get(pk=broker_id)
     AutoScanSchedule.objects.update_or_create(broker=broker, defaults={"due_ms": now_ms + _IDLE_MS})

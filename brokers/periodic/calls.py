@@ -29,6 +29,7 @@ class Call:
     nested_s: float = 0.0
     lease: Lease | None = None
     error: str = ""
+    is_skipped: bool = False
     # A nested call hung, and another thread has started this call's work again.
     is_superseded: bool = False
 

@@ -72,6 +72,12 @@ def record_failure(error: Exception | str) -> None:
         stack[-1].error = error if isinstance(error, str) else describe_error(error)
 
 
+def record_skip() -> None:
+    """Mark the running part as having attempted nothing, so that it doesn't count as a success."""
+    if stack := calls.get_stack():
+        stack[-1].is_skipped = True
+
+
 @contextmanager
 def store_part_results(task: str = "") -> Iterator[None]:
     """Store the results of the parts in this block when it ends. Elsewhere, such as on pages, they are only logged."""
@@ -116,7 +122,8 @@ def _run_call(call: Call, function: Callable[[], T], default: D, *, lease: bool)
     except Exception as error:  # noqa: BLE001 - logged and stored
         _log_failure(call.key, error)
         record_failure(error)
-    _add_result(call.key, call.error)
+    if call.error or not call.is_skipped:
+        _add_result(call.key, call.error)
     return result
 
 

@@ -15,7 +15,9 @@ from brokers.periodic.task import LONGEST_BEAT_S, PeriodicTask
 
 # A task with a CPU share never pauses longer than this.
 _LONGEST_PAUSE_S = 30
+_RETRY_S = 30
 _paused_until: dict[str, float] = {}
+_next_retry_at: dict[str, float] = {}
 
 
 def is_task_due(task: PeriodicTask, now_ms: int) -> bool:
@@ -25,7 +27,15 @@ def is_task_due(task: PeriodicTask, now_ms: int) -> bool:
         if status.has_succeeded_within(task.label, span_s * 1000, now_ms):
             return False
     check = task.is_due or task.brokers
-    return not check or bool(import_string(check)(now_ms))
+    return not check or bool(import_string(check)(now_ms)) or _needs_retry(task)
+
+
+def _needs_retry(task: PeriodicTask) -> bool:
+    """A failed task runs again even without work, because only a success resolves its problem."""
+    if clock.monotonic() < _next_retry_at.get(task.name, 0):
+        return False
+    _next_retry_at[task.name] = clock.monotonic() + _RETRY_S
+    return status.has_failed(task.label)
 
 
 def run_task(task: PeriodicTask, *arguments: Any) -> None:

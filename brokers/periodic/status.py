@@ -13,7 +13,7 @@ from django.db.models.functions import Coalesce
 
 from brokers import by_broker, clock, leases
 from brokers.by_broker import BrokerCache
-from brokers.periodic.models import TaskStatus
+from brokers.periodic.models import FAILURE_EXPIRES_MS, TaskStatus
 from brokers.registry.models import Broker
 
 logger = logging.getLogger(__name__)
@@ -64,6 +64,11 @@ def has_succeeded_within(name: str, span_ms: float, now_ms: int) -> bool:
     return rows.filter(broker_id=0, succeeded_ms__range=span).exists()
 
 
+def has_failed(name: str) -> bool:
+    """Return whether the last run of a task that concerns no single broker failed."""
+    return _select(Key(name, 0)).filter(failures__gt=0).exists()
+
+
 def list_broker_ids(_now_ms: int) -> list[int]:
     return list(Broker.objects.order_by("pk").values_list("pk", flat=True))
 
@@ -104,6 +109,7 @@ def _store_failure(key: Key, error: str) -> None:
     _stored_at[key.broker_id].pop(key.name, None)
     now_ms = clock.now_ms()
     TaskStatus.objects.get_or_create(**key._asdict(), defaults={"failed_ms": now_ms})
+    _select(key).filter(failed_ms__lt=now_ms - FAILURE_EXPIRES_MS).update(failing_since_ms=None, failures=0)
     _select(key).update(
         failed_ms=now_ms,
         error=error,

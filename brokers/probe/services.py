@@ -8,6 +8,7 @@ from dataclasses import asdict, dataclass, replace
 from brokers import clock
 from brokers.batch_delete import delete_in_batches
 from brokers.clock import DAY_MS
+from brokers.periodic.parts import record_skip
 from brokers.probe import flow
 from brokers.probe.due_check import EVERY_MS, find_due_probe_schedules
 from brokers.probe.listeners import find_listeners_to_probe
@@ -84,9 +85,12 @@ def unschedule_probe(broker: Broker) -> bool:
 def run_scheduled_probe(broker_id: int) -> None:
     """Probe a broker if its scheduled probe is due."""
     now = clock.now_ms()
-    for planned in find_due_probe_schedules(now).filter(broker=broker_id).select_related("broker"):
-        ProbePlan.objects.filter(pk=planned.pk).update(due_ms=now + EVERY_MS)
-        probe_broker(planned.broker, ProbeSettings(planned.vhost, planned.queue_type, planned.protocol, planned.tls))
+    due = find_due_probe_schedules(now).filter(broker=broker_id)
+    planned = due.select_related("broker").first()
+    if planned is None or not due.update(due_ms=now + EVERY_MS):
+        record_skip()
+        return
+    probe_broker(planned.broker, ProbeSettings(planned.vhost, planned.queue_type, planned.protocol, planned.tls))
 
 
 def delete_old_probe_results() -> int:

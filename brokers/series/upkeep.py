@@ -13,6 +13,7 @@ from functools import partial
 from django.db import transaction
 
 from brokers import clock, leases
+from brokers.periodic.parts import record_skip
 from brokers.registry.models import Broker
 from brokers.series import compact, merge, object_expiry, retention, rollup
 from brokers.series.levels import ROLLED, Level, get_window_start
@@ -32,6 +33,7 @@ def maintain_history(broker_id: int, *, seconds: float = 45.0) -> int:
     """
     lease = _acquire_lease(broker_id)
     if lease is None:
+        record_skip()
         return 0
     until = clock.monotonic() + seconds
     done = 0

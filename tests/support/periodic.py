@@ -55,6 +55,7 @@ def hang(transactional_db, clock):
 def _no_hidden_task_failures(request, monkeypatch):
     """Fail a test in which the runner caught an exception, unless the test is marked `planted_fault`."""
     monkeypatch.setattr("brokers.periodic.runner._paused_until", {})
+    monkeypatch.setattr("brokers.periodic.runner._next_retry_at", {})
     records = []
     handler = logging.Handler(logging.ERROR)
     handler.emit = records.append

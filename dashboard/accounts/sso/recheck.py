@@ -74,6 +74,14 @@ def refresh_members_due_for_check(config: OidcConfig) -> None:
                 return
 
 
+def find_provider_error(config: OidcConfig) -> str:
+    """Return the latest error if no member's check works, or ""."""
+    checked = Identity.objects.filter(user__is_active=True).exclude(sealed_refresh_token=b"")
+    if checked.filter(check_error="", checked_at__gt=clock.now() - config.recheck_interval - _TASK_INTERVAL).exists():
+        return ""
+    return checked.order_by("-checked_at").values_list("check_error", flat=True).first() or ""
+
+
 def _try_reserve_identity(identity: Identity) -> bool:
     """Try to reserve an identity so that no other worker refreshes its groups. Return whether this succeeded.
 

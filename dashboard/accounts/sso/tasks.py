@@ -7,6 +7,7 @@ from datetime import timedelta
 from django.conf import settings
 
 from brokers import clock
+from brokers.periodic.parts import record_failure
 from dashboard.accounts.models import User
 from dashboard.accounts.rights import increment_epoch
 
@@ -20,6 +21,8 @@ def recheck_members() -> None:
     if User.objects.filter(access_expires_at__range=(now - timedelta(minutes=5), now)).exists():
         increment_epoch()
     if settings.WARREN_SSO.oidc:
-        from dashboard.accounts.sso.recheck import refresh_members_due_for_check  # noqa: PLC0415 - saves memory if no provider is configured
+        from dashboard.accounts.sso import recheck  # noqa: PLC0415 - saves memory if no provider is configured
 
-        refresh_members_due_for_check(settings.WARREN_SSO.oidc)
+        recheck.refresh_members_due_for_check(settings.WARREN_SSO.oidc)
+        if error := recheck.find_provider_error(settings.WARREN_SSO.oidc):
+            record_failure(error)

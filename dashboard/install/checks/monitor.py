@@ -13,6 +13,7 @@ import math
 import os
 import signal
 import threading
+from importlib import import_module
 from typing import Any
 
 from celery import bootsteps
@@ -27,7 +28,7 @@ logger = logging.getLogger(__name__)
 
 _INTERVAL_S = 5.0
 _STALLED_S = 30.0
-# The checks can be slow in a busy process. If they hang, nothing watches the tasks.
+# The checks can be slow in a busy process. If they hang, nothing updates the probes.
 _CHECKS_LIMIT_S = 600.0
 # When each main loop last ran, by process name. With `warren up`, the worker's process also runs beat.
 _last_loop: dict[str, float] = {}
@@ -55,6 +56,7 @@ class MonitorStep(bootsteps.StartStopStep):
         self._process = "jobs" if {*parent.app.amqp.queues.consume_from} == {QUEUE} else "worker"
         self._timer: Any = None
         start_monitoring(self._process)
+        threading.Thread(target=_watch_tasks_forever, name="watchdog", daemon=True).start()
 
     def start(self, parent: Any) -> None:
         record_loop(self._process)
@@ -63,6 +65,17 @@ class MonitorStep(bootsteps.StartStopStep):
     def stop(self, parent: Any) -> None:  # noqa: ARG002 - Celery's signature
         if self._timer:
             self._timer.cancel()
+
+
+def _watch_tasks_forever() -> None:
+    """This has its own thread, because the leases of running tasks would expire during slow checks."""
+    while True:
+        clock.sleep(_INTERVAL_S)
+        try:
+            close_old_connections()
+            import_module("brokers.periodic.watchdog").check_running_tasks()
+        except Exception:
+            logger.exception("Can't check the running tasks.")
 
 
 def _monitor_forever() -> None:
@@ -98,7 +111,6 @@ def update_probes() -> str:
     if any(map(math.isfinite, _last_loop.copy().values())):
         liveness.record_loop("monitor", extra_s=_CHECKS_LIMIT_S)
     announce_processes(running)
-    watchdog.check_running_tasks()
     failures = {check: finding for check, finding in run_checks(Stage.WORKER_PROBE) if finding.remedy}
     problem = " ".join(map(str, failures.values()))
     if not all(check.is_transient for check in failures):

@@ -12,6 +12,7 @@ from django.db import transaction
 from django.db.models import Q, QuerySet
 
 from brokers import clock
+from brokers.periodic.parts import record_skip
 from brokers.problems.faults import ProblemIdentity
 from brokers.problems.models import ROUTINE_CHECKS, URGENT_CHECKS, Check, CheckType, Occurrence, Source
 from brokers.rabbitmq.errors import BrokerError
@@ -116,6 +117,7 @@ def run_check(check: Check, read: Callable[[Broker, int], CheckResult], now_ms: 
     # What a check remembers is dated in the future if the clock was set back.
     reset = {"state": None} if check.began_ms > now_ms + EVERY_MS else {}
     if not row.filter(began_ms=check.began_ms).update(began_ms=now_ms, due_ms=now_ms + every_ms, took_ms=None, **reset):
+        record_skip()
         return
     began = clock.monotonic()
     outcome: dict[str, object]

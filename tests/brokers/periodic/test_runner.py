@@ -8,7 +8,7 @@ import pytest
 
 from brokers.periodic import status, watchdog
 from brokers.periodic.models import TaskStatus
-from brokers.periodic.parts import run_part
+from brokers.periodic.parts import record_skip, run_part
 from brokers.periodic.runner import is_task_due, run_task
 from brokers.periodic.task import PeriodicTask
 from tests.support.builders import make_broker
@@ -119,3 +119,20 @@ def test_statuses_of_removed_brokers_are_deleted(db, declare):
     removed.delete()
     status.delete_unused_state()
     assert set(TaskStatus.objects.values_list("broker_id", flat=True)) == {0, kept.pk}
+
+
+def test_failures_a_day_apart_are_not_a_problem(db, clock, declare):
+    for _ in range(2):
+        clock.advance(86_400)
+        run_task(declare(lambda: 1 / 0))
+    assert list_failing(clock) == []
+
+
+def test_a_failed_task_without_work_is_retried_until_it_succeeds(db, clock, declare):
+    due = []
+    for work in (lambda: 1 / 0, record_skip, list):
+        task = declare(work, is_due="operator.not_")
+        run_task(task)
+        clock.advance(30)
+        due.append(is_task_due(task, clock.now_ms))
+    assert due == [True, True, False]
