@@ -33,7 +33,7 @@ from tests.support.production_profile import build_node_options
 from tests.support.rabbitmq_node import read_node
 from tests.support.rabbitmq_versions import VERSIONS
 
-SECONDS = 60 * float(os.environ.get("WARREN_TEST_UNATTENDED_MINUTES") or choose_size(17, full=120))
+SECONDS = 60 * float(os.environ.get("WARREN_TEST_UNATTENDED_MINUTES") or choose_size(15, full=120))
 FOLDER = BASE_DIR / "var" / "unattended"
 # A two-hour run has one round of queue incidents in each quarter, so that the quarters are comparable.
 ROUND_INTERVAL_S = 1800

@@ -60,7 +60,8 @@ class MonitorStep(bootsteps.StartStopStep):
 
     def start(self, parent: Any) -> None:
         record_loop(self._process)
-        self._timer = parent.timer.call_repeatedly(_INTERVAL_S, record_loop, (self._process,))
+        # Without Redis, the timer has its own thread. `call_soon` leaves the call to the main loop.
+        self._timer = parent.timer.call_repeatedly(_INTERVAL_S, parent.call_soon, (record_loop, self._process))
 
     def stop(self, parent: Any) -> None:  # noqa: ARG002 - Celery's signature
         if self._timer:

@@ -11,7 +11,7 @@ from django.core.handlers.asgi import ASGIHandler
 
 from dashboard.common.process_checks import liveness
 from dashboard.core.config.base_path import BASE_PATH
-from dashboard.shell.live.threads import run_in_thread
+from dashboard.shell.live.threads import LOOP_NAME, run_in_thread
 
 _INTERVAL_S = 5.0
 
@@ -21,7 +21,7 @@ async def monitor_web_process(pages: ASGIHandler) -> None:
     if liveness.is_supervised():
         await asyncio.gather(
             _repeat_check("request", partial(_request_healthz, pages)),
-            _repeat_check("live update", partial(run_in_thread, lambda: None)),
+            _repeat_check(LOOP_NAME, partial(run_in_thread, lambda: None)),
         )
 
 

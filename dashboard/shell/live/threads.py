@@ -11,10 +11,13 @@ from typing import TypeVar
 
 from django.db import close_old_connections
 
+from dashboard.common.process_checks import liveness
+
 T = TypeVar("T")
 
 # The GIL lets only one view compute at a time. The second thread runs while the first waits for a slow source.
 THREADS = 2
+LOOP_NAME = "live update"
 pool = ThreadPoolExecutor(max_workers=THREADS, thread_name_prefix="live")
 
 
@@ -49,4 +52,6 @@ def _run_with_connection_cleanup(work: Callable[[], T]) -> T:
     try:
         return work()
     finally:
+        # A pool with a long backlog isn't hung while it is finishing work.
+        liveness.record_loop(LOOP_NAME)
         close_old_connections()

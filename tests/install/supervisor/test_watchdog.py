@@ -14,6 +14,7 @@ import pytest
 from dashboard.common.process_checks import liveness
 from dashboard.install.supervisor import watchdog
 from dashboard.install.supervisor.portability import CpuState
+from dashboard.shell.live.threads import run_in_thread
 from tests.install.supervisor.test_supervisor import SLEEPS, SupervisorRun, supervise
 from tests.support.clock import Clock
 
@@ -83,6 +84,14 @@ def test_loop_is_stuck_after_elapsed_time_but_not_after_a_clock_change(
     assert state.find_problem() == ""
     clock.advance(20)
     assert state.find_problem() == "The beat loop is stuck."
+
+
+@pytest.mark.django_db
+async def test_any_finished_live_update_counts_as_progress(clock: Clock, monkeypatch: pytest.MonkeyPatch) -> None:
+    state = liveness.Liveness()
+    monkeypatch.setattr(liveness, "_liveness", state)
+    await run_in_thread(lambda: clock.advance(100))
+    assert state.deadlines["live update"] > clock.monotonic()
 
 
 @pytest.mark.faults
