@@ -47,7 +47,8 @@ def _measure_versions(folder: Path, wanted: list[str], queues: int) -> None:
 def _measure_broker_cpu(broker: TestBroker, queues: int) -> None:
     meter = RequestMeter(broker)
     total = 0.0
-    for what, every_ms in _get_call_intervals(broker, queues).items():
+    intervals, share = _plan_requests(broker, queues)
+    for what, every_ms in intervals.items():
         # Warren requests gzip from the management API, but not from a nearby Prometheus endpoint.
         cost_ms = meter.measure([what], compressed=what.startswith("/api/")).cpu_ms
         total += cost_ms * 1000 / every_ms
@@ -60,14 +61,16 @@ def _measure_broker_cpu(broker: TestBroker, queues: int) -> None:
     took = time.monotonic() - began
     page = ((cpu.read_cpu_seconds(meter.pid) - before) / took - meter.idle_cpu) * 1000
     print(
-        f"RabbitMQ {broker.version}, {queues:,} queues, CPU in ms a second: Warren {total:.1f}, "
+        f"RabbitMQ {broker.version}, {queues:,} queues, CPU in ms a second: Warren {total:.1f} "
+        f"({total / (1000 * share):.2f} times its estimate of {1000 * share:.1f}), "
         f"the official page {page:.1f}, ratio {total / page:.2f}",
         flush=True,
     )
 
 
-def _get_call_intervals(broker: TestBroker, queues: int) -> dict[str, int]:
-    """Return the interval in milliseconds of each of Warren's requests, by path and query."""
+def _plan_requests(broker: TestBroker, queues: int) -> tuple[dict[str, int], float]:
+    """Return the interval in milliseconds of each of Warren's requests, by path and query, and the estimated load."""
+    from brokers.by_broker import clear_broker_caches
     from brokers.clock import now_ms
     from brokers.collect.definitions.fetch import fetch_definitions
     from brokers.collect.fetching.capabilities import get_or_detect_capabilities
@@ -79,6 +82,7 @@ def _get_call_intervals(broker: TestBroker, queues: int) -> dict[str, int]:
     from brokers.registry.credentials import Secrets, encrypt_secrets
     from brokers.registry.models import Broker
 
+    clear_broker_caches()  # They hold the clients of the previous version's broker.
     row = Broker(
         id=1,
         management_url=broker.management,
@@ -95,4 +99,4 @@ def _get_call_intervals(broker: TestBroker, queues: int) -> dict[str, int]:
             assert not call.error, call.error
             every[call.what] = chosen.every_ms[Tier(call.tier)]
     definitions = {call.what: chosen.definitions_every_ms for call in fetch_definitions(clients).measures}
-    return every | {what: every_ms for what, every_ms in definitions.items() if what not in every}
+    return every | {what: every_ms for what, every_ms in definitions.items() if what not in every}, chosen.share

@@ -27,7 +27,7 @@ class Broker(models.Model):
     client_cert_pem = models.TextField(blank=True, default="")
     # The requested polling interval in seconds.
     cadence_s = models.PositiveSmallIntegerField(default=5)
-    # The polling budget, as a percentage of the broker's time and as network traffic in kB/s.
+    # The polling budget, as a nominal percentage of a CPU and as network traffic in kB/s.
     budget_percent = models.FloatField(default=2.0)
     budget_kb_s = models.PositiveIntegerField(default=1000)
     # The username and CA certificate for the Prometheus endpoints. The password is in `sealed`. If they are empty, no

@@ -16,7 +16,7 @@ from brokers.rabbitmq.endpoint import Endpoint, normalize_amqp_url, parse_http_u
 from brokers.registry.credentials import SECRETS, Secrets, decrypt_secrets, encrypt_secrets
 from brokers.registry.models import Broker
 
-# The defaults and ranges of the polling budget: a share of the broker's time, and network traffic. The budget
+# The defaults and ranges of the polling budget: a nominal share of a CPU, and network traffic. The budget
 # determines how often a large broker is polled (see brokers.collect.pacing.poll_schedule).
 SHARE, SHARES_PERCENT = 0.02, (0.05, 50)
 BYTES_PER_S, KB_S = 1_000_000, range(10, 100_001)
@@ -52,7 +52,7 @@ class BrokerInput(Secrets):
             strict=True,
             ge=SHARES_PERCENT[0],
             le=SHARES_PERCENT[1],
-            description="Percentage of the broker's time that polling may use. Halving it doubles long intervals.",
+            description="Scales a large broker's polling intervals: halving it doubles them. It is not a CPU limit.",
         ),
     ] = 100 * SHARE
     budget_kb_s: Annotated[

@@ -63,7 +63,7 @@ def add_descriptions_to_poll_plan(
     ]
     every = _format_duration(chosen.definitions_every_ms)
     details.append(f"Definitions, policies and bindings are read from the management API every {every}.")
-    details.append("They are read sooner after a queue, its consumers or a node change, except for temporary queues.")
+    details.append("A change to a node, a queue or its consumers triggers an earlier read. Temporary queues don’t.")
     return replace(chosen, details=tuple(detail for detail in details if detail), unknown=unknown)
 
 

@@ -31,7 +31,8 @@ class IntervalRule:
 
     - `per_1000_s`: the interval in seconds per 1,000 objects.
     - `shortest_s`, `longest_s`: the limits of the interval.
-    - `cost_us`: an estimate of the broker's CPU time per object, in microseconds. The real cost depends on its CPU.
+    - `cost_us`: the broker's CPU time per object on a 2 GHz core, in microseconds. It determines the displayed load,
+      but no interval. The benchmark `watching_cost` checks it.
     """
 
     per_1000_s: float
@@ -41,18 +42,18 @@ class IntervalRule:
 
 
 _PACES: Mapping[Tier, IntervalRule] = {
-    Tier.DEPTH: IntervalRule(1, 5.2, longest_s=60),
-    Tier.COUNTERS: IntervalRule(6, 6.1),
-    Tier.CONSUMERS: IntervalRule(6, 10.4),
-    Tier.DETAILS: IntervalRule(40, 29, longest_s=600),
-    Tier.CHANNELS: IntervalRule(6, 10),
-    Tier.LISTS: IntervalRule(12, 124),
+    Tier.DEPTH: IntervalRule(1, 11, longest_s=60),
+    Tier.COUNTERS: IntervalRule(6, 16),
+    Tier.CONSUMERS: IntervalRule(6, 24),
+    Tier.DETAILS: IntervalRule(40, 95, longest_s=600),
+    Tier.CHANNELS: IntervalRule(6, 25),
+    Tier.LISTS: IntervalRule(12, 300),
 }
 # Without Prometheus, depths come from the management API's queue list.
-_LISTED_DEPTH = IntervalRule(2.5, 124)
-_DEFINITIONS = IntervalRule(30, 53, shortest_s=60, longest_s=600)
+_LISTED_DEPTH = IntervalRule(2.5, 300)
+_DEFINITIONS = IntervalRule(30, 115, shortest_s=60, longest_s=600)
 # The shorter interval used after a poll detects a change. It limits refreshes if queues change constantly.
-_CHANGED_DEFINITIONS = IntervalRule(6, 53, longest_s=600)
+_CHANGED_DEFINITIONS = IntervalRule(6, 115, longest_s=600)
 # The upper limit for any interval, however small the budget is.
 LONGEST_MS = 600_000
 # The maximum retry delay after a timeout.
@@ -64,7 +65,7 @@ _TABLE_KB_S = 50
 
 
 def compute_poll_interval_multiplier(budget_percent: float, budget_kb_s: int) -> float:
-    """Return the factor to multiply poll intervals by, so that polling meets its CPU and bandwidth limits."""
+    """Return the factor to multiply poll intervals by, which is 1 with the default budgets."""
     return max(100 * SHARE / budget_percent, _TABLE_KB_S / budget_kb_s)
 
 

@@ -152,11 +152,11 @@ class BrokerForm(Form):
         error_messages={"invalid": "Enter the interval in whole seconds."},
     )
     budget_percent = _PercentField(
-        "Broker time budget (%)",
-        "The share of one CPU that polling should use, estimated from the number of queues. Lower it to poll a large "
-        "broker less often.",
+        "Polling budget (%)",
+        "Halve it to poll a large broker half as often. It is not a CPU limit: at 2%, polling 10,000 queues uses "
+        "about 2.5% of one core, 5% before RabbitMQ 4.0, and more without Prometheus.",
         implied_unit="%",
-        error_messages={"invalid": "Enter the time budget as a number."},
+        error_messages={"invalid": "Enter the polling budget as a number."},
     )
     budget_kb_s = WholeNumber(
         "Traffic budget (kB/s)",

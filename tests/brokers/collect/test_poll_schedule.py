@@ -59,10 +59,10 @@ def test_all_intervals_are_multiples_of_the_poll_interval(
     assert all(every_ms >= depth_ms and every_ms % depth_ms == 0 for every_ms in chosen.every_ms.values())
 
 
-@pytest.mark.parametrize(("abilities", "official"), [(NEW, 0.189), (OLD, 0.199)], ids=["4.3", "3.10"])
-def test_polling_is_much_cheaper_than_the_management_ui(abilities: PollingCapabilities, official: float) -> None:
-    """Both costs are based on measured requests (benchmarks/README.md)."""
-    assert build_poll_plan(abilities, 10_000, 5000).share < official / 5
+@pytest.mark.parametrize(("abilities", "measured"), [(NEW, 0.026), (OLD, 0.052)], ids=["4.3", "3.10"])
+def test_estimated_load_matches_the_benchmark(abilities: PollingCapabilities, measured: float) -> None:
+    """The values are from `watching_cost` (benchmarks/README.md)."""
+    assert build_poll_plan(abilities, 10_000, 5000).share == pytest.approx(measured, rel=0.2)
 
 
 def test_higher_load_limit_shortens_poll_intervals_of_large_brokers() -> None:

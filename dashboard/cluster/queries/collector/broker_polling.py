@@ -18,7 +18,7 @@ from dashboard.core import formats
 from dashboard.core.cells import Cell, Cells
 
 # Pages show a warning if polling uses more than this fraction of one of the broker's CPUs.
-CPU_WARNING_SHARE = 0.02
+CPU_WARNING_SHARE = 0.05
 
 
 _TIER_NAMES = {
@@ -107,8 +107,8 @@ def build_polling_summary(poll: PollState, now_ms: int, snapshot: LatestSnapshot
             share=min(1.0, health.share / CPU_WARNING_SHARE) if tick.calls else None,
             state="warning" if health.share > CPU_WARNING_SHARE else "",
             exact=(
-                "Warren estimates the polling load from the number of queues. The bar’s scale runs from 0% to "
-                f"{formats.format_percent(CPU_WARNING_SHARE)}."
+                "Warren estimates the polling load from the number of queues, for a 2 GHz core. "
+                f"The bar’s scale runs from 0% to {formats.format_percent(CPU_WARNING_SHARE)}."
             ),
             unknown="" if tick.calls else none,
         ),
