@@ -65,9 +65,9 @@ _FORMS: Final = (
         NameOrigin.CLIENT,
     ),
     *_UNIQUE_FORMS,
-    # A Nano ID. Words don't have this many capital letters without two lowercase letters after them.
+    # A Nano ID. Unlike a name in camel case, it has several capital letters that don't begin a word.
     _Form(
-        rf"{_START}(?=[A-Za-z0-9_-]{{21}}\Z)(?=(?:.*?[a-z][A-Z](?![a-z]{{2}})){{2}}).+",
+        rf"{_START}(?=[A-Za-z0-9_-]{{21}}\Z)(?!.*[a-z]{{6}})(?=(?:.*?[a-z0-9][A-Z](?![a-z])){{2}}).+",
         "[A-Za-z0-9_-]{21}",
         NameOrigin.RANDOM,
     ),

@@ -14,7 +14,7 @@ from dashboard.timeline.state import State, VhostState
 # A family keeps its summary until it has been quiet for this long, which is more than a weekend.
 QUIET_MS: Final = 3 * DAY_MS
 # For each vhost. Names whose random part isn't recognized would each be a family.
-MAX_FAMILIES: Final = 10
+MAX_FAMILIES: Final = 20
 
 
 def summarize_temporary_queues(broker: Broker, before: State, after: State, now_ms: int) -> None:

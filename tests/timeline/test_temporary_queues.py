@@ -1,0 +1,85 @@
+"""Temporary queues are summarized by family, and are never listed as changes."""
+
+from __future__ import annotations
+
+import pytest
+
+from brokers.clock import now_ms
+from brokers.collect.definitions.fetch import BrokerDefinitions
+from brokers.rabbitmq.structs import Binding, Consumer, Policy, Queue, QueueRef, Vhost
+from dashboard.accounts.rights import Rights, Role, Scope
+from dashboard.timeline import tasks
+from dashboard.timeline.models import AffectedObject, Baseline, TemporaryQueueSummary
+from dashboard.timeline.queries import TimelineTarget, list_changes_in_preceding_hour, list_chart_markers, read_timeline
+from dashboard.timeline.recorder import record_changes
+from dashboard.timeline.state import VhostState, serialize_state
+from dashboard.timeline.temporary_queues import MAX_FAMILIES
+from tests.support.builders import make_broker
+
+pytestmark = pytest.mark.django_db
+ADMIN = Rights(scopes=frozenset({Scope(Role.ADMINISTRATOR)}))
+EXPIRY = Policy(vhost="shop", name="expiry", pattern=".*", definition={"expires": 60_000})
+PODS = [f"cache.web-7d9f8c6b5d-xkqz{letter}" for letter in "bcdf"]
+
+
+def record(broker, *names, consumed=True, **settings):
+    settings = {"vhost": "shop", "type": "classic", "durable": True, "policy": "expiry", **settings}
+    definitions = BrokerDefinitions(
+        vhosts=[Vhost(name="shop")],
+        closed=frozenset(),
+        exchanges=[],
+        policies=[EXPIRY],
+        queues=[Queue(name=name, **settings) for name in names],
+        bindings=[Binding(vhost="shop", source="events", destination=name, destination_type="queue") for name in names],
+        consumers=[Consumer(queue=QueueRef(vhost="shop", name=name)) for name in names if consumed],
+    )
+    record_changes(broker, definitions, now_ms())
+
+
+def read_events(rights=ADMIN, **filters):
+    return sorted((one.title, one.detail) for one in read_timeline(rights, TimelineTarget(), **filters).events)
+
+
+def test_churn_is_one_event_and_no_change():
+    shop = make_broker()
+    record(shop, "orders.1")
+    for pod in PODS:
+        record(shop, pod)
+        record(shop, pod, consumed=False)
+    summary = ("Temporary queues cache.web-*", "At least 4 declared and 3 deleted")
+    assert read_events() == [("Queue orders.1 deleted", ""), summary]
+    assert read_events(search=PODS[0]) == read_events(search="temporary") == [summary]
+    assert read_events(Rights(scopes=frozenset({Scope(Role.VIEWER, shop.pk, "other")}))) == []
+    assert not AffectedObject.objects.filter(name__in=PODS).exists()
+    target = TimelineTarget(shop.pk)
+    for events in (list_changes_in_preceding_hour(ADMIN, target, now_ms()), list_chart_markers(ADMIN, [target])):
+        assert [event.title for event in events] == ["Queue orders.1 deleted"]
+
+
+def test_state_of_an_earlier_release_causes_no_changes():
+    shop = make_broker()
+    queues = {name: {"type": "classic", "durable": True} for name in ("orders.1", *PODS[:2])}
+    state = serialize_state({"shop": VhostState({"queue": queues}, [("events", "queue", PODS[1], "", "")])})
+    Baseline.objects.create(broker=shop, management_url=shop.management_url, at_ms=now_ms(), state=state)
+    record(shop, *PODS[1:])
+    assert read_events() == [("Queue orders.1 deleted", "")]
+
+
+def test_queue_that_becomes_temporary_is_not_reported_as_deleted():
+    shop = make_broker()
+    for policy in (None, "expiry", None):
+        record(shop, PODS[0], policy=policy)
+    assert read_events() == []
+    record(shop, PODS[0], auto_delete=True)
+    assert read_events() == [(f"Queue {PODS[0]} redeclared", "auto-delete not set → true")]
+
+
+def test_summaries_are_limited_in_number_and_age(clock):
+    shop = make_broker()
+    record(shop)
+    record(shop, *("x" * length for length in range(1, MAX_FAMILIES + 6)), exclusive=True)
+    assert read_events()[0] == ("Other temporary queues", "At least 5 declared")
+    for days, count in ((399, MAX_FAMILIES + 1), (2, 0)):
+        clock.advance(days * 86_400)
+        tasks.delete_old_changes()
+        assert TemporaryQueueSummary.objects.count() == count
