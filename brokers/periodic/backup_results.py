@@ -28,6 +28,10 @@ def has_backup_succeeded(broker_id: int, revision: int) -> bool:
     return BackupResult.objects.filter(broker_id=broker_id, revision=revision).exists()
 
 
+def has_backup_failed(broker_id: int) -> bool:
+    return BackupResult.objects.filter(broker_id=broker_id).exclude(failing_since_ms=None).exists()
+
+
 def _update(broker_id: int, **values: object) -> None:
     BackupResult.objects.get_or_create(broker_id=broker_id)
     BackupResult.objects.filter(broker_id=broker_id).update(attempted_ms=clock.now_ms(), **values)

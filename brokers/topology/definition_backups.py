@@ -47,8 +47,7 @@ def export_broker_definitions(broker: Broker) -> dict[str, Any]:
 def run_nightly_backup(broker_id: int) -> bool:
     """Back up a broker unless it has a backup since 02:00 UTC. Return whether a backup was taken."""
     night = (clock.now_ms() - _AT_MS) // DAY_MS * DAY_MS + _AT_MS
-    # An unreachable broker is already a problem.
-    broker = Broker.objects.filter(pk=broker_id, paused=False, poll_state__failures=0).first()
+    broker = Broker.objects.filter(pk=broker_id, paused=False).first()
     if broker is None or DefinitionsCopy.objects.filter(broker=broker, checked_ms__gte=night).exists():
         return False
     try:
@@ -58,6 +57,10 @@ def run_nightly_backup(broker_id: int) -> bool:
         is_refused = isinstance(error, ForbiddenError | NoVhostPermissionsError)
         if is_refused and not backup_results.has_backup_succeeded(broker_id, broker.revision):
             backup_results.record_skipped_backup(broker_id, error.detail)
+        elif Broker.objects.filter(pk=broker_id, poll_state__failures__gt=0).exists():
+            # The outage is already a problem. It neither opens nor resolves one for the backup.
+            if not backup_results.has_backup_failed(broker_id):
+                backup_results.record_skipped_backup(broker_id, error.detail)
         else:
             logger.warning("Could not back up the definitions of %s: %s", broker.name, error.detail)
             backup_results.record_backup_failure(broker_id, error.detail)

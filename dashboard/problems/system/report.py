@@ -10,6 +10,7 @@ from brokers.alerts.models import Channel
 from dashboard.core import formats
 from dashboard.core.wording import format_quantity
 from dashboard.problems.system.backups import BackupHealth
+from dashboard.problems.system.fault import format_names
 from dashboard.problems.system.status import SystemStatus
 from dashboard.problems.system.task_health import TaskHealth
 
@@ -46,6 +47,8 @@ def describe_task(task: TaskHealth) -> StatusLine:
         state = "critical" if task.is_essential else "warning"
         return StatusLine(task.name, state, "Failing", task.error, task.succeeded_ms)
     error = f"Last error, {formats.format_time_of_day(task.failed_ms)}: {task.error}" if task.error else ""
+    if task.is_overdue:
+        return StatusLine(task.name, "stale", "Overdue", error, task.succeeded_ms)
     if (task.failed_ms or 0) > (task.succeeded_ms or 0):
         return StatusLine(task.name, "notice", "Last run failed", error, task.succeeded_ms)
     if task.succeeded_ms:
@@ -80,6 +83,8 @@ def _summarize_tasks(status: SystemStatus) -> StatusLine:
         return StatusLine("Tasks", describe_task(failing[0]).state, f"Failing: {names}.")
     if not status.is_self_check_running:
         return StatusLine("Tasks", "unknown", "The self-check hasn’t run in the last 3 minutes.")
+    if overdue := [task.name for task in status.tasks if task.is_overdue]:
+        return StatusLine("Tasks", "stale", f"Overdue: {format_names(overdue)}.")
     return StatusLine("Tasks", "ok", "No task is failing.")
 
 

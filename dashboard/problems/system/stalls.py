@@ -1,17 +1,18 @@
-"""Notices that polling or delivery has stopped without an error, for example because a process is down."""
+"""Notices that polling, delivery or a task has stopped without an error, for example because a process is down."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
-from brokers.alerts.delivery import get_due_notifications
+from brokers.alerts.delivery import CHANNEL_PART, get_due_notifications
 from brokers.clock import MINUTE_MS
 from brokers.collect.disk import get_disk_space
 from brokers.collect.models import PollState
 from dashboard import schedule
 from dashboard.core.config.data_folder import COMMAND
-from dashboard.problems.system.fault import Fault
-from dashboard.problems.system.task_health import list_task_health
+from dashboard.problems.system.fault import Fault, format_names
+from dashboard.problems.system.task_health import TaskHealth, list_task_health
 
 # The longest poll interval is five minutes.
 POLL_LATE_MS = 10 * MINUTE_MS
@@ -19,6 +20,7 @@ DELIVERY_LATE_MS = 5 * MINUTE_MS
 _CLOCKS_DIFFER_MS = MINUTE_MS
 # Everything is late right after a start.
 _CATCH_UP_MS = 2 * MINUTE_MS
+_SIDE_TASK_CATCH_UP_MS = 60 * MINUTE_MS
 
 
 def has_polled_recently(now_ms: int) -> bool:
@@ -30,27 +32,38 @@ def has_polled_recently(now_ms: int) -> bool:
     return watched.filter(last_tick_ms__gte=now_ms - POLL_LATE_MS).exists() or not watched.exists()
 
 
-def is_delivery_stalled(now_ms: int) -> bool:
-    """Return whether a notification is overdue on a channel that hasn't attempted anything in the meantime."""
+def is_delivery_stalled(tasks: Sequence[TaskHealth], now_ms: int) -> bool:
+    """Return whether a channel has an overdue notification, no recent attempt, and no error that explains this."""
     cutoff_ms = now_ms - DELIVERY_LATE_MS
-    return get_due_notifications().filter(next_try_ms__lt=cutoff_ms).exclude(channel__last_ms__gte=cutoff_ms).exists()
+    overdue = get_due_notifications().filter(next_try_ms__lt=cutoff_ms).exclude(channel__last_ms__gte=cutoff_ms)
+    parts = {CHANNEL_PART.format(pk) for pk in overdue.order_by().values_list("channel_id", flat=True).distinct()}
+    failing = {task.name for task in tasks if task.is_failing}
+    return bool(parts - failing) and schedule.DELIVER.label not in failing
 
 
 def iter_stall_faults(now_ms: int) -> Iterator[Fault]:
-    """Yield the stalls that no other system problem explains."""
-    if not has_polled_recently(now_ms) and not get_disk_space().is_low:
-        polling = {schedule.DISPATCH.label, schedule.POLL.label}
-        if not any(task.is_failing and task.name in polling for task in list_task_health(now_ms)):
-            yield _build_fault("Polling", "No broker is being polled, so alerts can’t fire.")
-    if is_delivery_stalled(now_ms) and not any(
-        task.is_failing and task.is_delivery for task in list_task_health(now_ms)
-    ):
-        yield _build_fault("Delivery", "Notifications are due, but aren’t being sent.")
+    """Yield the stalls that no other system problem explains. A stopped worker is one fault."""
+    tasks = list_task_health(now_ms)
+    is_explained = any(
+        task.is_failing and task.name in {schedule.DISPATCH.label, schedule.POLL.label} for task in tasks
+    )
+    # If either of these two stops, so does the heartbeat.
+    exempt = {schedule.SELF_CHECK.label, schedule.HEARTBEAT.label}
+    overdue = [task.name for task in tasks if task.is_overdue and task.name not in exempt]
+    if not (has_polled_recently(now_ms) or is_explained or get_disk_space().is_low):
+        yield _build_fault("worker", "Polling", "No broker is being polled, so alerts can’t fire.")
+    elif schedule.TRACK.label in overdue:
+        yield _build_fault("worker", schedule.TRACK.label, "Detected problems aren’t being recorded or sent.")
+    elif overdue:
+        fault = _build_fault("tasks", "Background work", f"Not run for hours: {format_names(overdue)}.")
+        yield replace(fault, severity="warning", delay_ms=_SIDE_TASK_CATCH_UP_MS)
+    if is_delivery_stalled(tasks, now_ms):
+        yield _build_fault("delivery", "Delivery", "Notifications are due, but aren’t being sent.")
 
 
-def _build_fault(name: str, detail: str) -> Fault:
+def _build_fault(subject: str, name: str, detail: str) -> Fault:
     return Fault(
-        subject=name,
+        subject=subject,
         name=name,
         title=f"{name} has stopped",
         detail=detail,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import cached_property
 
+from brokers.alerts.delivery import CHANNEL_PART
 from brokers.alerts.models import Channel, Notification
 from brokers.clock import MINUTE_MS
 from brokers.problems.models import SystemProblem
@@ -86,14 +87,21 @@ class SystemStatus:
         )
         if is_disk_full or not has_polled_recently(self.now_ms):
             yield "No broker is being polled."
-        if is_delivery_stalled(self.now_ms):
+        if is_delivery_stalled(self.tasks, self.now_ms):
             yield "Notifications are overdue."
         for task in self.tasks:
+            if task.is_overdue and (task.is_essential or task.name == schedule.SELF_CHECK.label):
+                yield f"{task.name} has stopped."
             if not (task.is_failing and task.is_essential):
                 continue
             if task.fails_everywhere or not self._is_known(SystemProblem.Kind.TASK, task.name):
                 yield f"{task.name} is failing."
-        if self.channels and self.failing_channels == self.channels:
+        yield from self._iter_channel_blockers()
+
+    def _iter_channel_blockers(self) -> Iterator[str]:
+        working = {CHANNEL_PART.format(one.pk) for one in self.channels if one not in self.failing_channels}
+        working -= {task.name for task in self.tasks if task.is_failing}
+        if self.channels and not working:
             yield "Every notification channel is failing."
             return
         for channel in self.failing_channels:

@@ -6,8 +6,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from brokers.alerts.apps import EVALUATION, RULE_PART
-from brokers.alerts.delivery import CHANNEL_PART
-from brokers.alerts.models import Rule
+from brokers.alerts.delivery import CHANNEL_PART, FORMATTING_PART
+from brokers.alerts.models import Channel, Rule
+from brokers.clock import HOUR_MS, MINUTE_MS
 from brokers.health.detectors import Detector
 from brokers.periodic.models import TaskStatus
 from brokers.periodic.status import list_task_statuses
@@ -33,6 +34,13 @@ _ESSENTIAL = frozenset(
         Detector.PROBLEM_LIST,
     }
 )
+# How long a task that always has work may go without a run. Cleanups are hourly, and a check of many brokers is slow.
+_OVERDUE_MS = {
+    **{task.label: 3 * HOUR_MS for task in schedule.TASKS if task.interval_s and not (task.is_due or task.brokers)},
+    schedule.TRACK.label: 10 * MINUTE_MS,
+    schedule.SELF_CHECK.label: 10 * MINUTE_MS,
+}
+_CHANNEL_PARTS = (CHANNEL_PART.format(""), FORMATTING_PART.format(""))
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +53,8 @@ class TaskHealth:
     failing_since_ms: int | None
     failing_brokers: tuple[str, ...]
     fails_everywhere: bool
+    # The task has stopped running, without an error.
+    is_overdue: bool
 
     @property
     def is_failing(self) -> bool:
@@ -52,11 +62,7 @@ class TaskHealth:
 
     @property
     def is_essential(self) -> bool:
-        return self.name in _ESSENTIAL or self.is_delivery
-
-    @property
-    def is_delivery(self) -> bool:
-        return self.name == schedule.DELIVER.label or self.name.startswith(CHANNEL_PART.format(""))
+        return self.name in _ESSENTIAL or self.name.startswith(CHANNEL_PART.format(""))
 
 
 def list_task_health(now_ms: int) -> list[TaskHealth]:
@@ -95,6 +101,7 @@ def _summarize(name: str, statuses: Sequence[TaskStatus], brokers: Mapping[int, 
     # A success on another broker must not hide a failure.
     shown = failing or statuses
     last_failure = max(shown, key=lambda status: status.failed_ms or 0, default=TaskStatus())
+    ran_ms = max((at_ms for one in statuses for at_ms in (one.succeeded_ms, one.failed_ms) if at_ms), default=now_ms)
     task = TaskHealth(
         name=name,
         succeeded_ms=max((status.succeeded_ms for status in shown if status.succeeded_ms), default=None),
@@ -103,7 +110,10 @@ def _summarize(name: str, statuses: Sequence[TaskStatus], brokers: Mapping[int, 
         failing_since_ms=min((status.failing_since_ms for status in failing if status.failing_since_ms), default=None),
         failing_brokers=tuple(sorted(brokers[pk].name for pk in failing_ids if pk in brokers)),
         fails_everywhere=0 in failing_ids or (bool(active_ids) and active_ids <= failing_ids),
+        is_overdue=name in _OVERDUE_MS and not failing and now_ms - ran_ms > _OVERDUE_MS[name],
     )
+    if failing and name.startswith(_CHANNEL_PARTS):
+        return _name_failing_channel(task)
     return _name_failing_rules(task, failing) if name == RULES and failing else task
 
 
@@ -115,3 +125,10 @@ def _name_failing_rules(task: TaskHealth, failing: Sequence[TaskStatus]) -> Task
         return replace(task, failing_since_ms=None)  # The rules were disabled or deleted.
     error = f"Rules: {format_names(names)}. {task.error}"
     return replace(task, error=error, fails_everywhere=task.fails_everywhere and len(names) == len(rules))
+
+
+def _name_failing_channel(task: TaskHealth) -> TaskHealth:
+    channel = Channel.objects.filter(pk=int(task.name.rpartition(" ")[2]), enabled=True).first()
+    if channel is None:
+        return replace(task, failing_since_ms=None)
+    return replace(task, error=f"Channel: {channel.name}. {task.error}", fails_everywhere=False)

@@ -14,6 +14,7 @@ from django.core.management import call_command
 
 from brokers.alerts.models import Rule
 from brokers.messages.archiving import archive_messages
+from brokers.problems.models import SystemProblem
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import AuditEntry, Role
 from dashboard.core.config.data_folder import BASE_DIR
@@ -48,6 +49,14 @@ def test_problems_include_recommendations_unless_filtered(warren):
     for option, expected in (("include", [False, True]), ("exclude", [False]), ("only", [True])):
         items = json.loads(warren("problems", "shop", "--json", "--recommendations", option)[1])
         assert [item["recommendation"] for item in items] == expected
+
+
+def test_system_problems_are_mentioned_and_listed_separately(warren):
+    SystemProblem.objects.create(kind="disk", severity="warning", title="Disk is filling", started_ms=1, found_ms=1)
+    status, output, note = warren("problems", "--json")
+    assert (status, json.loads(output)) == (0, [])
+    assert "Warren itself has 1 open problem" in note
+    assert "Disk is filling" in warren("problems", "--own")[1]
 
 
 def test_cli_fetches_every_page_of_a_list(warren, monkeypatch, tmp_path):

@@ -89,6 +89,7 @@ def test_unreachable_broker_is_no_backup_problem(warren: Installation) -> None:
         PollState.objects.update(failures=9)
         assert warren.run(2, partial(run_nightly_backup, broker.pk), minutes=30)
     assert not list_titles()
+    assert "503" in read_system_status(now_ms()).backups[1].error
 
 
 @pytest.mark.parametrize("tags", ["monitoring", "monitoring,policymaker"])

@@ -8,10 +8,11 @@ from typing import Any
 import pytest
 
 from brokers.alerts.channels import services
-from brokers.alerts.models import Rule
+from brokers.alerts.models import Channel, Rule
 from brokers.clock import now_ms
 from brokers.problems.models import SystemProblem
 from dashboard import schedule
+from dashboard.problems.notifications.heartbeat import beat
 from dashboard.problems.system import self_check
 from tests.alerts.receivers import http_receiver, status
 from tests.alerts.rows import make_rule
@@ -121,4 +122,32 @@ def test_failing_rules_are_one_problem(warren: Installation) -> None:
     [payload] = list_payloads(ops)
     assert "Rules: Depth, Lag." in payload["text"]
     Rule.objects.filter(name="Memory").delete()
+    assert not warren.run(1)
+
+
+@pytest.mark.parametrize(
+    ("name", "title", "has_heartbeat"),
+    [
+        (schedule.TRACK.label, "Problem tracking has stopped", False),
+        ("Job cleanup", "Background work has stopped", True),
+    ],
+)
+def test_task_that_stops_running_is_a_problem(warren: Installation, name: str, title: str, has_heartbeat: bool) -> None:
+    record_run(name, function=list)
+    assert warren.run(2, minutes=200) == has_heartbeat
+    assert list_titles() == [title]
+
+
+def test_self_check_that_stops_running_stops_the_heartbeat(warren: Installation) -> None:
+    warren.run(1)
+    warren.clock.advance(11 * 60)
+    assert not beat()
+
+
+def test_crashing_delivery_stops_the_heartbeat_only_without_another_channel(warren: Installation) -> None:
+    ops = warren.add_channel("ops", fallback=True)
+    warren.add_channel("pager")
+    assert warren.run(2, partial(record_run, f"Delivery to channel {Channel.objects.get(name='pager').pk}"))
+    assert "Channel: pager." in list_payloads(ops)[0]["text"]
+    Channel.objects.filter(name="ops").update(enabled=False)
     assert not warren.run(1)
