@@ -33,7 +33,6 @@ def beat() -> bool:
         summarize_response_or_raise(url, post(url, b"", {}, is_from_settings=True))
     except DeliveryError as error:
         logger.warning("Could not send the heartbeat: %s", error.detail)
-        # Users see the text of an OSError, but only the type of an unknown exception.
-        record_failure(ConnectionError(0, error.detail.removesuffix(".")))
+        record_failure(error.detail)
         return False
     return True
