@@ -38,15 +38,16 @@ def test_side_task_notifies_once_and_resolves(warren: Installation, brokers: int
     assert not list_titles()
 
 
-def test_failing_notify_task_notifies_and_stops_the_heartbeat(warren: Installation) -> None:
+def test_failing_notify_task_notifies_and_stops_the_heartbeat(warren: Installation, settings: Any) -> None:
+    settings.WARREN_REMIND_HOURS = 0.1
     ops = warren.add_channel("ops", least="critical")
     fail = partial(record_run, schedule.NOTIFY.label)
     assert not warren.run(3, fail)
     assert list_received(ops) == ["Critical: Notification creation is failing (Warren)"]
-    warren.run(1, fail, minutes=240)
+    warren.run(1, fail, minutes=7)
     assert len(ops.requests) == 2
     SystemProblem.objects.update(acknowledged_ms=now_ms())
-    assert not warren.run(1, fail, minutes=240)
+    assert not warren.run(1, fail, minutes=7)
     assert len(ops.requests) == 2
 
 
@@ -150,4 +151,5 @@ def test_crashing_delivery_stops_the_heartbeat_only_without_another_channel(warr
     assert warren.run(2, partial(record_run, f"Delivery to channel {Channel.objects.get(name='pager').pk}"))
     assert "Channel: pager." in list_payloads(ops)[0]["text"]
     Channel.objects.filter(name="ops").update(enabled=False)
+    warren.is_delivering = False
     assert not warren.run(1)
