@@ -12,6 +12,7 @@ from django.core.management import call_command
 from django.db.models import F
 from django.test import Client
 
+from brokers.periodic.models import TaskStatus
 from brokers.teams.models import Membership, Team
 from dashboard.accounts import tokens
 from dashboard.accounts.actions import members as people
@@ -24,6 +25,7 @@ from dashboard.accounts.sso import mappings, recheck
 from dashboard.accounts.sso.models import Identity
 from dashboard.accounts.sso.oidc import OidcClient
 from dashboard.accounts.sso.tasks import recheck_members
+from dashboard.celery import app
 from dashboard.core.config.sso import load_sso_settings
 from tests.accounts.sso.helpers import get_token_status, is_signed_in, list_roles, map_role
 from tests.accounts.sso.provider import Provider
@@ -202,6 +204,8 @@ def test_wrong_client_secret_does_not_revoke_access(provider, settings):
     recheck_after(minutes=6)
     assert is_signed_in(client)
     assert "WARREN_OIDC_CLIENT_SECRET" in Identity.objects.get().check_error
+    app.tasks["dashboard.sso.tasks.recheck_members"]()
+    assert "WARREN_OIDC_CLIENT_SECRET" in TaskStatus.objects.get().error
 
 
 def test_member_without_refresh_token_must_sign_in_again(provider, settings):
