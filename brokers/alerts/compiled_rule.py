@@ -50,12 +50,25 @@ def compile_rule(rule: Rule) -> CompiledRule:
     return CompiledRule(rule.measure, build_scope(rule), build_condition(rule), rule.pk or 0, rule.revision)
 
 
-def load_enabled_rules() -> tuple[CompiledRule, ...]:
+@dataclass(slots=True)
+class EnabledRule:
+    """A rule that is compiled on first use, so that one that can't be compiled doesn't affect the others."""
+
+    row: Rule
+    _compiled: CompiledRule | None = None
+
+    def compile_for_broker(self, name: str) -> list[CompiledRule]:
+        """Return a list with the compiled rule, or an empty one if the rule doesn't apply to the broker."""
+        self._compiled = self._compiled or compile_rule(self.row)
+        return [self._compiled] if self._compiled.scope.matches_broker(name) else []
+
+
+def load_enabled_rules() -> tuple[EnabledRule, ...]:
     """Return the enabled rules. This costs one cheap query unless a rule has changed."""
     totals = Rule.objects.filter(enabled=True).aggregate(Count("id"), Max("changed_ms"), Sum("revision"), Sum("id"))
     return _load_rules_cached(tuple(totals.values()))
 
 
 @lru_cache(maxsize=1)
-def _load_rules_cached(_signature: tuple[object, ...]) -> tuple[CompiledRule, ...]:
-    return tuple(compile_rule(rule) for rule in Rule.objects.filter(enabled=True).order_by("id"))
+def _load_rules_cached(_signature: tuple[object, ...]) -> tuple[EnabledRule, ...]:
+    return tuple(EnabledRule(rule) for rule in Rule.objects.filter(enabled=True).order_by("id"))

@@ -13,7 +13,7 @@ from django.db.models import F
 from brokers import clock
 from brokers.alerts import memory, record
 from brokers.alerts.apps import RULE_PART
-from brokers.alerts.compiled_rule import STALENESS, CompiledRule, load_enabled_rules
+from brokers.alerts.compiled_rule import STALENESS, CompiledRule, EnabledRule, load_enabled_rules
 from brokers.alerts.models import Watch
 from brokers.alerts.rule_values import MetricSamples, RuleSampleReader
 from brokers.alerts.selection import RemovedObjects, RuleMatchCache, add_out_of_scope_objects, merge_object_ids
@@ -63,9 +63,7 @@ def evaluate_rules(broker_id: int, directory: ObjectIndex | None = None, *, sile
     if broker is None:
         return 0
     enabled = load_enabled_rules()
-    rules = [
-        rule for rule in enabled if rule.scope.matches_broker(broker.name) and (rule.measure == STALENESS or not silent)
-    ]
+    rules, errors = _compile_rules([one for one in enabled if one.row.measure == STALENESS or not silent], broker)
     # A broker that has never responded has no snapshot.
     newest_ms, previous_ms = _get_last_poll_times(broker_id)
     if not rules or not (newest_ms or silent):
@@ -84,11 +82,10 @@ def evaluate_rules(broker_id: int, directory: ObjectIndex | None = None, *, sile
     # If this fails, each rule reads its own metric.
     objects_seen = run_part(PREFETCH_PART, broker_id, partial(_prefetch_metrics, rules, reader, objects), default=0)
     remembered = record.load_evaluation_state(watch)
-    ids = {str(rule.id) for rule in enabled}
+    ids = {str(one.row.pk) for one in enabled}
     known_ms = {key: at_ms for key, at_ms in watch.known_ms.items() if key in ids}
-    after = {key: active for key, active in remembered.items() if silent}
+    after = {key: active for key, active in remembered.items() if silent or key[0] in errors}
     changes: list[tuple[CompiledRule, AlertTransitions]] = []
-    errors: dict[int, str] = {}
     for rule in rules:
         before = remembered.get(rule.key, create_empty_state())
         if before.at_ms > until_ms + AHEAD_MS:
@@ -115,6 +112,20 @@ def evaluate_rules(broker_id: int, directory: ObjectIndex | None = None, *, sile
     if not silent:
         record.save_rule_errors(rules, errors)
     return written
+
+
+def _compile_rules(enabled: Sequence[EnabledRule], broker: Broker) -> tuple[list[CompiledRule], dict[int, str]]:
+    """Return the rules that apply to a broker, and an error for the ID of each rule that failed."""
+    rules: list[CompiledRule] = []
+    errors = {}
+    for rule in enabled:
+        select = partial(rule.compile_for_broker, broker.name)
+        selected = run_part(f"{RULE_PART} {rule.row.pk}", broker.pk, select, default=None)
+        if selected is None:
+            errors[rule.row.pk] = _UNEXPECTED_ERROR
+        else:
+            rules += selected
+    return rules, errors
 
 
 def _prefetch_metrics(rules: Sequence[CompiledRule], reader: RuleSampleReader, objects: ObjectIndex) -> int:
