@@ -97,6 +97,20 @@ def test_each_service_sends_only_to_its_known_host(caught: CapturedRequests) -> 
         assert "@everyone" not in str(caught)
 
 
+@pytest.mark.planted_fault
+def test_each_service_gets_a_message_if_its_formatting_crashes(
+    caught: CapturedRequests, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(transport, "quote", None)  # breaks the links of a Teams card
+    # A number isn't a valid line, so building the text raises.
+    message = msgspec.structs.replace(MESSAGE, lines=("orders", 1), link="https://warren.example.org/")
+    for number, address in enumerate(ADDRESSES):
+        caught.clear()
+        channel = services.create_channel(f"c{number}", "apprise", {"url": address})
+        assert attempt_delivery(channel, message, "k").is_delivered
+        assert "could not add the details" in str(caught)
+
+
 @all_cases(
     "address",
     [

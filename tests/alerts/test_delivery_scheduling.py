@@ -83,6 +83,7 @@ def test_notification_that_another_worker_just_sent_is_skipped(outbox, monkeypat
     assert second.attempts.get().error == ""
 
 
+@pytest.mark.planted_fault
 def test_unexpected_error_is_retried(outbox):
     notification = outbox.add()
     outbox.deliver(ValueError("secret"))

@@ -38,12 +38,7 @@ class Cluster:
         """Poll and notify for some time, and return the messages that each channel got."""
         for _ in range(seconds // step):
             self.clock.advance(step)
-            self._published += step
-            objects = {
-                Kind.NODE: [self._build_node(name) for name in "ab"],
-                Kind.VHOST: [SnapshotObject("", "/", {"ready": 0}, VhostDetail())],
-                Kind.QUEUE: [self._build_queue(name) for name in self.queues],
-            }
+            objects = self.build_objects(step)
             append_snapshot(self.broker, objects, at_ms=self.clock.now_ms, cadence_ms=step * 1000)
             evaluate_rules(self.broker.pk)
             self.problems = record_new_and_resolved_problems(self.clock.now_ms)
@@ -57,6 +52,15 @@ class Cluster:
 
     def run_for_titles(self, seconds: int, step: int = 30) -> dict[str, list[str]]:
         return {name: [one.title for one in own] for name, own in self.run(seconds, step).items()}
+
+    def build_objects(self, step: int) -> dict[Kind, list[SnapshotObject]]:
+        """Return what a poll finds `step` seconds after the previous one."""
+        self._published += step
+        return {
+            Kind.NODE: [self._build_node(name) for name in "ab"],
+            Kind.VHOST: [SnapshotObject("", "/", {"ready": 0}, VhostDetail())],
+            Kind.QUEUE: [self._build_queue(name) for name in self.queues],
+        }
 
     def _build_node(self, name: str) -> SnapshotObject:
         alarm = self.faults.get(name) == "alarm"

@@ -99,6 +99,23 @@ def test_api_runs_and_lists_probes(any_broker, vhost):
     assert Client().get(address, **asked).json()["items"] == [one]
 
 
+def test_manual_probe_changes_no_metric(any_broker, vhost, client):
+    """Problems and alert rules see probes only through these metrics."""
+    row = register_test_broker(any_broker)
+    client.force_login(make_user("root", Role.ADMINISTRATOR))
+
+    def submit(action, name):
+        client.post(f"/brokers/{row.pk}/probe", {"act": action, "vhost": name, "queue_type": "classic"})
+
+    submit("now", f"{vhost}-typo")
+    assert get_probe_metrics(row.pk, now_ms()) == {}
+    submit("plan", f"{vhost}-typo")
+    services.run_scheduled_probe(row.pk)
+    submit("now", vhost)
+    assert [one.failed for one in ProbeRound.objects.order_by("pk")] == ["open", "open", ""]
+    assert get_probe_metrics(row.pk, now_ms()) == {"probe_failed": 1}
+
+
 def test_viewer_cannot_run_a_probe(any_broker, vhost):
     row = register_test_broker(any_broker)
     client, address = Client(), f"/brokers/{row.pk}/probe"
