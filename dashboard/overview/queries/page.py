@@ -18,7 +18,7 @@ from dashboard.overview.queries.broker_rows import BrokerRow, build_broker_row, 
 from dashboard.overview.queries.headline_values import build_headline_metric_cells
 from dashboard.overview.queries.top_queues import TopQueues, rank_top_queues
 from dashboard.problems.queries.open_problems import OpenProblems, list_open_problems
-from dashboard.problems.queries.page import build_top_problem_rows
+from dashboard.problems.queries.page import build_top_problem_rows, merge_rows
 from dashboard.problems.queries.rows import ProblemRow, build_live_problem_values
 from dashboard.problems.queries.summary import (
     describe_broker_reachability,
@@ -30,8 +30,6 @@ from dashboard.timeline.queries import Event, TimelineTarget, list_chart_markers
 from dashboard.timeline.queries.read import NOTABLE
 
 TOP_PROBLEMS = 5
-# The remaining rows are for brokers, so that expiring tokens never hide an outage.
-TOP_SYSTEM_PROBLEMS = 2
 RECENT_EVENTS = 5
 
 
@@ -44,7 +42,8 @@ class Overview:
 
     problems: OpenProblems
     top_problems: tuple[ProblemRow, ...]
-    top_system_problems: tuple[SystemProblemRow, ...]
+    # The rows to show, including system problems. See `merge_rows`.
+    top_rows: list[tuple[SystemProblemRow | ProblemRow, bool]]
     rows: tuple[BrokerRow, ...]
     counted: tuple[VisibleBrokerState, ...]
     top: TopQueues
@@ -85,8 +84,7 @@ def build_overview(
     if broker_id is not None and not problems.facts:
         return None
     counted = list_brokers_for_totals(problems, vhost)
-    system = problems.system[: max(TOP_SYSTEM_PROBLEMS, TOP_PROBLEMS - len(problems.active))]
-    top_problems = build_top_problem_rows(rights, problems, TOP_PROBLEMS - len(system), now_ms)
+    top_problems = build_top_problem_rows(rights, problems, TOP_PROBLEMS, now_ms)
     top = rank_top_queues(counted, now_ms)
     cells = {
         **build_live_problem_values(top_problems),
@@ -113,7 +111,7 @@ def build_overview(
     return Overview(
         problems=problems,
         top_problems=top_problems,
-        top_system_problems=system,
+        top_rows=merge_rows(problems.system, top_problems)[:TOP_PROBLEMS],
         rows=tuple(build_broker_row(facts, problems) for facts in problems.facts),
         counted=counted,
         top=top,

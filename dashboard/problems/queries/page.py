@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import heapq
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -22,7 +23,7 @@ from dashboard.problems.queries.filters import (
     group_similar_problems,
 )
 from dashboard.problems.queries.open_problems import OpenProblems, list_open_problems, list_resolved_problems
-from dashboard.problems.queries.problem import Problem, ProblemStatus
+from dashboard.problems.queries.problem import RANKS, Problem, ProblemStatus
 from dashboard.problems.queries.rows import ProblemRow, build_live_problem_values, build_problem_rows
 from dashboard.problems.queries.summary import (
     describe_empty_problem_list,
@@ -56,8 +57,12 @@ class ProblemsPage:
     members: tuple[ProblemRow, ...]
     # The number of problems on the other tab that match the filters.
     on_other_tab: int
-    # These come first on the first page.
+    # Only on the first page.
     system: tuple[SystemProblemRow, ...]
+
+    @property
+    def all_rows(self) -> list[tuple[SystemProblemRow | ProblemRow, bool]]:
+        return merge_rows(self.system, self.rows)
 
     def build_live_view(self, minute: int = 0) -> View:
         """Return the data for live updates of the page.
@@ -179,3 +184,12 @@ def build_top_problem_rows(
 ) -> tuple[ProblemRow, ...]:
     """Return table rows for the worst active problems. `max_rows` is the maximum number of rows."""
     return build_problem_rows(rights, problems.facts, group_similar_problems(problems.active)[:max_rows], now_ms)
+
+
+def merge_rows(
+    system: Sequence[SystemProblemRow], rows: Sequence[ProblemRow]
+) -> list[tuple[SystemProblemRow | ProblemRow, bool]]:
+    """Merge both lists by severity. Return each row, and whether it is a system problem."""
+    lists: list[Sequence[SystemProblemRow | ProblemRow]] = [system, rows]
+    merged = heapq.merge(*lists, key=lambda row: RANKS[row.severity])
+    return [(row, isinstance(row, SystemProblemRow)) for row in merged]

@@ -60,8 +60,8 @@ def iter_backup_faults(now_ms: int) -> Iterator[Fault]:
             subject="data",
             name=own.name,
             title="Backup of Warren’s data failed",
-            detail="The last run of the backup command wrote no backup.",
-            advice=f"Fix the error, then run `{COMMAND} backup` again.",
+            detail="The last backup command failed.",
+            advice=f"Fix the error, then run “{COMMAND} backup” again.",
             error=own.error,
             started_ms=own.result.failing_since_ms,
         )

@@ -67,7 +67,7 @@ def _build_fault(subject: str, name: str, detail: str) -> Fault:
         name=name,
         title=f"{name} has stopped",
         detail=detail,
-        advice=f"Run `{COMMAND} doctor` to check Warren’s processes and clock.",
+        advice=f"Run “{COMMAND} doctor” to check Warren’s processes and clock.",
         severity="critical",
         delay_ms=_CATCH_UP_MS,
     )

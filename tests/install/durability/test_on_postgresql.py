@@ -26,6 +26,7 @@ _STORED = [
     ),
     "tests/brokers/registry/test_slots.py",
     *(f"tests/alerts/test_{name}.py" for name in ("composing", "delivery", "failing_channels")),
+    *(f"tests/problems/system/test_{name}.py" for name in ("tasks", "channels", "pages")),
     "tests/brokers/collect/test_claims.py",
     "tests/charts/dashboards/test_dashboards.py",
     "tests/brokers/jobs/test_leases.py",

@@ -15,7 +15,8 @@ from dashboard.accounts.models import ApiToken, AuditEntry, Role
 from dashboard.accounts.rights import load_rights
 from dashboard.install.checks.system_check import check_system_status
 from dashboard.problems.queries.open_problems import get_problem_count
-from tests.problems.support import store_poll
+from tests.alerts.rows import make_rule
+from tests.problems.support import fire_alert, queue_without_consumers, store_poll
 from tests.problems.system.support import Installation, record_run
 from tests.support.builders import make_user
 from tests.support.pages import signed_in
@@ -73,3 +74,12 @@ def test_operator_acknowledges_until_the_problem_resolves(warren: Installation) 
     warren.run(2, partial(record_run, "Job cleanup", function=list))
     assert client.post(api, {}, "application/json").status_code == 409
     assert TITLE in client.get("/problems?status=resolved").text
+
+
+def test_critical_alert_is_listed_before_a_system_warning() -> None:
+    broker = store_poll(queue_without_consumers("a", "orders"))
+    fire_alert(make_rule("Orders are late", severity="critical"), broker, "a", "orders")
+    client = signed_in(make_user("ada", Role.ADMINISTRATOR))
+    for path in ("/", "/problems"):
+        text = client.get(path).text
+        assert text.index(f"/brokers/{broker.pk}/problems/") < text.index(TITLE)

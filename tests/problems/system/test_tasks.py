@@ -69,6 +69,13 @@ def test_failing_self_check_is_reported_or_stops_the_heartbeat(warren: Installat
     assert not warren.run(1)
 
 
+@pytest.mark.parametrize("kind", [kind for kind in self_check.DETECTORS if kind != SystemProblem.Kind.TASK])
+def test_failing_detector_is_a_problem(warren: Installation, monkeypatch: Any, kind: SystemProblem.Kind) -> None:
+    monkeypatch.setitem(self_check.DETECTORS, kind, crash)
+    assert warren.run(3)
+    assert list_titles() == [f"{kind.label} self-check is failing"]
+
+
 def test_failing_detector_keeps_its_problem_open(warren: Installation, monkeypatch: Any) -> None:
     make_broker()
     warren.is_polling = False
