@@ -11,11 +11,11 @@ from typing import Final
 from django.db.models import Max, QuerySet
 
 from brokers import clock
-from brokers.libraries.generated_names import get_family
+from brokers.libraries.generated_names import build_family_regex, get_family
 from brokers.nul_characters import remove_nul_characters, replace_nul_characters
 from brokers.registry.models import Broker
 from brokers.usage.coverage import SourceCoverage, read_coverage
-from brokers.usage.evidence import PERIOD_MS, Usage, read_activity_per_user_and_vhost
+from brokers.usage.evidence import PERIOD_MS, RecordedOperation, Usage, read_activity_per_user_and_vhost
 from brokers.usage.models import Observation, UsageState
 from brokers.usage.operations import FAILURES, UsageOperation, UsageSource
 from dashboard.access.queries.levels import PERMISSIONS
@@ -109,12 +109,12 @@ class RecordedAction:
 class OperationUsageRow:
     """The queues or exchanges on which a user performed one kind of operation.
 
-    - `names`: (name, is auto-generated) pairs for the ones to display.
+    - `names`: the names and families to display.
     - `more`: how many others there are.
     """
 
     verb: str
-    names: tuple[tuple[str, bool], ...]
+    names: tuple[str, ...]
     more: int
     at: dt.datetime
 
@@ -241,19 +241,23 @@ def _summarize_usage_by_permission(usage: Usage) -> list[PermissionUse]:
         by_operation = defaultdict(list)
         for use in usage.get_operations_requiring_permission(permission):
             by_operation[use.operation].append(use)
-        lines = tuple(
-            OperationUsageRow(
-                _VERBS[operation],
-                tuple((get_family(use.name) if use.pattern else use.name, bool(use.pattern)) for use in uses[:_NAMES]),
-                len(uses[_NAMES:]),
-                _ms_to_datetime(max(use.last_ms for use in uses)),
-            )
-            for operation, uses in by_operation.items()
-        )
+        lines = tuple(_build_operation_row(uses) for uses in by_operation.values())
         # The page explains a missing listener once, not for each permission.
         caveats = tuple(spot.text for spot in usage.get_monitoring_limitations(permission) if spot.code != "no_events")
         result.append(PermissionUse(permission, lines, caveats))
     return result
+
+
+def _build_operation_row(uses: list[RecordedOperation]) -> OperationUsageRow:
+    families = {get_family(use.name) for use in uses if use.pattern}
+    patterns = {use.pattern for use in uses if use.pattern}
+    # Some queues were recorded by name before their family was known.
+    fixed = {
+        use.name for use in uses if not use.pattern and not (patterns and build_family_regex(use.name) in patterns)
+    }
+    names = (*sorted(fixed), *sorted(families))
+    last = _ms_to_datetime(max(use.last_ms for use in uses))
+    return OperationUsageRow(_VERBS[uses[0].operation], names[:_NAMES], len(names[_NAMES:]), last)
 
 
 def _get_recorded_actions_in_vhosts(broker: Broker, vhosts: Collection[str] | None) -> QuerySet[Observation]:

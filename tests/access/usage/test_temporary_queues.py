@@ -14,6 +14,7 @@ from brokers.usage.evidence import read_user_activity
 from brokers.usage.interpreter import EventInterpreter
 from brokers.usage.models import UsageState
 from brokers.usage.owners import load_queue_owners
+from dashboard.access.queries.usage import _summarize_usage_by_permission
 from tests.access.reviews.test_suggestions import access, consumer, evidence, suggest, with_queues
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 
@@ -56,3 +57,12 @@ def test_lasting_queues_keep_their_own_rows():
         handle(shop, "consumer.created", queue=name)
     uses = read_user_activity(shop, "app", "shop", 0).uses
     assert [use.pattern or use.name for use in uses] == ["jobs.100", "orders.100", r"jobs\.[0-9]+"]
+
+
+def test_page_lists_earlier_rows_under_their_family():
+    shop = make_broker()
+    for name in ("cache.agent-xkqzp", "orders"):
+        handle(shop, "queue.created", name=name)
+    handle(shop, "queue.created", name="cache.agent-m2tlw", auto_delete=True)
+    configure, *_ = _summarize_usage_by_permission(read_user_activity(shop, "app", "shop", 0))
+    assert [line.names for line in configure.lines] == [("orders", "cache.agent-*")]
