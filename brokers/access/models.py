@@ -53,6 +53,16 @@ class Plan(models.Model):
     claim = models.CharField(max_length=16, blank=True, default="")
     claimed_until_ms = models.BigIntegerField(default=0)
 
+    class Meta:
+        indexes: ClassVar[list[models.Index]] = [
+            models.Index(fields=["made_ms"], name="access_plan_made"),
+            models.Index(
+                fields=["applied_ms", "made_ms"], name="access_plan_unapplied", condition=models.Q(applied_ms=None)
+            ),
+            models.Index(fields=["broker", "ended_ms"], name="access_plan_ended"),
+            models.Index(fields=["broker", "claimed_until_ms"], name="access_plan_claimed"),
+        ]
+
 
 class Trial(models.Model):
     """Compares a plan with the usage since `started_ms`, until the plan is applied. Results are not stored."""
@@ -114,6 +124,9 @@ class PlanStep(RecordChange):
         constraints: ClassVar[list[models.BaseConstraint]] = [
             models.UniqueConstraint(fields=["plan", "number"], name="access_step"),
         ]
+        indexes: ClassVar[list[models.Index]] = [
+            models.Index(fields=["at_ms"], name="access_step_at"),
+        ]
 
 
 # The steps after which RabbitMQ may refuse something new. Without topic permissions, every routing key is allowed.
@@ -135,7 +148,10 @@ class AccessChange(RecordChange):
     author = models.TextField(blank=True, default="", db_default="")
 
     class Meta:
-        indexes: ClassVar[list[models.Index]] = [models.Index(fields=["broker", "-at_ms"], name="access_change_at")]
+        indexes: ClassVar[list[models.Index]] = [
+            models.Index(fields=["broker", "-at_ms"], name="access_change_at"),
+            models.Index(fields=["at_ms"], name="access_change_time"),
+        ]
 
 
 class AccessSeen(models.Model):

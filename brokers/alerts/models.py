@@ -133,7 +133,9 @@ class Alert(models.Model):
         indexes: ClassVar[list[models.Index]] = [
             models.Index(fields=["broker", "state"], name="alert_by_broker"),
             models.Index(fields=["fired_ms"], name="alert_by_time"),
-            models.Index(fields=["broker", "object"], name="alert_by_object"),
+            models.Index(fields=["broker", "object", "fired_ms"], name="alert_by_object_time"),
+            models.Index(fields=["broker", "fired_ms"], name="alert_by_broker_time"),
+            models.Index(fields=["state", "ended_ms"], name="alert_by_state"),
         ]
 
 
@@ -192,6 +194,11 @@ class Silence(models.Model):
     names = models.JSONField(null=True, blank=True)
     # The silence has expired, and the alerts that were still firing have been notified again.
     done = models.BooleanField(default=False, db_default=False)
+
+    class Meta:
+        indexes: ClassVar[list[models.Index]] = [
+            models.Index(fields=["ends_ms"], name="silence_unprocessed", condition=Q(done=False)),
+        ]
 
     @cached_property
     def name_set(self) -> frozenset[str]:
@@ -273,6 +280,12 @@ class Notification(models.Model):
         indexes: ClassVar[list[models.Index]] = [
             models.Index(fields=["next_try_ms"], name="notification_due", condition=Q(next_try_ms__isnull=False)),
             models.Index(fields=["created_ms"], name="notification_ungrouped", condition=Q(group="")),
+            models.Index(fields=["outcome", "channel"], name="notification_outcome"),
+            models.Index(
+                fields=["channel", "next_try_ms"],
+                name="notification_channel_due",
+                condition=Q(next_try_ms__isnull=False),
+            ),
         ]
 
 
@@ -341,6 +354,10 @@ class Recipient(models.Model):
                 condition=Q(alert=None, closed_ms=None),
                 name="one_problem_recipient",
             ),
+        ]
+        indexes: ClassVar[list[models.Index]] = [
+            models.Index(fields=["broker", "closed_ms"], name="recipient_by_broker"),
+            models.Index(fields=["channel", "closed_ms"], name="recipient_open", condition=Q(closed_ms=None)),
         ]
 
     @property

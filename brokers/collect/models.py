@@ -83,4 +83,6 @@ class BrokerEvent(models.Model):
             models.Index(
                 fields=["broker", "-at_ms", "-id"], condition=models.Q(end_ms__isnull=False), name="event_downtime"
             ),
+            models.Index(fields=["at_ms"], name="event_at"),
+            models.Index(fields=["broker", "kind", "at_ms"], name="event_by_kind"),
         ]

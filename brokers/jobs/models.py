@@ -75,7 +75,12 @@ class Job(models.Model):
                 fields=["source"], condition=Q(state__in=list(map(str, LIVE))) & ~Q(source=""), name="job_source"
             ),
         ]
-        indexes: ClassVar[list[models.Index]] = [models.Index(fields=["state"], name="job_state")]
+        indexes: ClassVar[list[models.Index]] = [
+            models.Index(fields=["state"], name="job_state"),
+            models.Index(fields=["source", "kind"], name="job_by_source"),
+            models.Index(fields=["kind", "id"], name="job_by_kind"),
+            models.Index(fields=["ended_ms"], name="job_by_end", condition=models.Q(ended_ms__isnull=False)),
+        ]
 
     @property
     def is_live(self) -> bool:

@@ -97,6 +97,7 @@ class ArchivedMessage(models.Model):
             models.Index(
                 fields=["broker", "vhost", "queue"], condition=models.Q(acknowledged=False), name="inbox_unacked"
             ),
+            models.Index(fields=["place", "broker", "vhost", "queue"], name="inbox_place"),
         ]
 
 
@@ -140,7 +141,10 @@ class FailureGroup(models.Model):
         constraints: ClassVar[list[models.BaseConstraint]] = [
             models.UniqueConstraint(fields=["broker", "vhost", "queue", "key"], name="failure_group"),
         ]
-        indexes: ClassVar[list[models.Index]] = [models.Index(fields=["key"], name="failure_group_key")]
+        indexes: ClassVar[list[models.Index]] = [
+            models.Index(fields=["key"], name="failure_group_key"),
+            models.Index(fields=["read_ms"], name="failure_group_read"),
+        ]
 
     @property
     def state(self) -> GroupState:

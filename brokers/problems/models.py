@@ -89,7 +89,7 @@ class Occurrence(models.Model):
         ]
         indexes: ClassVar[list[models.Index]] = [
             models.Index(fields=["broker", "ended_ms"], name="occurrence_by_end"),
-            models.Index(fields=["key"], name="occurrence_by_key"),
+            models.Index(fields=["key", "ended_ms"], name="occurrence_by_key_end"),
         ]
 
     @classmethod

@@ -7,6 +7,7 @@ from urllib.parse import urlsplit
 
 from django.db import models
 
+from brokers.clock import HOUR_MS
 from brokers.rabbitmq.hosting import detect_hosting_provider
 
 
@@ -68,6 +69,9 @@ class Broker(models.Model):
         return detect_hosting_provider(urlsplit(self.management_url).hostname or "")
 
 
+SHORT_LIVED = models.Q(gone_ms__lt=models.F("first_seen_ms") + HOUR_MS)
+
+
 class BrokerObject(models.Model):
     """A queue, exchange, vhost or node that Warren has seen on a broker.
 
@@ -93,7 +97,26 @@ class BrokerObject(models.Model):
             models.UniqueConstraint(fields=["broker", "kind", "slot"], name="object_slot"),
             models.UniqueConstraint(fields=["broker", "kind", "vhost", "name"], name="object_name"),
         ]
-        indexes: ClassVar[list[models.Index]] = [models.Index(fields=["broker", "revision"], name="object_revision")]
+        indexes: ClassVar[list[models.Index]] = [
+            models.Index(fields=["broker", "revision"], name="object_revision"),
+            # SQLite chooses the index that matches the most columns, so this one includes its condition's column.
+            models.Index(
+                fields=["gone_ms", "broker", "kind", "vhost", "name"],
+                name="object_existing",
+                condition=models.Q(gone_ms=None),
+            ),
+            models.Index(
+                fields=["broker", "kind", "gone_ms", "first_seen_ms"],
+                name="object_deleted",
+                condition=models.Q(gone_ms__isnull=False),
+            ),
+            models.Index(fields=["broker", "gone_ms"], name="object_short_lived", condition=SHORT_LIVED),
+            models.Index(
+                fields=["broker", "kind", "last_read_ms"],
+                name="object_read",
+                condition=models.Q(last_read_ms__isnull=False),
+            ),
+        ]
 
 
 class ObjectRevision(models.Model):

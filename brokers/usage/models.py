@@ -79,7 +79,8 @@ class CoveredPeriod(models.Model):
 
     class Meta:
         indexes: ClassVar[list[models.Index]] = [
-            models.Index(fields=["broker", "source", "to_ms"], name="usage_period")
+            models.Index(fields=["broker", "source", "to_ms"], name="usage_period"),
+            models.Index(fields=["broker", "to_ms"], name="usage_period_end"),
         ]
 
 

@@ -255,6 +255,10 @@ class AuditEntry(models.Model):
             models.Index(fields=["at"], name="audit_entry_at"),
             models.Index(fields=["broker", "at"], name="audit_entry_broker_at"),
             models.Index(fields=["id"], name="audit_entry_not_forwarded", condition=NOT_FORWARDED),
+            models.Index(fields=["subject", "at"], name="audit_entry_subject"),
+            models.Index(fields=["action", "at"], name="audit_entry_action"),
+            models.Index(fields=["who"], name="audit_entry_who"),
+            models.Index(fields=["broker_name"], name="audit_entry_broker_name"),
         ]
 
 

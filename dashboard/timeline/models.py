@@ -28,7 +28,10 @@ class ObservedChange(models.Model):
     author = models.TextField(blank=True, default="", db_default="")
 
     class Meta:
-        indexes: ClassVar[list[models.Index]] = [models.Index(fields=["broker", "-at_ms"], name="observed_change_at")]
+        indexes: ClassVar[list[models.Index]] = [
+            models.Index(fields=["broker", "-at_ms"], name="observed_change_at"),
+            models.Index(fields=["at_ms"], name="observed_change_time"),
+        ]
 
 
 class AffectedObject(models.Model):
@@ -49,7 +52,7 @@ class AffectedObject(models.Model):
 
     class Meta:
         indexes: ClassVar[list[models.Index]] = [
-            models.Index(fields=["broker", "kind", "name"], name="affected_object_name"),
+            models.Index(fields=["broker", "kind", "name", "at_ms"], name="affected_object_name_time"),
             models.Index(fields=["broker", "at_ms"], name="affected_object_at"),
         ]
 
@@ -71,6 +74,7 @@ class TemporaryQueueSummary(models.Model):
         indexes: ClassVar[list[models.Index]] = [
             models.Index(fields=["broker", "-at_ms", "-id"], name="temporary_summary_at"),
             models.Index(fields=["end_ms"], name="temporary_summary_end"),
+            models.Index(fields=["at_ms"], name="temporary_summary_time"),
         ]
 
 

@@ -52,3 +52,7 @@ class Annotation(models.Model):
                 condition=models.Q(end_ms__isnull=True) | models.Q(end_ms__gte=models.F("at_ms")),
             ),
         ]
+        indexes: ClassVar[list[models.Index]] = [
+            models.Index(fields=["broker", "at_ms"], name="annotation_broker_at"),
+            models.Index(fields=["end_ms"], name="annotation_end", condition=models.Q(end_ms__isnull=False)),
+        ]
