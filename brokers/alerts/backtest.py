@@ -2,22 +2,30 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 import numpy as np
+from django.db.models import Q
 
 from brokers.alerts.compiled_rule import STALENESS, CompiledRule
 from brokers.alerts.evaluate import evaluate_samples
 from brokers.alerts.problems import PROBLEMS
 from brokers.alerts.rule_values import MetricSamples, RuleSampleReader, compute_ratios_to_usual_range
-from brokers.alerts.selection import RemovedObjects, find_matching_object_ids, find_removed_objects
+from brokers.alerts.selection import (
+    RemovedObjects,
+    RuleScope,
+    build_scope_matcher,
+    find_matching_object_ids,
+    find_removed_objects,
+)
 from brokers.alerts.state_machine import ActiveAlerts, AlertTransitions, Slots, Stage, create_empty_state
 from brokers.clock import HOUR_MS
 from brokers.metrics.read import read_metrics_by_object
 from brokers.metrics.registry import Form, get_metric_definition
 from brokers.registry.models import Broker
-from brokers.registry.slots import ObjectIndex
+from brokers.registry.slots import ObjectIndex, build_deleted_filter, iter_objects
 
 # Above this many objects, a coarse first pass finds the ones that could have fired.
 FEW, COARSE_MS = 250, 600_000
@@ -37,6 +45,20 @@ class SimulatedAlert:
     fired_ms: int
     ended_ms: int | None
     peak: float
+
+
+def load_backtest_objects(scope: RuleScope, broker_id: int, start_ms: int, end_ms: int) -> ObjectIndex:
+    """Return the objects in a rule's scope that exist now or existed in the period, indexed only by ID."""
+    # The database narrows the names by the pattern's literal start, and the matcher decides.
+    named = Q(name__startswith=re.split(r"[*?[\0]", scope.object)[0])
+    is_in_scope = build_scope_matcher(scope)
+    objects = {
+        entry.slot: entry
+        for lived in (Q(gone_ms=None), build_deleted_filter(start_ms, end_ms))
+        for entry in iter_objects(broker_id, scope.kind, lived & named)
+        if is_in_scope(entry)
+    }
+    return ObjectIndex(broker_id, by_slot={scope.kind: objects})
 
 
 def run_backtest(

@@ -185,13 +185,8 @@ class RuleMatchCache:
 
 
 def merge_object_ids(many: Iterable[Slots]) -> Slots:
-    """Merge sorted arrays of object IDs into one sorted array without duplicates.
-
-    The merge uses a boolean array indexed by ID, so its memory use is proportional to the highest ID.
-    """
+    """Merge sorted arrays of object IDs into one sorted array without duplicates."""
     # Rules with the same scope share one array.
     some = list({id(slots): slots for slots in many if len(slots)}.values())
-    present = np.zeros(1 + max((int(slots[-1]) for slots in some), default=-1), np.bool_)
-    for slots in some:
-        present[slots] = True
-    return np.flatnonzero(present).astype(np.uint32)
+    merged = np.sort(np.concatenate([np.empty(0, np.uint32), *some]))
+    return np.concatenate((merged[:1], merged[1:][merged[1:] != merged[:-1]]))

@@ -27,6 +27,9 @@ from brokers.lag.statistics_interval import BEAT_MS, SAMPLED_MS, Floats, QueueCo
 from brokers.lag.uncounted import MissedTraffic
 from brokers.series.current import build_reorder_function
 
+# IDs are assigned in order and never reused, so a queue whose ID is further behind than this is not new.
+_REMEMBERED_IDS = 100_000
+
 
 @dataclass(slots=True)
 class QueueFlow:
@@ -36,7 +39,8 @@ class QueueFlow:
     at_ms: int = 0
     live: bool = True
     state: FlowState = field(default_factory=FlowState)
-    # The slots seen so far, so that a returning queue is not treated as new.
+    # Whether each slot from `seen_from` on was seen, so that a returning queue is not treated as new.
+    seen_from: int = 0
     seen: NDArray[np.bool_] = field(default_factory=lambda: np.zeros(0, dtype=np.bool_))
     # The net and gross counts of recent readings, oldest first, covering one statistics interval.
     recent: list[Counted] = field(default_factory=list)
@@ -101,16 +105,20 @@ class QueueFlow:
         state.empty_ms = np.where(where, -np.inf, state.empty_ms)
         state.born = np.where(where, 0.0, state.born)
 
-    def mark_queues_as_seen(self, slots: NDArray[np.uint32]) -> None:
-        """Mark queues as previously seen, so that they are not treated as new when they appear."""
-        self.ensure_array_capacity(slots)
-        self.seen[slots] = True
-
-    def ensure_array_capacity(self, slots: NDArray[np.uint32]) -> None:
-        """Enlarge the `seen` array so that it has an element for each of the given queues."""
-        more = int(slots.max(initial=0)) + 1 - len(self.seen)
-        if more > 0:
-            self.seen = np.concatenate((self.seen, np.zeros(more, dtype=np.bool_)))
+    def mark_queues_as_seen(self, slots: NDArray[np.uint32]) -> NDArray[np.bool_]:
+        """Mark queues so that they are not treated as new later. Return a mask of those that were new."""
+        end = int(slots.max(initial=0)) + 1
+        if end > self.seen_from + len(self.seen):
+            start = max(0, end - _REMEMBERED_IDS)
+            kept = self.seen[start - self.seen_from :]
+            self.seen = np.concatenate((kept, np.zeros(end - start - len(kept), dtype=np.bool_)))
+            self.seen_from = start
+        is_recent = slots >= self.seen_from
+        positions = slots[is_recent] - self.seen_from
+        is_new = np.zeros(len(slots), dtype=np.bool_)
+        is_new[is_recent] = ~self.seen[positions]
+        self.seen[positions] = True
+        return is_new
 
 
 @dataclass(frozen=True, slots=True)
@@ -248,7 +256,4 @@ def _update_tracked_queues(flow: QueueFlow, slots: NDArray[np.uint32]) -> NDArra
     flow.state.reorder_arrays(align)
     flow.recent = [(moment, align(net, 0.0), align(gross, 0.0)) for moment, net, gross in flow.recent]
     flow.slots = slots
-    flow.ensure_array_capacity(slots)
-    new = ~flow.seen[slots]
-    flow.seen[slots] = True
-    return new
+    return flow.mark_queues_as_seen(slots)

@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from brokers.metrics import registry
 from brokers.metrics.derive import Values, compute_rolling_slope
 from brokers.metrics.registry import Columns, Form, MetricAggregation, MetricDefinition
-from brokers.metrics.streams import get_stream_ids
+from brokers.metrics.streams import select_stream_ids
 from brokers.series import read as series
 from brokers.series.current import compute_total_messages
 from brokers.series.metrics import Kind
@@ -182,7 +182,7 @@ def _find_streams_to_exclude(
     """
     if kind is not Kind.QUEUE or not any(measure.span_s for measure in measures):
         return frozenset()
-    return get_stream_ids(broker_id).intersection(slots)
+    return select_stream_ids(broker_id, slots)
 
 
 def _resolve_metrics(kind: Kind, names: Sequence[str]) -> list[MetricDefinition]:

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import threading
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from django.db.models import Q
+
 from brokers.by_broker import BrokerCache
-from brokers.registry.models import BrokerObject
+from brokers.registry.models import ObjectRevision
+from brokers.registry.slots import BATCH, iter_objects
 from brokers.series.metrics import Kind
 
 _MARK = b'"type":"stream"'
@@ -23,24 +27,35 @@ def is_stream(detail: bytes) -> bool:
 @dataclass(slots=True)
 class _StreamCache:
     revision: int = 0
-    slots: frozenset[int] = frozenset()
+    # Whether each existing queue is a stream.
+    by_slot: dict[int, bool] = field(default_factory=dict)
     lock: threading.Lock = field(default_factory=threading.Lock)
 
 
 _caches = BrokerCache(lambda _: _StreamCache())
 
 
-def get_stream_ids(broker_id: int) -> frozenset[int]:
-    """Return the IDs of a broker's streams.
-
-    The IDs are cached, so each call loads only the queues that changed since the previous call.
-    """
+def select_stream_ids(broker_id: int, slots: Sequence[int]) -> frozenset[int]:
+    """Return the queue IDs that belong to streams. Existing queues are cached, and deleted ones are queried."""
     cache = _caches[broker_id]
     with cache.lock:
-        rows = BrokerObject.objects.filter(broker_id=broker_id, kind=Kind.QUEUE.value, revision__gt=cache.revision)
-        changed = list(rows.values_list("slot", "detail", "revision").iterator(chunk_size=5000))
-        if changed:
-            streams = {slot for slot, detail, _ in changed if is_stream(bytes(detail))}
-            cache.slots = (cache.slots - {slot for slot, _, _ in changed}) | streams
-            cache.revision = max(revision for _, _, revision in changed)
-        return cache.slots
+        _refresh_cache(broker_id, cache)
+        streams = set(filter(cache.by_slot.get, slots))
+        deleted = [slot for slot in slots if slot not in cache.by_slot]
+    for first in range(0, len(deleted), BATCH):
+        queues = iter_objects(broker_id, Kind.QUEUE, Q(slot__in=deleted[first : first + BATCH]))
+        streams.update(queue.slot for queue in queues if is_stream(queue.detail))
+    return frozenset(streams)
+
+
+def _refresh_cache(broker_id: int, cache: _StreamCache) -> None:
+    revision = ObjectRevision.objects.filter(broker_id=broker_id).values_list("value", flat=True).first() or 0
+    if revision == cache.revision:
+        return
+    changed = Q(revision__gt=cache.revision) if cache.revision else Q(gone_ms=None)
+    for queue in iter_objects(broker_id, Kind.QUEUE, changed):
+        if queue.gone_ms is None:
+            cache.by_slot[queue.slot] = is_stream(queue.detail)
+        else:
+            cache.by_slot.pop(queue.slot, None)
+    cache.revision = revision

@@ -11,7 +11,7 @@ from functools import cache
 from typing import NamedTuple
 
 from django.db import transaction
-from django.db.models import F
+from django.db.models import F, Q
 
 from brokers.registry.models import Broker, BrokerObject, ObjectRevision
 
@@ -59,8 +59,8 @@ _GONE_MS = 120_000
 class ObjectIndex:
     """An in-memory index of a broker's queues, exchanges, vhosts and nodes, by ID and by name.
 
-    Call `refresh` to load changes from the database. Objects that were deleted before the first refresh are left out
-    unless `past` is true. Objects that are deleted later stay in the index until `evict` removes them.
+    Call `refresh` to load changes from the database. Objects that were deleted before the first refresh are left out,
+    unless a starting `revision` is given. Objects that are deleted later stay until `evict_objects` removes them.
     """
 
     broker_id: int
@@ -68,13 +68,14 @@ class ObjectIndex:
     by_slot: dict[str, dict[int, KnownObject]] = field(default_factory=dict)
     by_name: dict[str, dict[ObjectName, int]] = field(default_factory=dict)
     gone: dict[str, set[int]] = field(default_factory=dict)
-    past: bool = False
 
     def refresh(self) -> bool:
         """Load the objects that changed since the last call, and return whether there were any."""
-        rows = BrokerObject.objects.filter(broker_id=self.broker_id, revision__gt=self.revision)
+        rows = BrokerObject.objects.filter(broker_id=self.broker_id)
         highest = self.revision
-        if not self.revision and not self.past:
+        if self.revision:
+            rows = rows.filter(revision__gt=self.revision)
+        else:
             # On the first load, skip deleted objects. Read the revision first, so that concurrent changes are loaded
             # next time.
             newest = ObjectRevision.objects.filter(broker_id=self.broker_id).values_list("value", flat=True)
@@ -104,8 +105,6 @@ class ObjectIndex:
 
     def list_evictable_object_ids(self, kind: str, now_ms: int) -> list[int]:
         """Return the sorted IDs of the objects that were deleted long enough ago to be removed from memory."""
-        if self.past:
-            return []
         objects = self.by_slot.get(kind, {})
         return sorted(slot for slot in self.gone.get(kind, ()) if (objects[slot].gone_ms or 0) < now_ms - _GONE_MS)
 
@@ -130,7 +129,6 @@ class ObjectIndex:
             {kind: dict(objects) for kind, objects in by_slot.items()},
             {kind: dict(slots) for kind, slots in by_name.items()},
             {kind: set(slots) for kind, slots in dict(self.gone).items()},
-            self.past,
         )
 
     def get_object_id(self, kind: str, vhost: str, name: str) -> int | None:
@@ -140,6 +138,20 @@ class ObjectIndex:
     def get_object(self, kind: str, slot: int) -> KnownObject | None:
         """Return the object with the given ID, or None."""
         return self.by_slot.get(kind, {}).get(slot)
+
+
+def iter_objects(broker_id: int, kind: str, condition: Q) -> Iterator[KnownObject]:
+    """Yield the stored objects that match a condition, in no particular order."""
+    rows = BrokerObject.objects.filter(condition, broker_id=broker_id, kind=kind)
+    columns = rows.values_list("slot", "vhost", "name", "detail", "first_seen_ms", "gone_ms")
+    share = cache(lambda value: value)
+    for slot, vhost, name, detail, first_seen_ms, gone_ms in columns.iterator():
+        yield KnownObject(slot, share(vhost), name, share(bytes(detail)), first_seen_ms, gone_ms)
+
+
+def build_deleted_filter(start_ms: int, end_ms: int) -> Q:
+    """Match the deleted objects that existed at some time in a period."""
+    return Q(gone_ms__gte=start_ms, first_seen_ms__lte=end_ms)
 
 
 def assign_object_ids(broker: Broker, kind: str, names: Iterable[ObjectName], now_ms: int) -> None:

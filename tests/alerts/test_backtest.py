@@ -21,8 +21,8 @@ def test_backtest_without_history_finds_nothing(monkeypatch: pytest.MonkeyPatch)
     broker = make_broker()
     declare(broker, ["orders", "mails"])
     rule = compile_rule(make_rule(measure="growth", above=1))
-    assert run_backtest(rule, broker, ObjectIndex(broker.id, past=True), START, START + 60_000) == []
-    directory = ObjectIndex(broker.id, past=True)
+    assert run_backtest(rule, broker, ObjectIndex(broker.id, revision=-1), START, START + 60_000) == []
+    directory = ObjectIndex(broker.id, revision=-1)
     directory.refresh()
     assert run_backtest(rule, broker, directory, START, START + 60_000) == []
 
@@ -47,7 +47,7 @@ def test_backtest_matches_live_evaluation(monkeypatch: pytest.MonkeyPatch, measu
         poll(broker, place, ready=ready, unacked=np.zeros(20), published=published)
         evaluate_rules(broker.id)
         first = first or START + place * EVERY_MS
-    directory = ObjectIndex(broker.id, past=True)
+    directory = ObjectIndex(broker.id, revision=-1)
     directory.refresh()
     rows = Alert.objects.filter(fired_ms__isnull=False).order_by("fired_ms", "slot")
     written = list(rows.values_list("slot", "fired_ms", "ended_ms"))
@@ -64,7 +64,7 @@ def test_backtest_reports_peak_of_unresolved_alert() -> None:
     declare(broker, ["orders"])
     for place, ready in enumerate((610, 3880, 2000)):
         poll(broker, place, ready=[ready])
-    directory = ObjectIndex(broker.id, past=True)
+    directory = ObjectIndex(broker.id, revision=-1)
     directory.refresh()
     [one] = run_backtest(compile_rule(make_rule(above=100)), broker, directory, START - 1, START + 3 * EVERY_MS)
     assert (one.fired_ms, one.ended_ms, one.peak) == (START, None, 3880)

@@ -203,7 +203,7 @@ def test_polling_gap_does_not_make_an_alert_fire() -> None:
         poll(broker, place, ready=[200])
         evaluate_rules(broker.id)
     assert Alert.objects.get().state == "pending"
-    directory = ObjectIndex(broker.id, past=True)
+    directory = ObjectIndex(broker.id, revision=-1)
     directory.refresh()
     assert run_backtest(compile_rule(rule), broker, directory, START - 1, START + 402 * EVERY_MS) == []
 

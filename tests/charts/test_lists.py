@@ -18,6 +18,7 @@ from brokers.series.metrics import Kind
 from brokers.teams.models import Team
 from dashboard.accounts.rights import Rights, Role, Scope
 from dashboard.charts.plots.chart_url import parse_chart_url
+from dashboard.charts.queries.list_candidates import _catalogs
 from dashboard.charts.queries.page import build_chart_card, build_chart_page, read_live_points
 from dashboard.charts.queries.visible_url import restrict_chart_url
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker
@@ -68,6 +69,7 @@ def test_list_follows_new_and_deleted_queues():
     BrokerObject.objects.filter(name="pay.in").update(gone_ms=START_MS + 10_000)
     assert list_names(top) == ["pay.out"]
     assert list_names(top, **{"from": [str(START_MS)], "to": [str(START_MS + 60_000)]}) == ["pay.in", "pay.out"]
+    assert [one.name for catalog in _catalogs[broker.pk].values() for one in catalog.objects] == ["pay.out"]
     append_snapshot(broker, {}, whole={"ready": 1}, at_ms=START_MS + 15_000, complete=False)
     assert list_names(top) == ["pay.out"]
 

@@ -94,7 +94,7 @@ def append_snapshot(
     for kind, rows in objects.items():
         names = [ObjectName(one.vhost, one.name) for one in rows]
         slots.assign_object_ids(broker, kind.value, names, moment)
-        directory = slots.ObjectIndex(broker.id, past=True)
+        directory = slots.ObjectIndex(broker.id, revision=-1)
         directory.refresh()
         numbers = [directory.by_name[kind.value][name] for name in names]
         slots.save_object_details_and_deletions(

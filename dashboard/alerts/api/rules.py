@@ -9,14 +9,13 @@ from django.http import HttpRequest, HttpResponse
 from ninja import Query, Router, Status
 
 from brokers import clock
-from brokers.alerts.backtest import SimulatedAlert, run_backtest
+from brokers.alerts.backtest import SimulatedAlert, load_backtest_objects, run_backtest
 from brokers.alerts.compiled_rule import compile_rule
 from brokers.alerts.document import RuleDocument, document_to_rule
 from brokers.alerts.models import Rule
 from brokers.alerts.rule_warnings import list_rule_warnings
 from brokers.clock import DAY_MS
 from brokers.registry.models import Broker
-from brokers.registry.slots import ObjectIndex
 from brokers.series.metrics import Kind
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.guards import RefusedError
@@ -72,8 +71,7 @@ def backtest_rule(request: HttpRequest, body: RuleDocument, query: Query[Backtes
     episodes: list[SimulatedAlert] = []
     for broker in Broker.objects.order_by("name"):
         if rule.scope.matches_broker(broker.name):
-            directory = ObjectIndex(broker.pk, past=True)
-            directory.refresh()
+            directory = load_backtest_objects(rule.scope, broker.pk, start_ms, end_ms)
             episodes += run_backtest(rule, broker, directory, start_ms, end_ms)
     return {
         "total": len(episodes),

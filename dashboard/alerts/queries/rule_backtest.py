@@ -9,12 +9,11 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from brokers.alerts.backtest import SimulatedAlert, run_backtest
+from brokers.alerts.backtest import SimulatedAlert, load_backtest_objects, run_backtest
 from brokers.alerts.compiled_rule import CompiledRule, compile_rule
 from brokers.alerts.document import get_metric_unit
 from brokers.alerts.models import Rule
 from brokers.alerts.selection import find_matching_object_ids
-from brokers.by_broker import BrokerCache
 from brokers.clock import DAY_MS
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex
@@ -104,7 +103,6 @@ def format_number_of_times(number: int) -> str:
 
 
 _lock = threading.Lock()
-_directories = BrokerCache(lambda broker_id: ObjectIndex(broker_id, past=True))
 _numbers = itertools.count(1)
 _newest: dict[int | None, int] = {}
 
@@ -127,14 +125,13 @@ def _run_and_summarize_backtest(
 ) -> BacktestSummary:
     began, worked = time.perf_counter(), time.thread_time()
     compiled = compile_rule(rule)
-    directories = [
-        (broker, _load_object_index(broker.pk)) for broker in brokers if compiled.scope.matches_broker(broker.name)
-    ]
+    matching = [broker for broker in brokers if compiled.scope.matches_broker(broker.name)]
     _, period_words, days = SPANS[span]
     start_ms = now_ms - days * DAY_MS
-    first_ms = min((_get_monitoring_start_ms(broker) for broker, _ in directories), default=start_ms)
+    first_ms = min(map(_get_monitoring_start_ms, matching), default=start_ms)
     if start_ms < first_ms < now_ms:
         start_ms, period_words = first_ms, f"the last {formats.format_duration((now_ms - first_ms) / 1000)}"
+    directories = [(broker, load_backtest_objects(compiled.scope, broker.pk, start_ms, now_ms)) for broker in matching]
     backtests = [
         (broker, run_backtest(compiled, broker, directory, start_ms, now_ms)) for broker, directory in directories
     ]
@@ -170,12 +167,6 @@ def _get_monitoring_start_ms(broker: Broker) -> int:
     """Return when the broker was added or when its history starts, whichever is earlier."""
     added_ms = round(broker.created_at.timestamp() * 1000)
     return min(added_ms, find_history_start_ms(broker.pk) or added_ms)
-
-
-def _load_object_index(broker_id: int) -> ObjectIndex:
-    directory = _directories[broker_id]
-    directory.refresh()
-    return directory
 
 
 Period = tuple[Broker, list[SimulatedAlert], int]

@@ -14,8 +14,8 @@ from brokers.by_broker import BrokerCache
 from brokers.health.details import get_queue_traits
 from brokers.metrics.streams import is_stream
 from brokers.rabbitmq.own_queues import is_own_queue
-from brokers.registry.models import Broker, BrokerObject
-from brokers.registry.slots import KnownObject
+from brokers.registry.models import Broker
+from brokers.registry.slots import KnownObject, build_deleted_filter, iter_objects
 from brokers.series.metrics import Kind
 from brokers.teams.ownership import Owners, load_owners
 from brokers.units.patterns import filter_names
@@ -77,16 +77,16 @@ class Candidates:
         return self.catalog.objects[int(self.catalog.slots.searchsorted(slot))]
 
 
-# Keyed by the kind, and by whether deleted objects are included.
-_catalogs: BrokerCache[dict[tuple[Kind, bool], _Catalog]] = BrokerCache(lambda _: {})
+# Only existing objects are cached, because a broker can have any number of deleted ones.
+_catalogs: BrokerCache[dict[Kind, _Catalog]] = BrokerCache(lambda _: {})
 
 
 def find_candidates(
-    rights: Rights, broker: VisibleBrokerState, top: TopRanking, deleted_since_ms: int | None = None
+    rights: Rights, broker: VisibleBrokerState, top: TopRanking, period_ms: tuple[int, int] | None = None
 ) -> Candidates:
-    """Return the objects that a list may show. Deleted objects are included only with `deleted_since_ms`."""
+    """Return the objects that a list may show. Deleted objects are included if they existed during `period_ms`."""
     catalog = run_query_once_per_batch(
-        ("catalog", broker.id, top.kind, deleted_since_ms), lambda: _load_catalog(broker, top.kind, deleted_since_ms)
+        ("catalog", broker.id, top.kind, period_ms), lambda: _load_catalog(broker, top.kind, period_ms)
     )
     mask = np.full(len(catalog.slots), can_see_metric(broker, top.kind, top.measure))
     if not broker.sees_all_vhosts and top.kind is not Kind.BROKER:
@@ -148,7 +148,7 @@ def _match_team(
     return (team is not None and team.pk == top.team for team in teams)
 
 
-def _load_catalog(broker: VisibleBrokerState, kind: Kind, deleted_since_ms: int | None) -> _Catalog:
+def _load_catalog(broker: VisibleBrokerState, kind: Kind, period_ms: tuple[int, int] | None) -> _Catalog:
     snapshot = broker.snapshot
     if kind is Kind.BROKER:
         objects = [KnownObject(0, "", broker.name, b"{}", 0, None)]
@@ -156,21 +156,19 @@ def _load_catalog(broker: VisibleBrokerState, kind: Kind, deleted_since_ms: int 
         objects = snapshot.table(kind).objects
     else:
         # The latest poll didn't read these objects, but they still exist.
-        objects = _load_objects(broker.id, kind, Q(gone_ms=None))
-    if deleted_since_ms is not None and (deleted := _load_objects(broker.id, kind, Q(gone_ms__gte=deleted_since_ms))):
-        objects = sorted({one.slot: one for one in (*deleted, *objects)}.values(), key=lambda one: one.slot)
-    catalogs, key = _catalogs[broker.id], (kind, deleted_since_ms is not None)
-    catalog = catalogs.get(key)
+        objects = _sort_by_id(iter_objects(broker.id, kind, Q(gone_ms=None)))
+    if period_ms and (deleted := list(iter_objects(broker.id, kind, build_deleted_filter(*period_ms)))):
+        return _build_catalog(_sort_by_id((*deleted, *objects)))
+    catalogs = _catalogs[broker.id]
+    catalog = catalogs.get(kind)
     if catalog is None or catalog.objects != objects:
-        catalog = catalogs[key] = _Catalog(objects, np.array([one.slot for one in objects], np.uint32))
+        catalog = catalogs[kind] = _build_catalog(objects)
     return catalog
 
 
-def _load_objects(broker_id: int, kind: Kind, condition: Q) -> list[KnownObject]:
-    rows = BrokerObject.objects.filter(condition, broker_id=broker_id, kind=kind.value).order_by("slot")
-    return [
-        KnownObject(slot, vhost, name, bytes(detail), first_seen_ms, gone_ms)
-        for slot, vhost, name, detail, first_seen_ms, gone_ms in rows.values_list(
-            "slot", "vhost", "name", "detail", "first_seen_ms", "gone_ms"
-        )
-    ]
+def _build_catalog(objects: list[KnownObject]) -> _Catalog:
+    return _Catalog(objects, np.array([one.slot for one in objects], np.uint32))
+
+
+def _sort_by_id(objects: Iterable[KnownObject]) -> list[KnownObject]:
+    return sorted({one.slot: one for one in objects}.values(), key=lambda one: one.slot)

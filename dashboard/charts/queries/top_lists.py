@@ -58,7 +58,7 @@ def find_list_members(
     In a rolling window, these are objects that exist now. In a fixed window, they are objects that have data in it.
     """
     by_broker = [
-        find_candidates(rights, broker, top, None if window.is_rolling else window.start_ms)
+        find_candidates(rights, broker, top, None if window.is_rolling else (window.start_ms, window.end_ms))
         for broker in facts.values()
         if top.broker_id in {None, broker.id}
     ]

@@ -8,14 +8,13 @@ from django.core.management.base import CommandError
 
 from brokers import clock
 from brokers.alerts import rule_import
-from brokers.alerts.backtest import SimulatedAlert, run_backtest
+from brokers.alerts.backtest import SimulatedAlert, load_backtest_objects, run_backtest
 from brokers.alerts.compiled_rule import compile_rule
 from brokers.alerts.document import RuleDocument, document_to_rule
 from brokers.alerts.import_file import prepare_import, read_import_file
 from brokers.alerts.models import Rule
 from brokers.alerts.rules_file import dump_rules
 from brokers.registry.models import Broker
-from brokers.registry.slots import ObjectIndex
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.alerts.actions import rules as acting
 from dashboard.core.api.schemas import format_timestamp, serialize_number_or_infinity
@@ -67,8 +66,7 @@ def _backtest_rule(document: RuleDocument, start_ms: int, end_ms: int) -> Backte
     rule, alerts = compile_rule(document_to_rule(document)), list[BacktestAlert]()
     for broker in Broker.objects.order_by("name"):
         if rule.scope.matches_broker(broker.name):
-            directory = ObjectIndex(broker.pk, past=True)
-            directory.refresh()
+            directory = load_backtest_objects(rule.scope, broker.pk, start_ms, end_ms)
             alerts += (_serialize_alert(broker, one) for one in run_backtest(rule, broker, directory, start_ms, end_ms))
     return Backtest(document.name, alerts, len(alerts))
 

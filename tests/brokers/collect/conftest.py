@@ -96,7 +96,7 @@ def read() -> Poll:
 
 def load_directory(broker: Broker) -> slots.ObjectIndex:
     """Return a broker's object directory, including deleted objects."""
-    found = slots.ObjectIndex(broker.id, past=True)
+    found = slots.ObjectIndex(broker.id, revision=-1)
     found.refresh()
     return found
 

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.django_db
 
 
 def load_fresh_directory(broker: Broker) -> ObjectIndex:
-    found = ObjectIndex(broker.id, past=True)
+    found = ObjectIndex(broker.id, revision=-1)
     found.refresh()
     return found
 
