@@ -81,6 +81,7 @@ nav:
       - units.md
       - reference/commands.md
       - reference/api.md
+      - reference/tables.md
       - glossary.md
       - versions.md
       - parity.md

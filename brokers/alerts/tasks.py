@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from django.db.models import Q
-
 from brokers import clock
 from brokers.alerts.evaluate import evaluate_rules
-from brokers.alerts.models import OPEN, Alert, Notification, Recipient
+from brokers.alerts.models import OPEN, Alert, AlertPhase, Notification, Recipient, Silence
 from brokers.batch_delete import KEEPS_MS, delete_in_batches
 from brokers.clock import DAY_MS
 
@@ -20,12 +18,15 @@ def evaluate_outage_rules(broker_id: int) -> int:
 
 
 def tidy() -> int:
-    """Delete old alerts and notifications."""
+    """Delete old alerts, notifications and ended silences."""
     now = clock.now_ms()
-    old = Q(fired_ms=None, ended_ms__lt=now - KEEPS_PENDING_MS) | Q(ended_ms__lt=now - KEEPS_MS)
+    ended = Alert.objects.filter(state=AlertPhase.ENDED, ended_ms__lt=now - KEEPS_MS)
+    never_fired = Alert.objects.exclude(state__in=OPEN).filter(fired_ms=None, ended_ms__lt=now - KEEPS_PENDING_MS)
     return (
         delete_in_batches(Recipient.objects.filter(closed_ms__lt=now - KEEPS_MS))
-        + delete_in_batches(Alert.objects.exclude(state__in=OPEN).filter(old))
+        + delete_in_batches(ended)
+        + delete_in_batches(never_fired)
+        + delete_in_batches(Silence.objects.filter(ends_ms__lt=now - KEEPS_MS))
         + delete_in_batches(
             Notification.objects.exclude(outcome=Notification.Outcome.DUE).filter(created_ms__lt=now - KEEPS_MS)
         )

@@ -6,7 +6,10 @@ from typing import Final
 
 from brokers import clock
 from brokers.batch_delete import KEEPS_MS, delete_in_batches
+from brokers.collect.models import BrokerEvent, PollState
 from brokers.registry.models import Broker
+from brokers.series.levels import Level
+from brokers.series.retention import get_broker_retention
 from dashboard.timeline.models import AffectedObject, ObservedChange, TemporaryQueueSummary
 
 # For each broker. Some applications declare and delete durable queues all day.
@@ -25,3 +28,12 @@ def delete_old_changes() -> None:
         cutoff_ms = max([clock.now_ms() - KEEPS_MS, *excess])
         delete_in_batches(affected.filter(at_ms__lt=cutoff_ms))
         delete_in_batches(ObservedChange.objects.filter(broker_id=broker_id, at_ms__lt=cutoff_ms))
+        _delete_old_broker_events(broker_id)
+
+
+def _delete_old_broker_events(broker_id: int) -> None:
+    """Keep events as long as the metrics that they explain. Neither expires while the broker is unreachable."""
+    polled_ms = PollState.objects.filter(broker_id=broker_id).values_list("last_ok_ms", flat=True).first() or 0
+    cutoff_ms = polled_ms - max(KEEPS_MS, get_broker_retention(broker_id).get_duration_ms(Level.HOUR))
+    old = BrokerEvent.objects.filter(broker_id=broker_id, at_ms__lt=cutoff_ms)
+    delete_in_batches(old.exclude(end_ms__gte=cutoff_ms))
