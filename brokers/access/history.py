@@ -8,12 +8,12 @@ from typing import Any
 import msgspec
 import zstandard
 from django.db import transaction
-from django.db.models import Q
 
 from brokers import clock
 from brokers.access.authors import record_access_change_authors
 from brokers.access.models import AccessChange, AccessSeen, Plan, PlanStep, StepOutcome
 from brokers.access.records import Change, Key, RecordKind, Records, Value, diff_records, is_same_value
+from brokers.large_tables import match_unindexed
 from brokers.registry.models import Broker
 
 
@@ -97,9 +97,11 @@ def _load_recent_plan_steps(broker: Broker, since_ms: int) -> dict[Key, PlanStep
 
     Only steps that ran since `since_ms` or belong to a running plan are considered.
     """
-    at_work = Q(at_ms__gte=since_ms) | Q(plan__claimed_until_ms__gt=clock.now_ms())
-    rows = PlanStep.objects.filter(at_work, plan__broker=broker).exclude(outcome=StepOutcome.FAILED)
-    return {get_record_key(row): row for row in rows.select_related("plan").order_by("plan_id").iterator()}
+    running = Plan.objects.filter(broker=broker, claimed_until_ms__gt=clock.now_ms())
+    steps = PlanStep.objects.exclude(outcome=StepOutcome.FAILED).select_related("plan")
+    recent = steps.filter(match_unindexed("plan__broker", broker.pk), at_ms__gte=since_ms)
+    rows = sorted((*recent, *steps.filter(plan__in=running)), key=lambda row: (row.plan_id, row.number))
+    return {get_record_key(row): row for row in rows}
 
 
 def _build_change_row(broker: Broker, change: Change, since: int, now: int, step: PlanStep | None) -> AccessChange:

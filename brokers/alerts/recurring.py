@@ -11,7 +11,7 @@ from collections import defaultdict
 from dataclasses import dataclass
 
 from brokers.alerts.causes import OF_A_QUEUE
-from brokers.alerts.models import Alert, AlertSeverity
+from brokers.alerts.models import Alert, AlertPhase, AlertSeverity
 from brokers.clock import DAY_MS
 from brokers.series.metrics import Kind
 
@@ -69,6 +69,7 @@ class RecurringAlertDetector:
         ended = Alert.objects.filter(
             rule=rule_id,
             broker=broker_id,
+            state=AlertPhase.ENDED,
             fired_ms__isnull=False,
             ended_by="",
             ended_ms__range=(self._now_ms - WITHIN_MS, self._now_ms),

@@ -20,6 +20,7 @@ from brokers.auto_scans.due_check import find_due_rules
 from brokers.auto_scans.models import AutoScanQueue, AutoScanSchedule
 from brokers.jobs.models import ACTIVE, LIVE, Job, JobState
 from brokers.jobs.services import BusyError
+from brokers.large_tables import match_unindexed
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.scans import SCAN, store
 from brokers.messages.scans.job import start_scan
@@ -56,7 +57,7 @@ class _Observation(NamedTuple):
 def start_next_scan(broker_id: int) -> Job | None:
     """Queue a broker's next automatic scan, if its budget allows one."""
     now_ms = clock.now_ms()
-    jobs = Job.objects.filter(broker=broker_id, kind=SCAN, params__automatic=1)
+    jobs = Job.objects.filter(match_unindexed("broker", broker_id), kind=SCAN, params__automatic=1)
     if jobs.filter(state__in=ACTIVE).exists() or not find_due_rules(now_ms).filter(broker=broker_id).exists():
         record_skip()
         return None
@@ -89,7 +90,9 @@ def _observe_covered_queues(broker: Broker, snapshot: LatestSnapshot) -> Iterato
         np.nan_to_num(snapshot.get_last_counter_values(Kind.QUEUE, name))
         for name in ("published", "acknowledged", "auto_acked")
     ]
-    in_use = set(Job.objects.filter(broker=broker, state__in=LIVE).values_list("source", flat=True))
+    in_use = set(
+        Job.objects.filter(match_unindexed("broker", broker.pk), state__in=LIVE).values_list("source", flat=True)
+    )
     for index, queue in enumerate(table.objects):
         detail = msgspec.json.decode(queue.detail or b"{}", type=QueueDetail)
         if not detail.is_dead_letter_queue or not any(rule.matches(queue.vhost, queue.name) for rule in rules):

@@ -14,6 +14,7 @@ from brokers.jobs import kinds
 from brokers.jobs.models import ACTIVE, SUPERSEDED, Job, JobRequest, JobState, WorkerLook
 from brokers.jobs.running_job import JobFailedError, Reason, RunningJob, StopJob
 from brokers.jobs.services import end_job
+from brokers.large_tables import match_unindexed
 from brokers.leases import Lease
 
 logger = logging.getLogger(__name__)
@@ -138,7 +139,7 @@ _STOPPED = {
 def _list_waiting_jobs() -> list[tuple[int, bool]]:
     """Return the ID of each unclaimed job that this process can run now, and whether the job is automatic."""
     free = leases.build_available_lease_filter(clock.now_ms(), LEASE_MS)
-    rows = Job.objects.filter(free, state__in=ACTIVE, kind__in=kinds.list_kind_names())
+    rows = Job.objects.filter(free, match_unindexed("kind", *kinds.list_kind_names()), state__in=ACTIVE)
     waiting = list(rows.order_by("id").values_list("id", "source", "params__automatic"))
     in_use = set(Job.objects.filter(state__in=ACTIVE).values_list("source", flat=True))
     return [(pk, bool(automatic)) for pk, source, automatic in waiting if SUPERSEDED + source not in in_use]

@@ -94,7 +94,9 @@ def run_scheduled_probe(broker_id: int) -> None:
 
 
 def delete_old_probe_results() -> int:
-    return delete_in_batches(ProbeRound.objects.filter(at_ms__lt=clock.now_ms() - KEEPS_MS))
+    return delete_in_batches(
+        ProbeRound.objects.filter(broker__in=Broker.objects.all(), at_ms__lt=clock.now_ms() - KEEPS_MS)
+    )
 
 
 def _build_connection_failure_result(detail: str, remedy: str) -> flow.Round:

@@ -12,18 +12,18 @@ from functools import partial
 
 import numpy as np
 from django.db import transaction
-from django.db.models import F, Q, QuerySet
+from django.db.models import QuerySet
 
 from brokers.by_broker import BrokerCache
 from brokers.clock import HOUR_MS
-from brokers.registry.models import BrokerObject
+from brokers.registry.models import SHORT_LIVED, BrokerObject
 from brokers.series import blocks
 from brokers.series.columns import CorruptBlockError
 from brokers.series.levels import Level
+from brokers.series.metrics import Kind
 from brokers.series.models import Block, Span, Upkeep
 from brokers.series.retention import Retention
 
-SHORT_LIFE_MS = HOUR_MS
 SHORT_LIVED_KEPT_MS = 48 * HOUR_MS
 # Number of objects removed per step. A step blocks other writers for about 30 ms.
 _AT_ONCE = 500
@@ -48,8 +48,11 @@ def find_expired_objects(broker_id: int, retention: Retention, now_ms: int) -> Q
     """
     hour_ms = now_ms // HOUR_MS * HOUR_MS
     longest_ms = max(retention.get_duration_ms(level) for level in Level)
-    short = Q(gone_ms__lte=hour_ms - SHORT_LIVED_KEPT_MS, gone_ms__lt=F("first_seen_ms") + SHORT_LIFE_MS)
-    return BrokerObject.objects.filter(short | Q(gone_ms__lte=hour_ms - longest_ms), broker_id=broker_id)
+    ids = BrokerObject.objects.filter(broker_id=broker_id).values("pk")
+    short = ids.filter(SHORT_LIVED, gone_ms__lte=hour_ms - SHORT_LIVED_KEPT_MS)
+    # An OR, or leaving out the kinds, would read every deleted object.
+    old = [ids.filter(kind=kind, gone_ms__lte=hour_ms - longest_ms) for kind in Kind]
+    return BrokerObject.objects.filter(pk__in=short.union(*old, all=True))
 
 
 def delete_batch_of_expired_objects(broker_id: int, retention: Retention, now_ms: int) -> int:

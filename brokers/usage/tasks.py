@@ -10,6 +10,7 @@ from celery.signals import worker_shutdown, worker_shutting_down
 from brokers import clock
 from brokers.batch_delete import KEEPS_MS, delete_in_batches
 from brokers.clock import DAY_MS
+from brokers.registry.models import Broker
 from brokers.usage.models import ChangeEvent, CoveredPeriod, Observation
 
 if TYPE_CHECKING:
@@ -38,6 +39,6 @@ def delete_old_usage() -> int:
     now = clock.now_ms()
     return (
         delete_in_batches(Observation.objects.filter(last_ms__lt=now - KEEPS_MS))
-        + delete_in_batches(CoveredPeriod.objects.filter(to_ms__lt=now - KEEPS_MS))
+        + delete_in_batches(CoveredPeriod.objects.filter(broker__in=Broker.objects.all(), to_ms__lt=now - KEEPS_MS))
         + delete_in_batches(ChangeEvent.objects.filter(at_ms__lt=now - _KEEP_AUTHORS_MS))
     )

@@ -12,6 +12,7 @@ from brokers import clock
 from brokers.access.models import PlanStep
 from brokers.access.records import RecordKind
 from brokers.clock import HOUR_MS
+from brokers.large_tables import match_unindexed
 from brokers.rabbitmq.operations.calls import Change
 from brokers.rabbitmq.operations.operation import Step, Values
 from brokers.rabbitmq.operations.table import OPERATIONS
@@ -73,7 +74,9 @@ class OwnChanges:
         rows = rows.filter(Q(entry__finished_at__gte=since) | Q(entry__finished_at=None))
         self._rows = list(rows.select_related("entry").defer("entry__intent").order_by("id"))
         self._done = {(row.action, row.vhost, row.kind, row.name) for row in self._rows}
-        plan_steps = PlanStep.objects.filter(plan__broker=broker, kind=RecordKind.VHOST, at_ms__gte=since_ms)
+        plan_steps = PlanStep.objects.filter(
+            match_unindexed("plan__broker", broker.pk), kind=RecordKind.VHOST, at_ms__gte=since_ms
+        )
         for vhost, after in plan_steps.values_list("vhost", "after"):
             self._done.add(("vhost.delete" if after is None else "vhost.set", vhost, "vhost", vhost))
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from brokers.clock import DAY_MS
+from brokers.large_tables import match_unindexed
 from brokers.libraries.generated_names import get_family
 from brokers.nul_characters import VISIBLE_NUL, replace_nul_characters
 from brokers.registry.models import Broker
@@ -33,7 +34,9 @@ def _list_queues_missing_from(state: VhostState, other: VhostState) -> set[str]:
 
 
 def _update_summaries(broker: Broker, vhost: str, declared: set[str], deleted: set[str], now_ms: int) -> None:
-    recent = TemporaryQueueSummary.objects.filter(broker=broker, vhost=vhost, end_ms__gt=now_ms - QUIET_MS)
+    recent = TemporaryQueueSummary.objects.filter(
+        match_unindexed("broker", broker.pk), vhost=vhost, end_ms__gt=now_ms - QUIET_MS
+    )
     summaries = {summary.family: summary for summary in recent}
     changed = set()
     for name in sorted(declared | deleted):

@@ -17,6 +17,7 @@ from brokers.access.plans.in_use import is_permission_revoked
 from brokers.access.plans.plan_storage import load_plan_preview
 from brokers.access.records import Key, RecordKind, Value
 from brokers.clock import DAY_MS
+from brokers.large_tables import match_unindexed
 from brokers.rabbitmq.permissions.expression import Engine
 from brokers.registry.models import Broker
 from brokers.suggestions.observed import build_observed_operation
@@ -73,7 +74,7 @@ def find_recent_steps_that_reduced_access(broker: Broker, now_ms: int) -> list[W
     """Return the recently applied permission changes that may still reduce access, newest first."""
     steps = PlanStep.objects.filter(
         MAY_REDUCE_ACCESS,
-        plan__broker=broker,
+        match_unindexed("plan__broker", broker.pk),
         outcome=StepOutcome.DONE,
         at_ms__gte=now_ms - REFUSAL_WATCH_MS,
     )

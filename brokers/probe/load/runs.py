@@ -11,6 +11,7 @@ from brokers import clock, leases
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.worker import LEASE_MS
+from brokers.large_tables import match_unindexed
 from brokers.probe.load.settings import LoadTestSettings
 from brokers.probe.load.tally import LoadFigures
 from brokers.registry.models import Broker
@@ -84,7 +85,7 @@ class LoadTestRun:
 
 def list_load_test_jobs(broker: Broker) -> QuerySet[Job]:
     """Return a broker's load test jobs, newest first."""
-    return Job.objects.filter(kind=KIND, broker=broker).order_by("-pk")
+    return Job.objects.filter(match_unindexed("broker", broker.pk), kind=KIND).order_by("-pk")
 
 
 @transaction.atomic

@@ -13,6 +13,7 @@ from typing import Any
 from django.db.models import Case, Count, F, Max, Min, Q, When
 
 from brokers.alerts.models import AlertPhase, Change, Notification, Recipient, Rule
+from brokers.large_tables import match_unindexed
 from brokers.nul_characters import replace_nul_characters
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
@@ -149,15 +150,23 @@ def _query_alert_state_changes(
 
     Alerts are grouped by time, rule, broker and vhost.
     """
-    rows = Change.objects.filter(
-        at_ms__lt=before_ms,
-        after__in=[AlertPhase.FIRING, AlertPhase.ENDED],
-        alert__fired_ms__isnull=False,
-        alert__broker_id__in=list(brokers),
-    ).exclude(before=AlertPhase.RECOVERING, after=AlertPhase.FIRING)
+    rows = (
+        Change.objects.annotate(place=_CHANGED_PLACE)
+        .filter(
+            match_unindexed("alert__broker", *brokers),
+            Q(place__in=["", replace_nul_characters(vhost)]) if vhost else Q(),
+            at_ms__lt=before_ms,
+            after__in=[AlertPhase.FIRING, AlertPhase.ENDED],
+            alert__fired_ms__isnull=False,
+        )
+        .exclude(before=AlertPhase.RECOVERING, after=AlertPhase.FIRING)
+    )
+    # Grouping reads every matching row, so first find how far back the result can reach.
+    times = list(rows.order_by("-at_ms").values_list("at_ms", flat=True).distinct()[:most])
+    if not times:
+        return []
     groups = (
-        rows.annotate(place=_CHANGED_PLACE)
-        .filter(Q(place__in=["", replace_nul_characters(vhost)]) if vhost else Q())
+        rows.filter(at_ms__gte=times[-1])
         .values("at_ms", "alert__rule_id", "alert__broker_id", "after", "alert__kind", "place")
         .annotate(
             count=Count("pk"),
@@ -186,8 +195,8 @@ def _load_notified_channels(groups: Sequence[_ChangeGroup]) -> dict[tuple[int, i
     The keys are (rule ID, broker ID, firing time, vhost) tuples.
     """
     rows = Recipient.objects.filter(
+        match_unindexed("notification__outcome", Notification.Outcome.SENT),
         alert__changes__at_ms__in={group.at_ms for group in groups if group.after == AlertPhase.FIRING},
-        notification__outcome=Notification.Outcome.SENT,
     ).values_list("alert__rule_id", "broker_id", "alert__changes__at_ms", "vhost", "channel__name")
     channels: dict[tuple[int, int, int, str], list[str]] = {}
     for rule_id, broker_id, at_ms, vhost, name in rows.distinct():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from brokers.alerts.models import Alert, AlertPhase
+from brokers.large_tables import Unindexed
 from dashboard.accounts.rights import Rights
 from dashboard.alerts.queries.firing import format_current_alert_values
 from dashboard.alerts.queries.open_alerts import (
@@ -20,7 +21,9 @@ def build_live_update_for_alerts(rights: Rights, now_ms: int, *, pending: bool) 
     """Return the live update data for the alerts that a user can see."""
     brokers = get_visible_brokers(rights)
     if pending:
-        rows = Alert.objects.filter(broker_id__in=list(brokers), state=AlertPhase.PENDING).order_by("pk")[:MOST]
+        rows = Alert.objects.filter(broker_id__in=list(brokers), state=AlertPhase.PENDING).order_by(Unindexed("pk"))[
+            :MOST
+        ]
         alerts = [
             OpenAlert(alert, OpenAlertStatus.PENDING)
             for alert in attach_rules_and_brokers(rows, brokers)

@@ -12,6 +12,7 @@ from enum import StrEnum
 from brokers.alerts import silences
 from brokers.alerts.causes import find_suppressed_alerts
 from brokers.alerts.models import Alert, Rule, Silence
+from brokers.large_tables import Unindexed
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Rights
 from dashboard.alerts.queries.visible_alerts import FIRING, can_view_alert
@@ -42,7 +43,7 @@ class OpenAlert:
 def list_firing_alerts(rights: Rights, brokers: Mapping[int, Broker], now_ms: int) -> list[OpenAlert]:
     """Return the firing alerts on the given brokers that the user can see."""
     of_brokers = Alert.objects.filter(broker_id__in=list(brokers))
-    rows = attach_rules_and_brokers(of_brokers.filter(state__in=FIRING).order_by("pk")[:MOST], brokers)
+    rows = attach_rules_and_brokers(of_brokers.filter(state__in=FIRING).order_by(Unindexed("pk"))[:MOST], brokers)
     visible = [alert for alert in rows if can_view_alert(rights, alert)]
     if not visible:
         return []

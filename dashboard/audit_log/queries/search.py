@@ -11,6 +11,7 @@ from django.db.models import Exists, OuterRef, Q, QuerySet, Subquery
 
 from brokers import clock
 from brokers.jobs.models import LIVE, Job
+from brokers.large_tables import list_distinct_values, match_unindexed
 from brokers.messages.replay.spec import REPLAY
 from brokers.rabbitmq.secrets import hide_secrets
 from dashboard.accounts.action_names import build_action_filter, get_main_name
@@ -20,6 +21,9 @@ from dashboard.accounts.rights import Rights, Role
 from dashboard.audit_log.models import AuditChange
 
 PER_PAGE = 50
+# The audit log is never pruned, so counting has to stop somewhere.
+MOST_COUNTED = 1_000
+_MOST_CHOICES = 5_000
 HIDDEN_PLACE = "a vhost that you can’t access"
 _PLACE = ("to", "to_broker_id", "to_vhost", "declared_exchanges")
 # An entry without an outcome is in progress for this long, or while its job runs. After that it was interrupted.
@@ -44,7 +48,7 @@ NO_CHANGE = Q(
     )
 ) | (Q(action="letters.export") & ~Q(intent__has_key="take"))
 _HAS_UNDO = Exists(AuditStep.objects.filter(entry=OuterRef("pk")).exclude(sealed_undo=b""))
-_REPLAY = Subquery(Job.objects.filter(audit_id=OuterRef("pk"), kind=REPLAY).values("pk")[:1])
+_REPLAY = Subquery(Job.objects.filter(match_unindexed("kind", REPLAY), audit_id=OuterRef("pk")).values("pk")[:1])
 _HAS_LIVE_JOB = Exists(Job.objects.filter(audit_id=OuterRef("pk"), state__in=LIVE))
 
 
@@ -74,6 +78,7 @@ class Page:
 
     entries: Sequence[AuditEntry]
     total: int
+    has_uncounted: bool
     older: int | None
     newer: int | None
 
@@ -131,7 +136,7 @@ def find_undone_entry_ids(entry_ids: Collection[int]) -> set[int]:
 
 def paginate_entries(rows: QuerySet[AuditEntry], *, before: int | None = None, after: int | None = None) -> Page:
     """Return the page of entries before or after an entry ID."""
-    total = rows.count()
+    total = rows.order_by().values("pk")[: MOST_COUNTED + 1].count()
     if after is not None:
         entries = list(rows.filter(pk__gt=after).order_by("id")[: PER_PAGE + 1])
         newer, entries = len(entries) > PER_PAGE, entries[:PER_PAGE][::-1]
@@ -143,7 +148,8 @@ def paginate_entries(rows: QuerySet[AuditEntry], *, before: int | None = None, a
         newer = before is not None
     return Page(
         entries=entries,
-        total=total,
+        total=min(total, MOST_COUNTED),
+        has_uncounted=total > MOST_COUNTED,
         older=entries[-1].pk if entries and older else None,
         newer=entries[0].pk if entries and newer else None,
     )
@@ -177,7 +183,10 @@ def list_filter_choices(rights: Rights) -> Choices:
     rows = get_visible_entries(rights).order_by()
     names: dict[str, list[str]] = {}
     for column in ("who", "broker_name", "action"):
-        names[column] = sorted(filter(None, rows.values_list(column, flat=True).distinct()[:5000]))
+        if rights.is_global_admin and rights.only_broker_id is None:
+            names[column] = sorted(list_distinct_values(AuditEntry, column, _MOST_CHOICES))
+        else:
+            names[column] = sorted(filter(None, rows.values_list(column, flat=True).distinct()[:_MOST_CHOICES]))
     return Choices(names["who"], names["broker_name"], sorted(set(map(get_main_name, names["action"]))))
 
 

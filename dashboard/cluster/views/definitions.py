@@ -20,6 +20,7 @@ from django.views.decorators.http import require_http_methods, require_safe
 from brokers import clock
 from brokers.jobs import services as jobs
 from brokers.jobs.models import LIVE, Job
+from brokers.large_tables import match_unindexed
 from brokers.rabbitmq.definitions.comparison import Comparison, Status, Target, compare_definitions
 from brokers.rabbitmq.definitions.document import DefinitionsError, VhostChoiceError
 from brokers.rabbitmq.definitions.import_plan import describe_what_undo_restores
@@ -76,7 +77,7 @@ def definitions_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         except (ActionRefusedError, DefinitionsError, UploadExpiredError) as error:
             context["problem"] = str(error)
     backups = DefinitionsCopy.objects.filter(broker=broker).order_by("-made_ms", "-pk").defer("sealed")
-    running = Job.objects.filter(kind=importing.KIND, broker=broker, state__in=LIVE)
+    running = Job.objects.filter(match_unindexed("broker", broker.pk), kind=importing.KIND, state__in=LIVE)
     context |= {
         "others": [
             row

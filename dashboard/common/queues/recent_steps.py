@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 
+from brokers.large_tables import Unindexed, match_unindexed
 from dashboard.accounts.models import AuditStep
 
 # The stored definitions reflect a change within this time.
@@ -19,9 +20,11 @@ def find_recent_actions(
     such as an undo, was performed on it afterward.
     """
     since = dt.datetime.fromtimestamp((now_ms - CATCH_UP_MS) / 1000, dt.UTC)
-    steps = AuditStep.objects.filter(entry__broker_id=broker_id, created_at__gte=since, state=AuditStep.State.DONE)
+    steps = AuditStep.objects.filter(
+        match_unindexed("entry__broker", broker_id), created_at__gte=since, state=AuditStep.State.DONE
+    )
     if name is not None:
         steps = steps.filter(subject=name)
-    rows = steps.order_by("pk").values_list("entry__vhost", "subject", "entry__action", "created_at")
+    rows = steps.order_by(Unindexed("pk")).values_list("entry__vhost", "subject", "entry__action", "created_at")
     last = {(vhost, subject): (done, at) for vhost, subject, done, at in rows}
     return {queue: round(at.timestamp() * 1000) for queue, (done, at) in last.items() if done == action}

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from django.db.models import Q
 
 from brokers.jobs.models import Job
+from brokers.large_tables import match_unindexed
 from brokers.messages.models import Scan
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.replay.spec import REPLAY, parse_replay_spec
@@ -29,7 +30,9 @@ def list_unsuccessful_replays(scans: Iterable[Scan], group_key: str = "") -> lis
     scanned_ms = {build_queue_lock_key(scan.broker_id, scan.vhost, scan.queue): scan.scanned_ms or 0 for scan in scans}
     since = Q(ended_ms=None) | Q(ended_ms__gte=min(scanned_ms.values(), default=0) - MAX_WATCH_MS)
     found = []
-    for job in Job.objects.filter(since, kind=REPLAY, source__in=scanned_ms, counts__sent__gt=0).order_by("-pk"):
+    for job in Job.objects.filter(
+        since, match_unindexed("kind", REPLAY), source__in=scanned_ms, counts__sent__gt=0
+    ).order_by("-pk"):
         spec = parse_replay_spec(job.params)
         is_other_group = group_key and spec.select.group_keys and group_key not in spec.select.group_keys
         watch = load_watch(job.progress)

@@ -15,6 +15,7 @@ from brokers.access.plans.regressions import (
     find_clients_broken_by_steps,
     find_recent_steps_that_reduced_access,
 )
+from brokers.large_tables import match_unindexed
 from brokers.problems.faults import ACCESS_REFUSED, ProblemIdentity
 from brokers.problems.models import CheckType, Occurrence, Source
 from brokers.registry.models import Broker
@@ -42,10 +43,11 @@ class _State(msgspec.Struct):
 
 def find_access_problems(broker: Broker, now_ms: int) -> CheckResult:
     """Return a problem for each client that a recent permission change may have broken. Reads only stored data."""
-    step_ms = PlanStep.objects.filter(plan__broker=broker).aggregate(at=Max("at_ms"))["at"]
-    if step_ms is None or now_ms - step_ms > REFUSAL_WATCH_MS:
+    steps = PlanStep.objects.filter(match_unindexed("plan__broker", broker.pk), at_ms__gte=now_ms - REFUSAL_WATCH_MS)
+    step_ms = steps.aggregate(at=Max("at_ms"))["at"]
+    if step_ms is None:
         return CheckResult()
-    deleted = PlanStep.objects.filter(plan__broker=broker, follows=True, at_ms__gte=now_ms - REFUSAL_WATCH_MS)
+    deleted = steps.filter(follows=True)
     failed_sign_in = Q(operation=UsageOperation.FAILED_SIGN_IN, user__in=deleted.values("user"))
     refusals = Observation.objects.filter(Q(operation=UsageOperation.REFUSED) | failed_sign_in, broker=broker)
     state = _State(now_ms, (step_ms, refusals.aggregate(at=Max("last_ms"))["at"]))

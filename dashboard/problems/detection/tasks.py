@@ -10,6 +10,7 @@ from brokers.batch_delete import delete_in_batches
 from brokers.clock import DAY_MS
 from brokers.periodic.parts import run_part
 from brokers.problems.models import ROUTINE_CHECKS, URGENT_CHECKS, Check, CheckType, Occurrence
+from brokers.registry.models import Broker
 from dashboard.problems.detection.advice import collect_configuration_advice
 from dashboard.problems.detection.checks import list_due_checks, run_check
 from dashboard.problems.detection.clients.leaks import find_leaks
@@ -66,4 +67,6 @@ def _run_due_check(due: Check) -> bool:
 
 def delete_resolved() -> int:
     """Delete the records of problems that were resolved long ago."""
-    return delete_in_batches(Occurrence.objects.filter(ended_ms__lt=clock.now_ms() - KEEP_RESOLVED_MS))
+    return delete_in_batches(
+        Occurrence.objects.filter(broker__in=Broker.objects.all(), ended_ms__lt=clock.now_ms() - KEEP_RESOLVED_MS)
+    )

@@ -6,12 +6,11 @@ from collections import defaultdict
 from collections.abc import Sequence
 from functools import cached_property
 
-from brokers.periodic.parts import run_part
-
 from brokers.alerts.causes import OF_A_QUEUE
 from brokers.alerts.models import Alert, AlertSeverity, Hold, Notification, Recipient
 from brokers.alerts.recurring import RecurringAlertDetector
 from brokers.clock import HOUR_MS
+from brokers.periodic.parts import run_part
 from dashboard.problems.notifications.due_check import get_reminder_cutoff_ms
 from dashboard.problems.notifications.firing_message import FiringMessageBuilder
 from dashboard.problems.notifications.outbox import enqueue_firing_notification
@@ -145,9 +144,10 @@ class FiringNotifier:
 
     @cached_property
     def _unsent(self) -> dict[int, str]:
-        """The outcome of each notification that wasn't delivered."""
-        rows = Notification.objects.filter(broker_id=self._broker_id).exclude(outcome=Notification.Outcome.SENT)
-        return dict(rows.values_list("pk", "outcome"))
+        """The outcome of each recipient's notification that wasn't delivered."""
+        ids = list({row.notification_id for row in self._recipients.rows if row.notification_id})
+        rows = Notification.objects.exclude(outcome=Notification.Outcome.SENT).only("outcome")
+        return {pk: row.outcome for pk, row in rows.in_bulk(ids).items()}
 
     @cached_property
     def _suppression(self) -> Suppression:

@@ -6,8 +6,6 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from django.db.models import Q
-
 from brokers.alerts.causes import QUEUE_SLACK_MS
 from brokers.alerts.models import Hold, Recipient
 from brokers.problems.unchecked import UncheckedProblems
@@ -108,8 +106,9 @@ class RecipientList:
                 Recipient.objects.filter(pk__in=ids[first : first + BATCH], sent_ms=at_ms).update(**dict(items))
 
     def _load(self) -> None:
-        recent = Q(closed_ms=None) | Q(closed_ms__gte=self._now_ms - QUEUE_SLACK_MS)
-        self.rows = list(Recipient.objects.filter(recent, broker_id=self._broker_id).order_by("pk"))
+        rows = Recipient.objects.filter(broker_id=self._broker_id)
+        recent = rows.filter(closed_ms__gte=self._now_ms - QUEUE_SLACK_MS)
+        self.rows = sorted(rows.filter(closed_ms=None).union(recent, all=True), key=lambda row: row.pk)
         self._by_evidence.clear()
         for row in self.rows:
             if row.closed_ms is None:

@@ -10,6 +10,7 @@ from django.db.models import Q
 from brokers.alerts.causes import ALARM
 from brokers.alerts.models import Channel, Hold, Notification, Recipient
 from brokers.health.problem import Code
+from brokers.large_tables import Unindexed, match_unindexed
 from brokers.series.latest_snapshot import get_latest_snapshot
 from brokers.teams.ownership import load_owners
 from dashboard.core import formats
@@ -51,8 +52,8 @@ def _load_recipients(problem: Problem, alert_ids: Sequence[int]) -> list[Recipie
     period = Q(closed_ms=None)
     if stored and stored.ended_ms:
         period = (period | Q(ended_ms__gte=stored.started_ms)) & Q(began_ms__lte=stored.ended_ms)
-    rows = Recipient.objects.filter(Q(alert__in=alert_ids) | (own & period), broker_id=fault.broker_id)
-    return list(rows.select_related("channel", "notification").defer("notification__message").order_by("pk"))
+    rows = Recipient.objects.filter(Q(alert__in=alert_ids) | (own & period), match_unindexed("broker", fault.broker_id))
+    return list(rows.select_related("channel", "notification").defer("notification__message").order_by(Unindexed("pk")))
 
 
 def _describe_recipient(row: Recipient, now_ms: int) -> tuple[str, str]:

@@ -217,7 +217,7 @@ def find_problem(rights: Rights, broker_id: int, key: str, now_ms: int) -> Probl
 def list_resolved_problems(rights: Rights, brokers: Iterable[Broker], vhost: str) -> list[Problem]:
     """Return the most recently resolved problems."""
     # The alarm that blocked the publishers has its own occurrence.
-    ended = Occurrence.objects.exclude(ended_ms=None).exclude(code=Code.PUBLISHERS_BLOCKED).order_by("-ended_ms")
+    ended = Occurrence.objects.exclude(ended_ms=None).exclude(code=Code.PUBLISHERS_BLOCKED).order_by("-ended_ms", "-pk")
     problems = [
         _build_resolved_problem(broker, fault, stored)
         for broker in brokers

@@ -20,6 +20,7 @@ from brokers.health.analysis import analyze_snapshot
 from brokers.health.detectors import Detector, DetectorRun
 from brokers.health.filling import CRITICAL_S
 from brokers.health.problem import Code, Severity
+from brokers.large_tables import iter_in_pages
 from brokers.nul_characters import replace_nul_characters
 from brokers.problems.faults import (
     ProblemIdentity,
@@ -145,7 +146,8 @@ def iter_stored_problems(
         rows = rows.filter(Q(vhost=selection.vhost) | Q(vhost=""))
     sees, operates = (_make_vhost_role_checker(rights, broker_id, role) for role in (Role.VIEWER, Role.OPERATOR))
     accepted = cache(lambda: _load_accepted_risk_codes(broker_id))
-    for row in rows.values_list("kind", "vhost", "name", "code", *StoredProblem._fields).iterator():
+    columns = rows.values_list("kind", "vhost", "name", "code", *StoredProblem._fields)
+    for row in iter_in_pages(columns, 500) if rows.ordered else columns:
         fault, stored = ProblemIdentity(broker_id, *row[:4]), StoredProblem._make(row[4:])
         if stored.source == Source.PERMISSIONS:
             visible = operates(fault.vhost) and fault.code not in accepted()

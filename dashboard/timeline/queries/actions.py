@@ -10,6 +10,7 @@ from django.db.models import Count, Exists, OuterRef, Q
 from django.urls import reverse
 
 from brokers.jobs.models import Job
+from brokers.large_tables import match_unindexed
 from brokers.rabbitmq.operations.table import OPERATIONS
 from dashboard.accounts.audit import ActionOutcome, ActionSource
 from dashboard.accounts.models import AuditEntry
@@ -60,9 +61,9 @@ def read_audit_log_events(selection: EventSelection) -> Iterator[Event]:
     if not wanted:
         return
     access = {action for action in wanted if CATEGORIES[action] == Category.ACCESS}
-    visible = Q(action__in=wanted - access) & selection.build_scope_filter(_build_object_filter)
+    visible = selection.build_scope_filter(_build_object_filter) & match_unindexed("action", *wanted)
     if access:
-        visible |= Q(action__in=access) & selection.build_scope_filter(_build_object_filter, Role.OPERATOR)
+        visible &= ~Q(action__in=access) | selection.build_scope_filter(_build_object_filter, Role.OPERATOR)
     rows = AuditEntry.objects.filter(visible, _build_search_filter(selection)).exclude(outcome=ActionOutcome.REFUSED)
     # A job that failed may have moved or deleted messages before it did.
     rows = rows.filter(~Q(outcome=ActionOutcome.FAILED) | Exists(Job.objects.filter(audit_id=OuterRef("pk"))))
@@ -99,8 +100,8 @@ def _build_object_filter(place: EventScope) -> Q:
 
     An entry matches if one of these objects is its `subject` or is among its `AffectedObject` rows.
     """
-    condition = Q(pk__in=place.get_affected_objects().values("entry"))
     to_exchange = Q(action="messages.publish") | Q(action="letters.publish", intent__has_key="exchange")
+    condition = Q(action__in=MESSAGE_ACTIONS, subject__in=place.dead_letter_queues) & ~to_exchange
     areas = {
         "queue": ("queue.", "letters.", "messages.", "replica.", "retry."),
         "exchange": ("exchange.", "super_stream."),
@@ -110,7 +111,9 @@ def _build_object_filter(place: EventScope) -> Q:
         condition |= Q(subject__in=place.list_object_names(kind)) & (
             own | to_exchange if kind == "exchange" else own & ~to_exchange
         )
-    return condition | Q(action__in=MESSAGE_ACTIONS, subject__in=place.dead_letter_queues) & ~to_exchange
+    subjects = {name for _, name in place.objects} | place.dead_letter_queues
+    named = AuditEntry.objects.filter(condition, subject__in=subjects).order_by().values("pk")
+    return Q(pk__in=named.union(place.get_affected_objects().values("entry"), all=True))
 
 
 def _load_changed_policy_per_entry(entries: Sequence[AuditEntry]) -> dict[int, AffectedObject]:

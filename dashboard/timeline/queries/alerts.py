@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 from itertools import groupby, islice
 
 from django.db.models import Case, F, Q, When
 
 from brokers.alerts.models import Alert
 from brokers.alerts.occurrences import get_problem_identity_for_alert
+from brokers.large_tables import iter_in_pages
 from brokers.problems.models import Occurrence
 from brokers.registry.slots import BATCH
 from dashboard.common.links.problems import get_alerts_url
@@ -33,7 +34,9 @@ def read_alert_events(selection: EventSelection) -> Iterator[Event]:
         alerts = alerts.filter(ended_ms__isnull=False)
     if selection.alerts_on is not None:
         alerts = alerts.filter(Q(pk__in=[]) | Q(*map(_build_target_filter, selection.alerts_on), _connector=Q.OR))
-    rows = alerts.select_related("rule").order_by(*selection.get_ordering("fired_ms")).iterator(200)
+    rows = iter_in_pages(
+        alerts.select_related("rule").order_by(*selection.get_ordering("fired_ms")), selection.limit + 1
+    )
     groups: dict[tuple[int, int, int, str], list[Alert]] = {}
     for fired_ms, together in islice(groupby(rows, lambda alert: alert.fired_ms or 0), selection.limit):
         for alert in together:
@@ -63,20 +66,26 @@ def read_alert_events(selection: EventSelection) -> Iterator[Event]:
         )
 
 
-def _load_stored_problem_keys(alerts: Iterable[Alert]) -> set[str]:
-    """Return the keys of the stored problems that correspond to these alerts."""
-    keys, stored = list({get_problem_identity_for_alert(alert).key for alert in alerts}), set[str]()
+def _load_stored_problem_keys(alerts: Sequence[Alert]) -> set[str]:
+    """Return the keys of these alerts' problems that are still stored, and didn't end before the alerts began."""
+    keys = list({get_problem_identity_for_alert(alert).key for alert in alerts})
+    since_ms = min((alert.began_ms for alert in alerts), default=0)
+    stored: set[str] = set()
     for first in range(0, len(keys), BATCH):
-        stored.update(Occurrence.objects.filter(key__in=keys[first : first + BATCH]).values_list("key", flat=True))
+        rows = Occurrence.objects.filter(key__in=keys[first : first + BATCH]).values_list("key", flat=True)
+        stored.update(rows.filter(ended_ms=None).union(rows.filter(ended_ms__gte=since_ms)))
     return stored
 
 
 def _build_target_filter(target: TimelineTarget) -> Q:
+    if not target.kind:
+        return Q(pk__in=[])
     condition = Q(broker_id=target.broker_id, kind=target.kind)
     return condition if target.kind == "broker" else condition & Q(object=target.name or target.vhost)
 
 
 def _build_object_filter(place: EventScope) -> Q:
-    return Q(kind="queue", object__in=place.list_object_names("queue")) | Q(
-        kind="exchange", object__in=place.list_object_names("exchange")
-    )
+    queues = place.list_object_names("queue")
+    exchanges = place.list_object_names("exchange")
+    named = Alert.objects.filter(broker_id=place.broker_id, object__in=[*queues, *exchanges])
+    return Q(pk__in=named.filter(Q(kind="queue", object__in=queues) | Q(kind="exchange", object__in=exchanges)))

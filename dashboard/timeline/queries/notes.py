@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from fnmatch import fnmatchcase
-from itertools import islice
+from itertools import chain, islice
 from typing import Final
 
 from django.db.models import Q
 from django.urls import reverse
 
+from brokers.large_tables import iter_in_pages
 from dashboard.timeline.annotations.models import Annotation
 from dashboard.timeline.annotations.visible_notes import can_change_notes
 from dashboard.timeline.queries.event import Category, Event, Position
@@ -24,20 +25,10 @@ def read_notes(selection: EventSelection) -> Iterator[Event]:
     if Category.NOTES not in selection.categories or not selection.places:
         return
     whole = [broker_id for broker_id in selection.brokers if rights.can_see_whole_broker(broker_id)]
-    rows = Annotation.objects.filter(
-        Q(broker=None) | Q(broker_id__in=whole, vhost=None) | selection.build_scope_filter(),
-        selection.build_period_filter("at_ms")
-        | selection.build_period_filter("at_ms", "end_ms") & Q(end_ms__isnull=False)
-        if selection.since_ms is not None and not selection.oldest_first
-        else selection.build_period_filter("at_ms"),
-        selection.build_search_filter("text", "who", "kind", "queues"),
-    )
-    notes = (
-        note
-        for note in rows.order_by(*selection.get_ordering("at_ms")).iterator(200)
-        if _is_note_relevant(note, selection)
-    )
-    for note in islice(notes, selection.limit):
+    visible = (selection.match_brokers(*whole) & Q(vhost=None)) | selection.build_scope_filter()
+    # With an OR, the database couldn't read a broker's notes in time order.
+    places = (Q(broker=None), selection.match_brokers(*selection.brokers) & visible)
+    for note in (note for place in places for note in _list_notes(selection, place)):
         label = Annotation.Kind(note.kind).label
         may_remove = can_change_notes(rights, note.broker_id, note.vhost)
         yield Event(
@@ -56,6 +47,17 @@ def read_notes(selection: EventSelection) -> Iterator[Event]:
             vhost=note.vhost or "",
             remove_url=reverse("pages:charts_note_remove", args=[note.pk]) if may_remove else "",
         )
+
+
+def _list_notes(selection: EventSelection, place: Q) -> list[Annotation]:
+    rows = Annotation.objects.filter(place, selection.build_search_filter("text", "who", "kind", "queues"))
+    begun = rows.filter(selection.build_period_filter("at_ms")).order_by(*selection.get_ordering("at_ms"))
+    notes = iter_in_pages(begun, selection.limit)
+    if selection.since_ms is not None and not selection.oldest_first:
+        lasting = Annotation.objects.filter(end_ms__gte=selection.since_ms).order_by().values_list("pk", "at_ms")
+        earlier = [pk for pk, at_ms in lasting if at_ms < selection.since_ms]
+        notes = chain(notes, rows.filter(selection.build_period_filter("at_ms", "end_ms"), pk__in=earlier))
+    return list(islice((note for note in notes if _is_note_relevant(note, selection)), selection.limit))
 
 
 def _is_note_relevant(note: Annotation, selection: EventSelection) -> bool:

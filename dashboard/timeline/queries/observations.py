@@ -14,6 +14,7 @@ from brokers.access.models import AccessChange
 from brokers.access.records import Change, RecordKind
 from brokers.collect.models import BrokerEvent
 from brokers.collect.snapshot.events import EventKind
+from brokers.large_tables import iter_in_pages, match_unindexed
 from dashboard.accounts.rights import Role
 from dashboard.common.permission_changes import describe_change
 from dashboard.timeline.models import AffectedObject, ObservedChange
@@ -81,9 +82,10 @@ def read_node_events(selection: EventSelection) -> Iterator[Event]:
     if Category.NODES not in selection.categories:
         return
     whole = [broker_id for broker_id in selection.brokers if selection.rights.can_see_whole_broker(broker_id)]
-    visible = Q(broker_id__in=whole) & selection.build_search_filter("title", "detail")
+    visible = match_unindexed("broker", *whole) & selection.build_search_filter("title", "detail")
     if not selection.search:
-        visible |= Q(broker_id__in=selection.brokers, kind=EventKind.NODE_RESTARTED)
+        visible |= Q(kind=EventKind.NODE_RESTARTED)
+    visible &= selection.match_brokers(*selection.brokers)
     rows = BrokerEvent.objects.filter(visible, selection.build_period_filter("at_ms"), end_ms=None)
     for row in rows.order_by(*selection.get_ordering("at_ms"))[: selection.limit]:
         broker, sees_nodes = selection.brokers[row.broker_id], row.broker_id in whole
@@ -120,7 +122,8 @@ def read_access_changes(selection: EventSelection) -> Iterator[Event]:
         plan=None,
     ).exclude(kind=RecordKind.VHOST)
     readings = groupby(
-        rows.order_by(*selection.get_ordering("at_ms")).iterator(200), lambda row: (row.broker_id, row.at_ms)
+        iter_in_pages(rows.order_by(*selection.get_ordering("at_ms")), selection.limit + 1),
+        lambda row: (row.broker_id, row.at_ms),
     )
     for (broker_id, at_ms), reading in islice(readings, selection.limit):
         for vhost, group in groupby(sorted(reading, key=lambda row: (row.vhost, row.pk)), lambda row: row.vhost):

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple, TypeVar
 import msgspec
 from django.db.models import Q, QuerySet
 
+from brokers.large_tables import Unindexed, match_unindexed
 from brokers.nul_characters import remove_nul_characters
 from brokers.rabbitmq import policy
 from brokers.rabbitmq.structs import Policy
@@ -28,6 +29,8 @@ MESSAGE_ACTIONS: Final = frozenset(
 _OBJECT_KINDS: Final = ("queue", "exchange", *POLICY_KINDS)
 # An object is checked against this many of its vhost's latest policy changes.
 _POLICY_CHANGES: Final = 200
+# A queue's dead-letter queues are found among this many of its vhost's latest purges, replays and similar actions.
+_MESSAGE_ACTIONS_READ: Final = 500
 
 
 class TimelineTarget(NamedTuple):
@@ -100,7 +103,8 @@ class EventSelection:
         """
         condition = Q(pk__in=[])
         for place in self.places:
-            here = Q(broker_id=place.broker_id)
+            by_object = for_objects(place) if place.objects and for_objects else Q()
+            here = match_unindexed("broker", place.broker_id) if by_object else self.match_brokers(place.broker_id)
             if place.vhost:
                 if not self.rights.has_role(role, place.broker_id, place.vhost):
                     continue
@@ -112,8 +116,12 @@ class EventSelection:
                     vhosts.values_list("name", flat=True),
                 )
                 here &= Q((f"{vhost_field}__in", list(allowed)))
-            condition |= here & for_objects(place) if place.objects and for_objects else here
+            condition |= here & by_object
         return condition
+
+    def match_brokers(self, *broker_ids: int) -> Q:
+        """Return a filter that lets the database read events in time order, instead of sorting them all."""
+        return Q(broker_id__in=broker_ids) if len(self.places) == 1 else match_unindexed("broker", *broker_ids)
 
     def build_period_filter(self, time_field: str, latest_field: str = "") -> Q:
         """Return a filter for rows whose `time_field` is in the selected period.
@@ -172,14 +180,19 @@ def _add_related_objects(place: EventScope) -> None:
     queues = BrokerObject.objects.filter(broker_id=place.broker_id, kind="queue", vhost=place.vhost)
     details = _load_details_by_name(queues.filter(name__in=place.list_object_names("queue")), QueueDetail)
     # Only a dead-letter queue's definition names its sources, so check the queues whose messages were handled.
-    handled = AuditEntry.objects.filter(broker_id=place.broker_id, vhost=place.vhost, action__in=MESSAGE_ACTIONS)
-    emptied = _load_details_by_name(queues.filter(name__in=handled.values("subject")), QueueDetail)
+    actions = AuditEntry.objects.filter(
+        match_unindexed("broker", place.broker_id), vhost=place.vhost, action__in=MESSAGE_ACTIONS
+    )
+    handled = set(actions.order_by("-at").values_list("subject", flat=True)[:_MESSAGE_ACTIONS_READ])
+    emptied = _load_details_by_name(queues.filter(name__in=handled), QueueDetail)
     place.dead_letter_queues = {name for name, one in emptied.items() if details.keys() & set(one.dead_letters_of)}
     if sources := {name for detail in details.values() for name in detail.dead_letters_of}:
         place.objects |= {("queue", name) for name in sources}
         details |= _load_details_by_name(queues.filter(name__in=sources), QueueDetail)
     changes = AffectedObject.objects.filter(broker_id=place.broker_id, kind__in=POLICY_KINDS, vhost=place.vhost)
-    latest = list(changes.order_by("-pk").values_list("pk", "kind", "name", "before", "after")[:_POLICY_CHANGES])
+    latest = list(
+        changes.order_by(Unindexed("pk").desc()).values_list("pk", "kind", "name", "before", "after")[:_POLICY_CHANGES]
+    )
     if not latest:
         return
     vhosts = BrokerObject.objects.filter(broker_id=place.broker_id, kind="vhost", vhost="", name=place.vhost)

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import datetime as dt
+import sys
 from dataclasses import dataclass
+from itertools import islice
 
 from django.db.models import Q
 
@@ -12,7 +14,7 @@ from dashboard.accounts.rights import Rights
 from dashboard.core import formats
 from dashboard.core.cells import Cell, Cells, View, hash_static_content
 from dashboard.messages.queries.replays.params import Show
-from dashboard.messages.queries.replays.visible_replays import Replay, list_visible_replay_ids, load_replays
+from dashboard.messages.queries.replays.visible_replays import Replay, iter_visible_replay_ids, load_replays
 from dashboard.messages.queries.replays.words import get_state_badge
 
 PAGE_SIZE = 50
@@ -59,7 +61,7 @@ class ReplayList:
 
     show: Show
     rows: tuple[ReplayRow, ...]
-    total: int
+    has_more: bool
     some: bool
     number: int
     cells: Cells
@@ -80,11 +82,11 @@ class ReplayList:
     @property
     def next_page_number(self) -> int | None:
         """The number of the next page, or None on the last page."""
-        return self.number + 1 if self.number * PAGE_SIZE < self.total else None
+        return self.number + 1 if self.has_more else None
 
     def build_live_view(self) -> View:
         """Return the data for live updates of the page."""
-        shape = hash_static_content(self.total, [(row.key, row.replay.job.state, row.needs) for row in self.rows])
+        shape = hash_static_content(self.has_more, [(row.key, row.replay.job.state, row.needs) for row in self.rows])
         return View(cells=self.cells, shape=shape)
 
 
@@ -98,7 +100,8 @@ def build_replay_list(
     vhost: str = "",
 ) -> ReplayList:
     """Return a page of the replays that the user can see, newest first, optionally for one broker or vhost."""
-    ids = list_visible_replay_ids(rights, which=_FILTERS.get(show), broker_id=broker_id, vhost=vhost)
+    visible = iter_visible_replay_ids(rights, which=_FILTERS.get(show), broker_id=broker_id, vhost=vhost)
+    ids = list(islice(visible, min(number * PAGE_SIZE + 1, sys.maxsize)))
     listed = load_replays(rights, ids[(number - 1) * PAGE_SIZE : number * PAGE_SIZE])
     rows = tuple(
         ReplayRow(replay, _list_warning_badges(replay), formats.to_datetime(replay.job.created_ms, zone))
@@ -107,8 +110,8 @@ def build_replay_list(
     cells: Cells = {}
     for row in rows:
         cells |= _build_live_row_values(row)
-    some = bool(ids or list_visible_replay_ids(rights, broker_id=broker_id, vhost=vhost))
-    return ReplayList(show, rows, len(ids), some, number, cells, broker_id, vhost)
+    some = bool(ids) or any(iter_visible_replay_ids(rights, broker_id=broker_id, vhost=vhost))
+    return ReplayList(show, rows, len(ids) > number * PAGE_SIZE, some, number, cells, broker_id, vhost)
 
 
 def _list_warning_badges(replay: Replay) -> tuple[tuple[str, str], ...]:

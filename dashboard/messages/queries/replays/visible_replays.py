@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import cache, partial
 
 from django.db.models import Q
+from django.db.models.fields.json import KT
 
 from brokers.jobs.models import LIVE, Job, JobState
+from brokers.large_tables import iter_in_pages, match_unindexed
 from brokers.messages.content import ContentReader, load_content_reader
 from brokers.messages.replay.replay_job import describe_target
 from brokers.messages.replay.spec import REPLAY, Spec, Target, parse_replay_spec
@@ -142,10 +144,10 @@ class Replay:
         return value if isinstance(value, int) else 0
 
 
-def list_visible_replay_ids(
+def iter_visible_replay_ids(
     rights: Rights, *, states: Iterable[str] = (), which: Q | None = None, broker_id: int | None = None, vhost: str = ""
-) -> list[int]:
-    """Return the IDs of the replays that a user can see, newest first.
+) -> Iterator[int]:
+    """Yield the IDs of the replays that a user can see, newest first.
 
     Pass `broker_id` or `vhost` to include only the replays that read from that broker or vhost.
     """
@@ -154,14 +156,20 @@ def list_visible_replay_ids(
         jobs = jobs.filter(state__in=list(states))
     if broker_id is not None:
         jobs = jobs.filter(broker_id=broker_id)
-    places = jobs.order_by("-id").values_list("id", "broker_id", "params__vhost")
+    places = jobs.order_by("-id").values_list("id", "broker_id", KT("params__vhost"))
     sees = cache(partial(_can_view_vhost, rights))
-    return [pk for pk, broker, source in places if vhost in {"", str(source)} and sees(broker, str(source))]
+    return (
+        pk
+        for pk, broker, source in iter_in_pages(places, 100)
+        if vhost in {"", str(source)} and sees(broker, str(source))
+    )
 
 
 def describe_active_replays(rights: Rights) -> str:
     """Return a label such as `2 running` for the user's unfinished replays, or "". Runs one query."""
-    rows = Job.objects.filter(kind=REPLAY, state__in=LIVE).values_list("state", "broker_id", "params__vhost")
+    rows = Job.objects.filter(match_unindexed("kind", REPLAY), state__in=LIVE).values_list(
+        "state", "broker_id", "params__vhost"
+    )
     states = Counter(state for state, broker_id, vhost in rows if _can_view_vhost(rights, broker_id, str(vhost)))
     running = states[JobState.RUNNING] + states[JobState.QUEUED]
     if running:
