@@ -131,9 +131,9 @@ def _run_detectors(snapshot: LatestSnapshot, lost_before: Mapping[int, float]) -
     checks = QueueChecks(snapshot, lost_before)
     troubles = checks.group_unhealthy_queues(run)
     traced = run.call(Detector.DEAD_LETTERS, lambda: _trace_dead_letters(snapshot, troubles), default=None)
-    dead_letters, sources = traced or ((), {})
-    nodes = run.call(Detector.NODE_SUMMARY, lambda: _build_node_summaries(snapshot.table(Kind.NODE)), default=None)
     vhosts = snapshot.table(Kind.VHOST).objects
+    dead_letters, sources = traced or (tuple(DeadLetters(vhost.name, queues=0, messages=NAN) for vhost in vhosts), {})
+    nodes = run.call(Detector.NODE_SUMMARY, lambda: _build_node_summaries(snapshot.table(Kind.NODE)), default=None)
     summaries = run.call(
         Detector.VHOST_SUMMARY,
         lambda: tuple(_build_vhost_health(snapshot, row, troubles) for row in range(len(vhosts))),

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import math
+from functools import partial
 
 from django.urls import reverse
 
+from brokers.alerts.optional_text import OptionalText
 from brokers.health.nodes import build_node_name_shortener
 from brokers.health.problem import Code
 from brokers.problems.models import Occurrence
@@ -51,7 +53,8 @@ def describe_detection(facts: VisibleBrokerState, problem: Problem, occurrence: 
         return (problem.report or problem).title, occurrence.detail if occurrence else ""
     if health.notice or facts.snapshot is None:
         return health.title, health.notice.detail if health.notice else ""
-    return describe_queue_problem(facts.snapshot, health.check, health.slot, health.group)
+    describe = partial(describe_queue_problem, facts.snapshot, health.check, health.slot, health.group)
+    return OptionalText.DESCRIPTION.build(facts.id, describe, default=(health.title, ""))
 
 
 def load_occurrence(problem: Problem) -> Occurrence | None:

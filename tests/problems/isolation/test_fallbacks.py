@@ -1,5 +1,7 @@
 """What pages and channels show when a detector or a channel's formatting crashes."""
 
+import math
+
 import pytest
 from msgspec.structs import replace
 
@@ -89,6 +91,12 @@ def test_incomplete_analysis_is_repeated_without_a_new_poll(clock, monkeypatch):
         assert analysis.analyze_snapshot(snapshot).queues == ()
     clock.advance(30)
     assert [group.largest for group in analysis.analyze_snapshot(snapshot).queues] == ["orders"]
+
+
+def test_dead_letter_count_is_unknown_while_its_check_fails(monkeypatch):
+    snapshot = get_latest_snapshot(store_poll(queue_without_consumers("/", "orders")).pk)
+    monkeypatch.setattr(analysis, "summarize_dead_letters", crash)
+    assert math.isnan(sum(group.messages for group in analysis.analyze_snapshot(snapshot).dead_letters))
 
 
 def test_oversized_webhook_payload_is_shortened_in_its_template(receiver):
