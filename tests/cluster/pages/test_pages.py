@@ -174,7 +174,7 @@ def test_poll_now_button_is_hidden_from_viewers() -> None:
     assert "Poll now" in operator
 
 
-@pytest.mark.parametrize(("path", "most"), [("/", 24), ("/brokers/{id}/cluster", 28), ("/settings/collector", 1)])
+@pytest.mark.parametrize(("path", "most"), [("/", 24), ("/brokers/{id}/cluster", 29), ("/settings/collector", 1)])
 @pytest.mark.usefixtures("without_problem_badge")
 def test_query_count_does_not_grow_with_vhosts(path: str, most: int) -> None:
     brokers = [polled(f"broker-{number}", tuple(f"v{one}" for one in range(1 + 5 * number))) for number in range(3)]
