@@ -6,6 +6,7 @@ Python can't stop a thread. A hung call therefore keeps its thread, and later ru
 from __future__ import annotations
 
 import math
+import string
 import threading
 from dataclasses import dataclass
 
@@ -14,8 +15,8 @@ from brokers.by_broker import BrokerCache
 from brokers.leases import Lease
 from brokers.periodic.status import Key
 
-# A part that hangs on this many brokers would probably hang on the others too, and use up all threads.
-_MAX_HUNG_BROKERS = 3
+# A part that hangs on this many brokers or rules would probably hang on the others too, and use up all threads.
+_MAX_HUNG = 3
 
 
 @dataclass(slots=True, eq=False)
@@ -63,16 +64,21 @@ def is_hung(stack: tuple[Call, ...]) -> bool:
 
 def find_blocking_call(key: Key) -> Call | None:
     """Return the hung call that is a reason not to start `key`."""
-    hung = {
-        stack[-1].key: stack[-1]
-        for stack in list_stacks().values()
-        if stack[-1].key.name == key.name and is_hung(stack)
-    }
-    if key in hung or len(hung) < _MAX_HUNG_BROKERS or not key.broker_id:
+    stuck = [stack[-1] for stack in list_stacks().values() if is_hung(stack)]
+    # Numbered parts, such as "Alert rule 12", share their code.
+    alike = {call.key: call for call in stuck if _drop_number(call.key) == _drop_number(key)}
+    if key.broker_id and len(alike) >= _MAX_HUNG:
+        return next(iter(alike.values()))
+    hung = {call.key: call for call in stuck if call.key.name == key.name}
+    if key in hung or len(hung) < _MAX_HUNG or not key.broker_id:
         return hung.get(key)
     first = min(hung.values(), key=lambda call: call.started_at)
     has_finished_since = _finished_at[key.broker_id].get(key.name, -math.inf) > first.started_at
     return None if has_finished_since else first
+
+
+def _drop_number(key: Key) -> Key:
+    return Key(key.name.rstrip(string.digits), key.broker_id)
 
 
 def start_call(call: Call, threads: int | None) -> bool:

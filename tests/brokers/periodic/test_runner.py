@@ -72,9 +72,10 @@ def test_a_hang_costs_one_thread_and_finally_a_restart(clock, hang, declare):
     assert not watchdog.find_reason_to_restart()
 
 
-def test_a_part_that_hangs_on_every_broker_leaves_threads_for_other_work(clock, hang, declare):
+@pytest.mark.parametrize("key", [lambda pk: ("Part", pk), lambda pk: (f"Rule {pk}", 1)], ids=["brokers", "rules"])
+def test_a_part_that_hangs_everywhere_leaves_threads_for_other_work(clock, hang, declare, key):
     done = []
-    task = declare(lambda: done.append([run_part("Part", pk, hang, default="skipped") for pk in range(1, 51)]))
+    task = declare(lambda: done.append([run_part(*key(pk), hang, default="skipped") for pk in range(1, 51)]))
     for _ in range(4):
         hang.run(run_task, task)
         clock.advance(31)

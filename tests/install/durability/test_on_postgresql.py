@@ -30,6 +30,7 @@ _STORED = [
     "tests/brokers/collect/test_claims.py",
     "tests/charts/dashboards/test_dashboards.py",
     "tests/brokers/jobs/test_leases.py",
+    "tests/brokers/periodic",
     "tests/brokers/jobs/test_lifecycle.py",
     "tests/shell/live/test_snapshot_watcher.py",
 ]
