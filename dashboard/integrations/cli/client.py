@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import re
 from collections.abc import Collection, Iterator, Mapping
 from functools import cached_property
@@ -73,15 +74,16 @@ class Client:
 
     def get_all_pages(self, path: str, **query: object) -> list[Json]:
         """Fetch every page of a paginated list, and return all of the items."""
-        items: list[Json] = []
-        number, has_next = 1, True
-        while has_next:
+        return [item for page in self.iter_pages(path, **query) for item in page["items"]]
+
+    def iter_pages(self, path: str, **query: object) -> Iterator[Json]:
+        for number in itertools.count(1):
             page = self.get(path, **query, page=number, page_size=_PAGE_SIZE)
             if "items" not in page:
                 raise CliError(f"{self.url} did not respond like Warren. Check the URL.")
-            items += page["items"]
-            number, has_next = number + 1, bool(page["next"])
-        return items
+            yield page
+            if not page["next"]:
+                return
 
     def poll_job_status(self, path: str) -> Iterator[Json]:
         """Fetch and yield a job's status repeatedly. Retry if Warren is briefly unavailable."""

@@ -20,14 +20,19 @@ def run(client: Client, options: Namespace) -> int:
 
 def _print_broker_problems(client: Client, options: Namespace) -> None:
     broker_id = None if options.broker is None else client.find_broker_id(options.broker)
-    problems = client.get_all_pages(
-        "/problems",
-        broker_id=broker_id,
-        vhost=options.vhost,
-        severity=options.severity,
-        status=options.status,
-        recommendation={"only": "true", "exclude": "false"}.get(options.recommendations),
+    pages = list(
+        client.iter_pages(
+            "/problems",
+            broker_id=broker_id,
+            vhost=options.vhost,
+            severity=options.severity,
+            status=options.status,
+            recommendation={"only": "true", "exclude": "false"}.get(options.recommendations),
+        )
     )
+    problems = [problem for page in pages for problem in page["items"]]
+    if failed := pages[0].get("failed_checks"):
+        print_to_stderr(f"Problems may be missing, because checks are failing: {', '.join(failed)}.")
     if all(problem["vhost"] != options.vhost for problem in problems):
         client.warn_if_vhost_is_unknown(options.vhost, broker_id)
     if options.json:

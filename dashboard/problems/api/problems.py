@@ -88,6 +88,12 @@ class ProblemItem(Schema):
     url: str = Field(description="The path of the problem's page.")
 
 
+class ProblemPage(Page[ProblemItem]):
+    """One page of problems."""
+
+    failed_checks: list[str] = Field(description="The checks that crashed or hung. If any, problems may be missing.")
+
+
 class ProblemWithAdvice(ProblemItem):
     """A problem, with what to do about it and who knows about it."""
 
@@ -105,7 +111,7 @@ class ProblemSilence(StrictSchema):
     )
 
 
-@router.get("/problems", operation_id="list_problems", response=Page[ProblemItem], summary="List problems")
+@router.get("/problems", operation_id="list_problems", response=ProblemPage, summary="List problems")
 def list_problems(request: HttpRequest, query: Query[ProblemsQuery]) -> dict[str, Any]:
     """List the problems that you can see, most severe first.
 
@@ -126,7 +132,8 @@ def list_problems(request: HttpRequest, query: Query[ProblemsQuery]) -> dict[str
     if query.incident:
         listed = [problem for problem in listed if problem.incident and problem.incident.key == query.incident]
     rows = build_problem_rows(user, problems.facts, [(problem,) for problem in listed[query.page_slice]], now)
-    return build_page(request, query, [_serialize_problem(row) for row in rows], len(listed))
+    page = build_page(request, query, [_serialize_problem(row) for row in rows], len(listed))
+    return page | {"failed_checks": sorted({name for names in problems.failed_checks.values() for name in names})}
 
 
 @router.get(_ONE, operation_id="get_problem", response=ProblemWithAdvice, summary="Get a problem")

@@ -69,6 +69,7 @@ def test_pages_do_not_claim_no_problems_while_a_check_fails(client, monkeypatch,
         assert response.status_code == 200
         assert "No problems" not in read_html(response)
     assert f"Failing on “shop”: {label}." in read_html(response)
+    assert client.get("/api/v1/problems").json()["failed_checks"] == [label]
 
 
 def test_rules_that_crash_do_not_stop_a_later_rule(clock, monkeypatch):
