@@ -107,3 +107,10 @@ def test_fallback_channel_replaces_a_disabled_channel() -> None:
     services.update_channel(pager, enabled=False)
     assert notify(NOW + 2 * MINUTE) == 1
     assert Notification.objects.last().channel.name == "mail"
+
+
+def test_failing_channels_do_not_report_each_other(db) -> None:
+    for name in ("first", "second"):
+        make_webhook(name, fallback=True)
+    Channel.objects.update(failing_since_ms=NOW)
+    assert [notify(NOW + minute * MINUTE) for minute in (6, 12, 60)] == [0, 0, 0]

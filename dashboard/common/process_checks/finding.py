@@ -15,6 +15,8 @@ class Finding:
     subject: str
     detail: str
     remedy: str = ""
+    # A warning doesn't change the exit status of `doctor`.
+    is_warning: bool = False
 
     def __str__(self) -> str:
         return f"{self.detail} {self.remedy}".strip()

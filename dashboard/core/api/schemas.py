@@ -5,7 +5,7 @@ from __future__ import annotations
 import datetime as dt
 import math
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Annotated, Any, Generic, Literal, TypeVar
+from typing import Annotated, Any, Generic, Literal, TypeVar, overload
 
 import msgspec
 from django.http import HttpRequest, HttpResponse
@@ -100,6 +100,10 @@ def build_json_response(body: Mapping[str, Any]) -> HttpResponse:
     return HttpResponse(msgspec.json.encode(body), content_type="application/json; charset=utf-8")
 
 
+@overload
+def format_timestamp(ms: float) -> str: ...
+@overload
+def format_timestamp(ms: None) -> None: ...
 def format_timestamp(ms: float | None) -> str | None:
     """Format Unix milliseconds as RFC 3339 in UTC, passing None through."""
     if ms is None:

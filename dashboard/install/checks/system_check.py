@@ -23,14 +23,19 @@ _AREAS: dict[str, str] = {
 
 
 def check_system_status() -> Iterator[Finding]:
-    """Yield each area's problems, or else its summary."""
+    """Yield each area's problems, or else its summary. Only a critical problem fails the check."""
     status = read_system_status(clock.now_ms())
     for line in summarize_status(status):
         problems = [one for one in status.problems if _AREAS[one.kind] == line.name and one.missing_ms is None]
         for problem in problems:
             detail = f"{problem.title}. {problem.detail} {problem.error}".strip()
-            yield Finding(line.name, escape_for_terminal(detail), problem.advice)
+            yield Finding(
+                line.name, escape_for_terminal(detail), problem.advice, is_warning=problem.severity != "critical"
+            )
         if not problems:
             yield Finding(
-                line.name, escape_for_terminal(line.text), "See Settings › Status." if line.is_failing else ""
+                line.name,
+                escape_for_terminal(line.text),
+                "See Settings › Status." if line.is_failing else "",
+                is_warning=True,
             )

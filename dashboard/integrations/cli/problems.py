@@ -70,9 +70,9 @@ def _mention_system_problems(client: Client) -> None:
     try:
         count = len(client.get_all_pages("/system/problems"))
     except ApiError as error:
-        if error.status == HTTPStatus.NOT_FOUND:  # Warren 1.1 or earlier
-            return
-        raise
+        if error.status != HTTPStatus.NOT_FOUND:  # Warren 1.1 has no such route
+            print_to_stderr(f"Could not list Warren’s own problems. {error}")
+        return
     if count:
         print_to_stderr(
             f"Warren itself has {count:,} open {'problem' if count == 1 else 'problems'}. Add --own for details."

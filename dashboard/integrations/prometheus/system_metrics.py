@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from brokers.periodic.parts import run_part
 from brokers.problems.models import SystemProblem
 from dashboard.problems.system.status import SystemStatus
 
@@ -16,11 +17,13 @@ class SystemMetricsCollector(Collector):
         self.status = status
 
     def collect(self) -> Iterator[Metric]:
+        """A failure here must not cost the scrape its broker metrics."""
+        metrics = run_part("System metrics", 0, lambda: list(self._iter_metrics()), default=None)
+        yield from metrics or [_build_health_gauge(is_healthy=False)]
+
+    def _iter_metrics(self) -> Iterator[Metric]:
         status = self.status
-        is_healthy = not status.heartbeat_blockers
-        yield GaugeMetricFamily(
-            "warren_alerting_healthy", "1 if polling, evaluating and delivering all work.", is_healthy
-        )
+        yield _build_health_gauge(is_healthy=not status.heartbeat_blockers)
         counts = {kind: sum(one.kind == kind for one in status.problems) for kind in SystemProblem.Kind.values}
         yield _build_gauge("system_problems", "Open problems of Warren itself.", "kind", counts)
         failing = {task.name: task.is_failing for task in status.tasks}
@@ -37,6 +40,10 @@ class SystemMetricsCollector(Collector):
         yield GaugeMetricFamily("warren_data_disk_free_bytes", "Free space on the SQLite disk.", status.disk.free_bytes)
         count = len(status.expiring_tokens)
         yield GaugeMetricFamily("warren_tokens_expiring", "API tokens in use that expire soon or just expired.", count)
+
+
+def _build_health_gauge(*, is_healthy: bool) -> Metric:
+    return GaugeMetricFamily("warren_alerting_healthy", "1 if polling, evaluating and delivering all work.", is_healthy)
 
 
 def _build_gauge(name: str, description: str, label: str, values: Mapping[str, float]) -> Metric:

@@ -12,15 +12,21 @@ from dashboard.management.base import WarrenCommand
 class Command(WarrenCommand):
     help = (
         "Check the settings, data folder, keys, database, Redis, clock, proxy, processes, system problems and brokers, "
-        "and suggest a fix for each problem. The exit status is 0 only if all checks pass."
+        "and suggest a fix for each problem. The exit status is 1 if a check fails. Warnings don't count."
     )
 
     def handle(self, *_args: Any, **_options: Any) -> None:
         """Print each result as soon as its check finishes."""
         wrong = 0
+        warnings = 0
         for _check, finding in run_checks(Stage.DOCTOR):
-            wrong += bool(finding.remedy)
-            mark = self.style.ERROR("wrong") if finding.remedy else self.style.SUCCESS("ok   ")
+            mark = self.style.SUCCESS("ok   ")
+            if finding.remedy and finding.is_warning:
+                warnings += 1
+                mark = self.style.WARNING("warn ")
+            elif finding.remedy:
+                wrong += 1
+                mark = self.style.ERROR("wrong")
             self.stdout.write(f"{mark}  {finding.subject}: {finding.detail}")
             if finding.remedy:
                 self.stdout.write(f"       → {finding.remedy}")
@@ -29,3 +35,5 @@ class Command(WarrenCommand):
             self.stdout.write(f"\n{wrong} {'check' if wrong == 1 else 'checks'} failed.")
             sys.exit(1)
         self.stdout.write("\nAll checks passed.")
+        if warnings:
+            self.stdout.write(f"See the {'warning' if warnings == 1 else 'warnings'} above.")

@@ -30,6 +30,7 @@ def build_firing_message(problem: SystemProblem, first: Message | None, now_ms: 
         name=first.objects[0].name if first else problem.name,
         line=problem.title,
         fired_ms=problem.started_ms,
+        problem=f"system-{problem.pk}",
     )
     return Message(
         status=(Notification.Kind.CHANNEL if is_channel else Notification.Kind.FIRING).value,

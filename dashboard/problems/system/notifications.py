@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from django.db.models import QuerySet
+from msgspec.structs import replace
 
 from brokers.alerts.message import deserialize_notification
 from brokers.alerts.models import AlertSeverity, Channel, Notification
@@ -47,9 +48,14 @@ def notify_about_resolution(problem: SystemProblem, now_ms: int) -> None:
     history = list(get_notifications(problem).filter(channel__enabled=True).exclude(outcome=Outcome.GIVEN_UP))
     for channel_id in sorted({row.channel_id for row in history}):
         sent = [deserialize_notification(row.message) for row in history if row.channel_id == channel_id]
-        enqueue_notification(
-            build_resolved_message(problem, sent, now_ms), channel_id, group=problem.notification_group
-        )
+        message = build_resolved_message(problem, sent, now_ms)
+        if (
+            problem.kind == SystemProblem.Kind.CHANNEL
+            and Channel.objects.filter(pk=channel_id, kind="webhook").exists()
+        ):
+            # A webhook's receiver can rely on getting "resolved" only after "firing".
+            message = replace(message, status=Notification.Kind.CHANNEL.value)
+        enqueue_notification(message, channel_id, group=problem.notification_group)
 
 
 def _choose_channels(problem: SystemProblem, general: list[Channel], working: list[Channel]) -> Sequence[Channel]:

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import json
+from importlib import import_module
 
 import pytest
+from django.apps import apps
+from django.db import connection
 
 from brokers.alerts.channels import services
 from brokers.alerts.delivery import send_test
@@ -47,7 +50,8 @@ def test_fallback_gets_the_failure_and_its_resolution(warren: Installation) -> N
     failure, resolution = list_payloads(mail)
     assert (failure["status"], failure["title"]) == ("channel", "Notification channel pager is failing")
     assert "Not delivered so far:\nCritical: Lag (q on shop)" in failure["text"]
-    assert resolution["status"] == "resolved"
+    assert resolution["status"] == "channel"
+    assert resolution["title"].startswith("Resolved: ")
 
 
 def test_team_channel_is_the_last_resort_and_gets_no_details(warren: Installation) -> None:
@@ -65,3 +69,15 @@ def test_failed_test_is_no_problem(warren: Installation) -> None:
     assert not send_test(Channel.objects.get()).is_delivered
     assert warren.run(1, minutes=60)
     assert not list_titles()
+
+
+def test_upgrade_forgets_failed_tests_but_not_failed_alerts(warren: Installation) -> None:
+    began_ms = now_ms()
+    for name in ("pager", "tested"):
+        warren.add_channel(name, problems=False).answer = status(410)
+    fire_alert(warren)
+    send_test(Channel.objects.get(name="tested"))
+    Channel.objects.update(failing_since_ms=began_ms)
+    migration = import_module("brokers.alerts.migrations.0015_forget_failed_tests")
+    migration.forget_failed_tests(apps, connection.schema_editor())
+    assert Channel.objects.get(failing_since_ms=None).name == "tested"

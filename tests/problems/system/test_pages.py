@@ -44,6 +44,7 @@ def test_every_surface_shows_the_problem_without_a_broker(settings: Any) -> None
     assert 'warren_task_failing{task="Job cleanup"} 1.0' in client.get("/metrics").text
     assert "WARREN_HEARTBEAT_URL" in client.get("/settings/status").text
     assert [finding.subject for finding in check_system_status() if finding.remedy] == ["Tasks", "API tokens"]
+    assert all(finding.is_warning for finding in check_system_status())
 
 
 def test_users_see_only_what_their_role_allows() -> None:
@@ -83,3 +84,9 @@ def test_critical_alert_is_listed_before_a_system_warning() -> None:
     for path in ("/", "/problems"):
         text = client.get(path).text
         assert text.index(f"/brokers/{broker.pk}/problems/") < text.index(TITLE)
+
+
+@pytest.mark.planted_fault
+def test_metrics_survive_a_failing_status(monkeypatch) -> None:
+    monkeypatch.setattr("dashboard.problems.system.status.read_disk_health", lambda _: 1 / 0)
+    assert "warren_alerting_healthy 0.0" in signed_in(make_user("root", Role.ADMINISTRATOR)).get("/metrics").text
