@@ -115,6 +115,7 @@ _WORKERS = {"charts": 2, "apps": 0, "tour": 0}
 _WITHOUT_OWN_STAGES = (
     "--ignore=tests/apps/scorecard",
     "--ignore=tests/apps/permissions",
+    "--ignore=tests/install/supervisor/test_hung_processes.py",
     "--ignore=tests/releases/test_rolling_upgrade.py",
     "--ignore=tests/releases/test_scenarios.py",
     "--ignore=tests/soak/test_channel_limit.py",
@@ -298,6 +299,12 @@ RELEASE = (
         "open-dashboard",
         "A 12-panel dashboard that stays open for 30 minutes, through a restart",
         (*_pytest("soak/test_open_dashboard.py", workers=0), "--capture=no"),
+        (NEWEST,),
+    ),
+    Stage(
+        "hung-processes",
+        "Restarts of hung processes, and none during an outage of PostgreSQL or Redis",
+        (*_pytest("install/supervisor/test_hung_processes.py", workers=2), "--dist=load"),
         (NEWEST,),
     ),
     Stage(

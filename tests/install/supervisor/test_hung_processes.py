@@ -1,4 +1,4 @@
-"""A real `warren up` restarts each kind of hung process, but not one that is waiting for the database."""
+"""A real `warren up` restarts each kind of hung process, but not one that is waiting for PostgreSQL or Redis."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ import psutil
 import pytest
 
 from dashboard.common.process_checks import probe_results
-from tests.support.dashboard_server import DashboardServer
+from tests.support.dashboard_server import DashboardServer, free_port
 from tests.support.postgres import Postgres, make_cluster
 from tests.support.processes import list_process_tree
+from tests.support.services import plain_redis
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.faults, pytest.mark.timeout(900)]
@@ -127,3 +128,18 @@ def test_database_outage_restarts_nothing(
     wait_until_ready(server)
     assert server.child_pids() == pids, server.log
     server.stop()
+
+
+def test_redis_outage_restarts_nothing(make_dashboard: Callable[..., DashboardServer]) -> None:
+    port = free_port()
+    with plain_redis(port):
+        server = make_dashboard(environment={"WARREN_REDIS_URL": f"redis://127.0.0.1:{port}/0"}, wait=False)
+        wait_until_ready(server)
+        pids = server.child_pids()
+    time.sleep(OUTAGE_S)
+    with plain_redis(port):
+        # Celery's main loop works differently with Redis, and must keep counting as running.
+        time.sleep(OUTAGE_S)
+        wait_until_ready(server)
+        assert server.child_pids() == pids, server.log
+        server.stop()
