@@ -231,11 +231,12 @@ def test_refused_subscription_shows_the_not_live_status(server: FakeServer, bare
     server.send("state", cells={"x": make_cell("5")})
     server.sockets[-1].send('{"op":"refused","sub":"page","sentence":"There is no such broker any more."}')
     expect(page.locator("#live-state")).to_have_text("Not live")
-    server.sockets[-1].close(code=1012)
     for hidden in (True, False):
         page.evaluate(HIDE, hidden)
         page.clock.run_for(1500)
         expect(page.locator("#live-state")).to_have_text("Not live")
+    server.sockets[-1].close(code=1012)
+    expect(page.locator("#live-state")).to_have_text("Reconnecting…")
 
 
 def test_rows_are_reordered(server: FakeServer, bare_page: Show) -> None:

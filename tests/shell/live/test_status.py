@@ -84,6 +84,19 @@ def test_healthy_subscription_does_not_hide_a_silent_one(server: FakeServer, liv
 
 
 @pytest.mark.slow
+def test_slow_view_for_new_parameters_is_awaited_on_the_same_socket(server: FakeServer, live_page: Page) -> None:
+    live_page.evaluate(
+        "import('/static/js/shell/live/live.js').then((live) => live.resubscribe('page', {range: '7d'}))"
+    )
+    server.send("change", ack=False)
+    live_page.clock.run_for(20_000)
+    expect(live_page.locator("#live-state")).to_have_text("Connecting…")
+    server.send("state", ack=False)
+    expect(live_page.locator("#live-state")).to_have_text("Live")
+    assert len(server.sockets) == 1
+
+
+@pytest.mark.slow
 def test_keepalives_keep_a_quiet_page_live(server: FakeServer, live_page: Page) -> None:
     for _ in range(9):
         server.send("change", ack=False)
@@ -96,7 +109,7 @@ def test_keepalives_keep_a_quiet_page_live(server: FakeServer, live_page: Page) 
 
 @pytest.mark.slow
 def test_silent_server_is_not_blamed_on_a_proxy(live_page: Page) -> None:
-    for _ in range(40):
+    for _ in range(50):
         live_page.clock.run_for(5000)
     expect(live_page.get_by_role("status")).to_contain_text("Live updates aren’t responding")
     expect(live_page.locator("#live-state")).to_have_text("Not live")

@@ -5,9 +5,10 @@ const MIN_BACKOFF_MS = 500;
 const MAX_BACKOFF_MS = 30_000;
 // The server sends a frame at least every 10 seconds.
 const IDLE_TIMEOUT_S = 25;
-// The timeout doubles after each failed connection, so that a slow server eventually gets enough time.
-const MIN_RESPONSE_TIMEOUT_S = 6;
-const MAX_RESPONSE_TIMEOUT_S = 48;
+// How long the server may take to compute a full state.
+const RESPONSE_TIMEOUT_S = 45;
+/** The timeout if the connection is probably dead. */
+export const SHORT_TIMEOUT_S = 6;
 
 /** Return a randomized delay before the next attempt, after `failures` consecutive failures. */
 export function computeBackoffMs(failures, maxMs = MAX_BACKOFF_MS) {
@@ -21,14 +22,18 @@ export class SubscriptionHealth {
   isWaiting = false;
   #refusals = 0;
   #silentS = 0;
+  #timeoutS = RESPONSE_TIMEOUT_S;
   #resubscribeAfterS = IDLE_TIMEOUT_S;
 
-  expectResponse() {
+  expectResponse(timeoutS = RESPONSE_TIMEOUT_S) {
+    this.#timeoutS = timeoutS;
     this.isWaiting = true;
     this.#silentS = 0;
   }
 
-  recordFrame() {
+  recordFrame({ op }) {
+    // The response is a full state. A change may still belong to the previous parameters.
+    if (this.isWaiting && op !== "state") return;
     this.#refusals = 0;
     this.#recordResponse("", IDLE_TIMEOUT_S);
   }
@@ -47,9 +52,8 @@ export class SubscriptionHealth {
     return !this.isWaiting && this.#silentS >= this.#resubscribeAfterS;
   }
 
-  hasTimedOut(failedConnections) {
-    const timeoutS = Math.min(MAX_RESPONSE_TIMEOUT_S, MIN_RESPONSE_TIMEOUT_S * 2 ** failedConnections);
-    return this.isWaiting && this.#silentS >= timeoutS;
+  hasTimedOut() {
+    return this.isWaiting && this.#silentS >= this.#timeoutS;
   }
 
   #recordResponse(error, resubscribeAfterS) {

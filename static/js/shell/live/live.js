@@ -10,7 +10,7 @@
 import { basePath } from "../../core/base_path.js";
 import { setClock } from "./cells.js";
 import { applied, emptyView } from "./frames.js";
-import { SubscriptionHealth, computeBackoffMs } from "./health.js";
+import { SHORT_TIMEOUT_S, SubscriptionHealth, computeBackoffMs } from "./health.js";
 import { removeBanner, showBanner, setStatus, showNoConnection, showNoWebsocket } from "./live_state.js";
 import { showCells, showCharts } from "./render.js";
 import { createPageRefresher } from "../../core/refresh.js";
@@ -70,7 +70,7 @@ export function resubscribe(name, params) {
   const subscription = subscriptions.get(name);
   if (!subscription) return;
   subscription.params = params;
-  send(buildSubscribe(name, subscription.topic, params));
+  requestState(subscription);
 }
 
 /** Match the subscriptions to the page's `data-topic` elements. Runs on load and after every htmx swap. */
@@ -115,7 +115,7 @@ function connect() {
     wasOpened = true;
     lastSeq = 0;
     if (document.hidden) send({ op: "hide" });
-    subscriptions.forEach(requestState);
+    for (const subscription of subscriptions.values()) requestState(subscription);
   });
   newSocket.addEventListener("message", (event) => {
     if (socket === newSocket) handleFrame(JSON.parse(event.data));
@@ -129,13 +129,14 @@ function connect() {
 }
 
 /** Subscribe again. The response proves that the subscription works, and makes up for missed updates. */
-function requestState({ name, topic, params, health }) {
+function requestState({ name, topic, params, health }, timeoutS) {
   send(buildSubscribe(name, topic, params));
-  health.expectResponse();
+  health.expectResponse(timeoutS);
 }
 
 function checkConnection() {
-  if (!document.hidden && socket?.readyState === WebSocket.OPEN) subscriptions.forEach(requestState);
+  if (document.hidden || socket?.readyState !== WebSocket.OPEN) return;
+  for (const subscription of subscriptions.values()) requestState(subscription, SHORT_TIMEOUT_S);
 }
 
 function findSubscription(matches) {
@@ -216,8 +217,8 @@ function showStatus() {
   if (refused) showBanner("refused", refused.health.error);
   else removeBanner("refused");
 
-  if (refused) setStatus("stopped", "Not live");
-  else if (lostAt) showDisconnected();
+  if (lostAt) showDisconnected();
+  else if (refused) setStatus("stopped", "Not live");
   else if (document.hidden) setStatus("paused", "Paused");
   else if (!lastSeq || findSubscription((health) => health.isWaiting)) setStatus("reconnecting", "Connecting…");
   else if (document.querySelector("[data-late]")) setStatus("late", "Data is stale");
@@ -259,7 +260,7 @@ function handleFrame(frame) {
   setClock(frame.now_ms);
   const subscription = subscriptions.get(frame.sub);
   if (subscription) {
-    subscription.health.recordFrame();
+    subscription.health.recordFrame(frame);
     subscription.view = applied(subscription.view, frame);
     const queued = pendingFrames.get(frame.sub) ?? [];
     queued.push(frame);
@@ -349,7 +350,7 @@ document.addEventListener("visibilitychange", () => {
   if (!document.hidden) {
     lastCheckAt = Date.now();
     // The server responds to "show" with the state of each subscription that it still has.
-    for (const { health } of subscriptions.values()) if (!health.error) health.expectResponse();
+    for (const { health } of subscriptions.values()) if (!health.error) health.expectResponse(SHORT_TIMEOUT_S);
     failures = 0;
     connect();
   }
@@ -374,10 +375,11 @@ setInterval(() => {
   if (slept) checkConnection();
   if (!document.hidden && socket?.readyState === WebSocket.OPEN) {
     for (const subscription of subscriptions.values()) {
-      subscription.health.countSecond();
-      if (subscription.health.shouldResubscribe()) requestState(subscription);
+      const { health } = subscription;
+      health.countSecond();
+      if (health.shouldResubscribe()) requestState(subscription, health.error ? undefined : SHORT_TIMEOUT_S);
     }
-    if (findSubscription((health) => health.hasTimedOut(failures))) handleDisconnect(0);
+    if (findSubscription((health) => health.hasTimedOut())) handleDisconnect(0);
   }
   showStatus();
 }, 1000);
