@@ -13,7 +13,7 @@ import django
 from celery import beat
 
 from brokers import clock
-from brokers.periodic.task import PeriodicTask
+from brokers.periodic.task import LONGEST_BEAT_S, PeriodicTask
 from dashboard.install.checks.monitor import record_loop
 from dashboard.schedule import TASKS
 
@@ -26,6 +26,7 @@ from brokers.periodic.runner import is_task_due  # noqa: E402 - as above
 logger = logging.getLogger(__name__)
 
 _TASKS = {task.name: task for task in TASKS}
+_CLEANUP_SPACING = dt.timedelta(seconds=7)
 
 
 class Scheduler(beat.Scheduler):
@@ -37,12 +38,21 @@ class Scheduler(beat.Scheduler):
         """Wake up on time. By default, Celery wakes up 10 ms early and busy-waits until the task is due."""
         return n + drift
 
+    def setup_schedule(self) -> None:
+        super().setup_schedule()
+        self._start_schedule(self.app.now())
+
+    def _start_schedule(self, now: dt.datetime) -> None:
+        """Spread out the cleanups. Together, each would need its own thread and database connection."""
+        rare = [task.name for task in TASKS if (task.interval_s or 0) > LONGEST_BEAT_S]
+        for name, entry in self.schedule.items():
+            entry.last_run_at = now - _CLEANUP_SPACING * (rare.index(name) if name in rare else 0)
+
     def tick(self, *args: Any, **kwargs: Any) -> float:
         """Start the schedule over if the clock was set back. Celery would wait until the clock has caught up."""
         now = self.app.now()
         if self._last_tick and now < self._last_tick:
-            for entry in self.schedule.values():
-                entry.last_run_at = now
+            self._start_schedule(now)
             self.populate_heap()
         self._last_tick = now
         return super().tick(*args, **kwargs)

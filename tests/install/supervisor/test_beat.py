@@ -104,3 +104,8 @@ def test_scheduler_continues_after_the_clock_is_set_back(scheduler, monkeypatch)
         now += timedelta(seconds=seconds)
         scheduler.tick()
     assert heard == ["a"]
+
+
+def test_cleanups_start_at_different_times(scheduler):
+    waits = [round(entry.is_due()[1]) for entry in scheduler.schedule.values() if entry.schedule.seconds >= 300]
+    assert len(set(waits)) == len(waits) > 5
