@@ -53,7 +53,7 @@ class VhostState(msgspec.Struct):
     `objects` holds each object's settings, keyed by kind and then by name. `bindings` and `consumers` are None if they
     haven't been fetched, and a kind that hasn't been fetched is absent from `objects`.
 
-    Temporary queues are in `temporary` instead of `objects`, and their bindings are left out.
+    Temporary queues are in `temporary` instead of `objects`. Only those that merely expire have `bindings`.
     """
 
     objects: dict[str, dict[str, Settings]] = {}
@@ -124,11 +124,28 @@ def extract_policy_settings(record: Mapping[str, Any]) -> Settings:
 
 def serialize_state(state: State) -> bytes:
     """Return a state as compressed JSON. Equal states produce equal bytes."""
-    return zstandard.compress(_encoder.encode(state), 1)
+    stored = {
+        name: msgspec.structs.replace(vhost, objects=_include_expiring_queues(vhost)) for name, vhost in state.items()
+    }
+    return zstandard.compress(_encoder.encode(stored), 1)
 
 
 def deserialize_state(packed: bytes) -> State:
-    return msgspec.json.decode(zstandard.decompress(packed), type=State)
+    state = msgspec.json.decode(zstandard.decompress(packed), type=State)
+    for vhost in state.values():
+        for name in vhost.temporary or ():
+            vhost.objects.get("queue", {}).pop(name, None)
+    return state
+
+
+def _include_expiring_queues(vhost: VhostState) -> dict[str, dict[str, Settings]]:
+    """Return the objects that Warren 1.1 tracks. During an upgrade, its workers would report missing ones as new."""
+    expiring = {
+        name: settings
+        for name, settings in (vhost.temporary or {}).items()
+        if not (settings.get("exclusive") or settings.get("auto-delete") or name.startswith("amq."))
+    }
+    return vhost.objects | {"queue": vhost.objects["queue"] | expiring} if expiring else vhost.objects
 
 
 def _add_queues_exchanges_and_policies(vhosts: State, definitions: BrokerDefinitions) -> None:
@@ -174,9 +191,10 @@ def _add_bindings(vhosts: State, definitions: BrokerDefinitions) -> None:
     if definitions.bindings is None or definitions.queues is None or definitions.exchanges is None:
         return
     found: dict[str, list[BindingKey]] = {name: [] for name in vhosts}
+    objects = {name: _include_expiring_queues(vhost) for name, vhost in vhosts.items()}
     for binding in definitions.bindings:
-        kind, vhost = binding.destination_type, vhosts.get(binding.vhost)
-        if vhost is not None and binding.destination in vhost.objects.get(kind, ()):
+        kind = binding.destination_type
+        if binding.destination in objects.get(binding.vhost, {}).get(kind, ()):
             arguments = _encoder.encode(binding.declared_arguments).decode() if binding.declared_arguments else ""
             found[binding.vhost].append((binding.source, kind, binding.destination, binding.routing_key, arguments))
     for name, bindings in found.items():

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
+import zstandard
 
 from brokers.clock import now_ms
 from brokers.collect.definitions.fetch import BrokerDefinitions
@@ -63,6 +66,14 @@ def test_state_of_an_earlier_release_causes_no_changes():
     Baseline.objects.create(broker=shop, management_url=shop.management_url, at_ms=now_ms(), state=state)
     record(shop, *PODS[1:])
     assert read_events() == [("Queue orders.1 deleted", "")]
+
+
+@pytest.mark.parametrize(("settings", "tracked"), [({}, PODS), ({"exclusive": True}, []), ({"auto_delete": True}, [])])
+def test_stored_state_has_the_queues_that_earlier_releases_track(settings, tracked):
+    record(make_broker(), *PODS, **settings)
+    stored = json.loads(zstandard.decompress(bytes(Baseline.objects.get().state)))["shop"]
+    assert stored["objects"]["queue"] == {name: {"type": "classic", "durable": True} for name in tracked}
+    assert stored["bindings"] == [["events", "queue", name, "", ""] for name in tracked]
 
 
 def test_queue_that_becomes_temporary_is_not_reported_as_deleted():
