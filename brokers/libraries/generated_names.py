@@ -17,10 +17,12 @@ class NameOrigin(IntEnum):
 
     # A fixed name, or one with a number that may be a shard, a year or a process ID.
     CHOSEN = 0
+    # A short ID that may as well be an abbreviation, as in `billing-pgsql`.
+    AMBIGUOUS = 1
     # A random ID, which may as well identify a tenant or a job.
-    RANDOM = 1
+    RANDOM = 2
     # A pod's name, or a name that a library generates for each client.
-    CLIENT = 2
+    CLIENT = 3
 
 
 class _Form(NamedTuple):
@@ -44,7 +46,7 @@ _AFTER_PREFIX: Final = "|".join(f"(?<={prefix})" for prefix in _PREFIXES)
 _UNIQUE_FORMS: Final = (
     _Form(rf"(?:{_AFTER_PREFIX})[A-Za-z0-9_-]{{16,}}\Z", "[A-Za-z0-9_-]+", NameOrigin.CLIENT),
     # MassTransit: host_process_bus_ID.
-    _Form(r"^.+(?=_(?:bus|endpoint)_[a-z0-9]{26}\Z)", ".+", NameOrigin.CLIENT),
+    _Form(r"^.+(?=_bus_[a-z0-9]{26}\Z)", ".+", NameOrigin.CLIENT),
     _Form(r"(?:(?<=_bus_)|(?<=_endpoint_))[a-z0-9]{26}\Z", "[a-z0-9]{26}", NameOrigin.CLIENT),
     _Form(UUID_FORM, UUID, NameOrigin.RANDOM),
     _Form(f"{_START}[0-9a-fA-F]{{16,}}{_END}", "[0-9a-fA-F]+", NameOrigin.RANDOM),
@@ -56,6 +58,8 @@ _FORMS: Final = (
     _Form("(?<=^mqtt-subscription-).+", ".+", NameOrigin.CLIENT),
     _Form(r"(?<=@).+(?=\.celery\.pidbox\Z)", ".+", NameOrigin.CLIENT),
     _Form(rf"(?<=^celeryev\.){UUID_FORM}|^{UUID_FORM}(?=\.reply\..+\.pidbox\Z)", UUID, NameOrigin.CLIENT),
+    # Unlike bus queues, MassTransit's temporary endpoints need no access from other applications.
+    _Form(r"^.+(?=_endpoint_[a-z0-9]{26}\Z)", ".+", NameOrigin.CLIENT),
     # oslo.messaging.
     _Form(r"(?:(?<=^reply_)|(?<=_fanout_))[0-9a-f]{32}\Z", "[0-9a-fA-F]+", NameOrigin.CLIENT),
     # A Deployment's pod.
@@ -69,15 +73,17 @@ _FORMS: Final = (
     _Form(
         rf"{_START}(?=[A-Za-z0-9_-]{{21}}\Z)(?!.*[a-z]{{6}})(?=(?:.*?[a-z0-9][A-Z](?![a-z])){{2}}).+",
         "[A-Za-z0-9_-]{21}",
-        NameOrigin.RANDOM,
+        NameOrigin.AMBIGUOUS,
     ),
+    # A CronJob's pod, which follows the scheduled time in minutes.
+    _Form(f"(?<=-(?:29|3[0-9])[0-9]{{6}}-){POD_CHARACTER}{{5}}{_END}", f"{POD_CHARACTER}{{5}}", NameOrigin.RANDOM),
     # A DaemonSet's or Job's pod.
-    _Form(f"(?<=-){_NOT_A_POD}{POD_CHARACTER}{{5}}{_END}", f"{POD_CHARACTER}{{5}}", NameOrigin.RANDOM),
+    _Form(f"(?<=-){_NOT_A_POD}{POD_CHARACTER}{{5}}{_END}", f"{POD_CHARACTER}{{5}}", NameOrigin.AMBIGUOUS),
     _Form(f"{_START}[0-9]{{3,}}{_END}", "[0-9]+", NameOrigin.CHOSEN),
     # A container ID or a shortened UUID.
     _Form(f"{_START}(?=[a-f]*[0-9])[0-9a-f]{{8,}}{_END}", "[0-9a-f]{#}", NameOrigin.RANDOM),
     # Letters and digits that keep alternating.
-    _Form(f"{_START}(?=(?:[A-Za-z]*+[0-9]++){{3}})[A-Za-z0-9]{{10,}}", "[A-Za-z0-9]{#}", NameOrigin.RANDOM),
+    _Form(f"{_START}(?=(?:[A-Za-z]*+[0-9]++){{3}})[A-Za-z0-9]{{10,}}", "[A-Za-z0-9]{#}", NameOrigin.AMBIGUOUS),
 )
 _UNIQUE_PARTS: Final = re.compile("|".join(f"({form.regex})" for form in _UNIQUE_FORMS))
 _PARTS: Final = re.compile("|".join(f"({form.regex})" for form in _FORMS))
@@ -88,6 +94,11 @@ _SHIFT: Final = str.maketrans("0123456789aebcdfABCDEFghjklmnpqrstvwxz", "1034567
 @lru_cache(maxsize=16_384)
 def find_name_origin(name: str) -> NameOrigin:
     return max((_get_form(match).origin for match in _PARTS.finditer(name)), default=NameOrigin.CHOSEN)
+
+
+def is_instance_name(name: str) -> bool:
+    """Return whether one name is enough to expect others of its family. An MQTT device may keep its client ID."""
+    return find_name_origin(name) is NameOrigin.CLIENT and not name.startswith("mqtt-subscription-")
 
 
 def get_family(name: str) -> str:

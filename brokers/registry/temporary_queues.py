@@ -5,14 +5,15 @@ In doubt, a queue is lasting, because the deletion of a temporary queue is never
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from typing import Final
 
 import msgspec
+from django.db.models import Q
 
-from brokers.clock import DAY_MS
-from brokers.libraries.generated_names import NameOrigin, find_name_origin
+from brokers.clock import DAY_MS, MINUTE_MS
+from brokers.libraries.generated_names import NameOrigin, build_family_regex, find_name_origin, get_family
 from brokers.rabbitmq.own_queues import is_own_queue
 from brokers.rabbitmq.policy import does_pattern_match_name
 from brokers.rabbitmq.structs import Policy
@@ -21,7 +22,7 @@ from brokers.registry.models import BrokerObject
 from brokers.registry.slots import BATCH, UNDEFINED, KnownObject
 
 # A queue that waits longer than this for its consumer is meant to keep its messages.
-_LONGEST_EXPIRY_MS: Final = DAY_MS
+_LONGEST_EXPIRY_MS: Final = {NameOrigin.RANDOM: DAY_MS, NameOrigin.AMBIGUOUS: 10 * MINUTE_MS}
 # Only a catch-all pattern, such as `.*` or `^(?!amq\.)`, matches this name.
 _UNRELATED_NAME: Final = "zqx"
 
@@ -36,10 +37,12 @@ def is_temporary_queue(name: str, queue: QueueDetail) -> bool:
         return False
     # Work queues can expire too, so the name must show that the queue belongs to one client.
     origin = find_name_origin(name)
-    if origin is not NameOrigin.RANDOM:
+    if origin not in _LONGEST_EXPIRY_MS:
         return origin is NameOrigin.CLIENT
+    if origin is NameOrigin.RANDOM and queue.durable is False:
+        return True
     expiries = (own_expiry, policy_expiry if queue.has_targeted_expiry else None)
-    return queue.durable is False or any(isinstance(ms, int) and ms <= _LONGEST_EXPIRY_MS for ms in expiries)
+    return any(isinstance(ms, int) and ms <= _LONGEST_EXPIRY_MS[origin] for ms in expiries)
 
 
 def is_targeted_expiry_policy(policy: Policy | None) -> bool:
@@ -72,6 +75,35 @@ def classify_stored_queues(broker_id: int, vhost: str, names: Iterable[str]) -> 
         for name, detail in queues.filter(name__in=wanted[start : start + BATCH]).values_list("name", "detail")
         if bytes(detail) != UNDEFINED
     }
+
+
+def has_lasting_sibling(broker_id: int, vhost: str, name: str) -> bool:
+    """Return whether a lasting queue of the same family exists."""
+    return not all(is_temporary_queue(*sibling) for sibling in _iter_siblings(broker_id, vhost, name))
+
+
+def is_family_temporary_by_policy(broker_id: int, vhost: str, name: str) -> bool:
+    """Return whether the policy of an existing queue of the same family would make this queue temporary."""
+    policies = (
+        QueueDetail(durable=True, effective_policy=one.effective_policy, has_targeted_expiry=one.has_targeted_expiry)
+        for _, one in _iter_siblings(broker_id, vhost, name)
+    )
+    return any(is_temporary_queue(name, policy) for policy in policies)
+
+
+def match_family_candidates(name: str) -> Q:
+    """Return a filter for the rows whose `name` starts and ends like the names of a queue's family."""
+    fixed_parts = get_family(name).split("*")
+    return Q(name__startswith=fixed_parts[0], name__endswith=fixed_parts[-1])
+
+
+def _iter_siblings(broker_id: int, vhost: str, name: str) -> Iterator[tuple[str, QueueDetail]]:
+    family = build_family_regex(name)
+    queues = BrokerObject.objects.filter(broker_id=broker_id, kind="queue", vhost=vhost, gone_ms=None)
+    candidates = queues.filter(match_family_candidates(name))
+    for other, detail in candidates.values_list("name", "detail"):
+        if bytes(detail) != UNDEFINED and build_family_regex(other) == family:
+            yield other, _decode_detail(bytes(detail))
 
 
 @lru_cache(maxsize=1024)

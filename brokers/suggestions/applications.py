@@ -11,8 +11,8 @@ from brokers.libraries.access import ClientTraits, LibraryNeed
 from brokers.libraries.base import Library
 from brokers.libraries.catalog import LIBRARIES
 from brokers.rabbitmq.permissions.model import DEFAULT_EXCHANGE, PermissionRow
-from brokers.suggestions.evidence import ObservedActivity
-from brokers.suggestions.patterns import list_example_names
+from brokers.suggestions.evidence import ObservedActivity, ObservedOperation
+from brokers.suggestions.patterns import filter_by_prefix, get_literal_prefix, list_example_names
 from brokers.suggestions.vhost_objects import Resource, VhostObjects
 from brokers.usage.owners import FAILURE_WORDS, QueueOwners
 
@@ -85,6 +85,17 @@ class Applications:
             & self.names_by_reader[user]
             for user, seen in self.activity.items()
         }
+
+    def is_family_shared(self, user: str, use: ObservedOperation) -> bool:
+        """Return whether allowing an operation's whole family would add an object that isn't the user's."""
+        candidates = filter_by_prefix(self._protected_names, get_literal_prefix(use.family))
+        return any(user not in self.owners.find_owners(name) for name in use.list_names_added_by_family(candidates))
+
+    @cached_property
+    def _protected_names(self) -> list[str]:
+        """The lasting objects, and all queues that have an owner, even if they don't exist at the moment."""
+        used = {use.name for seen in self.activity.values() for use in seen.uses if use.kind == "queue"}
+        return sorted(self.objects.non_temporary_object_names.union(filter(self.owners.find_owners, used)))
 
     def find_unclaimed_queues(self, user: str) -> frozenset[str]:
         """Return the unclaimed queues without bindings, except those that were granted by name to another user only."""

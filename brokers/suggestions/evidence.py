@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Iterable
+
 import msgspec
 
 
@@ -9,7 +12,8 @@ class ObservedOperation(msgspec.Struct, frozen=True, omit_defaults=True):
     """An operation that a RabbitMQ user was seen performing on a queue or exchange.
 
     If the name differs between instances, `pattern` matches all names of that form. `is_guess` is true if the name
-    only seems to contain a hostname.
+    only seems to contain a hostname. `family` is set if the operation stands for a family of temporary queues, of which
+    `name` is the latest. It matches them all, and may match other applications' queues too.
     """
 
     operation: str
@@ -18,6 +22,12 @@ class ObservedOperation(msgspec.Struct, frozen=True, omit_defaults=True):
     name: str
     pattern: str = ""
     is_guess: bool = False
+    family: str = ""
+
+    def list_names_added_by_family(self, names: Iterable[str]) -> list[str]:
+        """Return the names that `family` matches, except those that the latest name alone justifies."""
+        justified = "" if self.is_guess else self.pattern
+        return [name for name in filter(re.compile(self.family).fullmatch, names) if not re.fullmatch(justified, name)]
 
     @property
     def is_read(self) -> bool:

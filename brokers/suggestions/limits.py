@@ -51,12 +51,16 @@ LIMITS: Final = {
     ),
     "error_paths": "If error handling hasn’t run yet and uses a name outside these patterns, add that name.",
     "temporary": "A temporary queue is allowed by its name. Check that the name stays the same after a restart.",
+    "family": (
+        "A pattern for all of this user’s temporary queues would match another application’s queue, and Warren didn’t "
+        "store every name. Add the missing names before you apply the suggestion."
+    ),
     "hostname": (
         "A queue name may contain a hostname, but a pattern for other hostnames would match another application’s "
         "queue. Check that the name doesn’t change."
     ),
 }
 # The limits that mean that applying the suggestion could break a client.
-RISKS: Final = ("hostname", "temporary", "redeclare", "error_paths", "unconsumed", "short_period", "gaps")
+RISKS: Final = ("family", "hostname", "temporary", "redeclare", "error_paths", "unconsumed", "short_period", "gaps")
 # With any of these, Warren doesn't recommend applying a suggestion.
-TENTATIVE: Final = ("little_evidence", "startup")
+TENTATIVE: Final = ("little_evidence", "startup", "family")

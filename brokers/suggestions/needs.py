@@ -23,7 +23,9 @@ def find_needs(user: str, applications: Applications) -> Iterator[Need]:
     """Yield a user's needs. If several cover a name, the first one gives the reason."""
     seen, objects = applications.activity[user], applications.objects
     pinned = find_pinned_patterns(user, applications)
-    uses = [replace(use, pattern="") if use.pattern in pinned else use for use in seen.uses]
+    uses = [
+        replace(use, pattern="") if use.pattern in pinned else use for use in _widen_to_families(user, applications)
+    ]
     yield from find_namespace_needs(user, uses, applications)
     for library, needs in applications.libraries[user].items():
         for need in needs:
@@ -48,9 +50,10 @@ def find_pinned_patterns(user: str, applications: Applications) -> set[str]:
     objects = applications.objects
     return {
         pattern
-        for pattern in {use.pattern for use in applications.activity[user].uses if use.is_guess}
+        for pattern in {use.pattern for use in _widen_to_families(user, applications) if use.is_guess}
         if any(
-            name not in objects.temporary and user not in (applications.owners.find_owners(name) or {user})
+            name not in objects.temporary_by_declaration
+            and user not in (applications.owners.find_owners(name) or {user})
             for name in filter(
                 re.compile(pattern).fullmatch, filter_by_prefix(objects.names, get_literal_prefix(pattern))
             )
@@ -67,6 +70,12 @@ def find_binding_needs(destinations: Iterable[Resource], objects: VhostObjects, 
         yield from list_name_needs((CONFIGURE, READ), reason, sources)
         visited |= sources
         pending = {("exchange", name) for name in sources}
+
+
+def _widen_to_families(user: str, applications: Applications) -> Iterator[ObservedOperation]:
+    for use in applications.activity[user].uses:
+        is_free = use.family and not applications.is_family_shared(user, use)
+        yield replace(use, pattern=use.family, is_guess=False) if is_free else use
 
 
 def _build_observed_need(use: ObservedOperation, objects: VhostObjects) -> Need:

@@ -65,19 +65,24 @@ def build_observed_operation(use: stored.RecordedOperation, objects: VhostObject
     pattern, is_guess = _find_generated_name_pattern(use, objects), False
     if not pattern and use.kind == "queue" and _HOSTNAME.search(use.name):
         pattern, is_guess = _generalize_hostnames(use.name), True
-    return ObservedOperation(str(use.operation), use.permission, use.kind, use.name, pattern, is_guess)
+    family = _find_family_pattern(use)
+    return ObservedOperation(str(use.operation), use.permission, use.kind, use.name, pattern, is_guess, family)
+
+
+def _find_family_pattern(use: stored.RecordedOperation) -> str:
+    if not use.pattern or celery.WORKER_QUEUE.fullmatch(use.name):
+        return ""
+    unique = build_regex_for_generated_name(use.name)
+    if use.pattern == unique:
+        return ""
+    return build_family_regex(use.name, _generalize_hostnames if unique else _generalize_instances)
 
 
 def _find_generated_name_pattern(use: stored.RecordedOperation, objects: VhostObjects) -> str:
     if node := celery.WORKER_QUEUE.fullmatch(use.name):
         return f"{escape_literal_name(node[1])}.+{escape_literal_name(node[2])}"
-    if use.pattern and build_regex_for_generated_name(use.name):
-        is_family = use.pattern == build_family_regex(use.name)
-        return (build_family_regex if is_family else build_regex_for_generated_name)(use.name, _generalize_hostnames)
-    if use.pattern:
-        # The row stands for all queues of a family, so the result must match every one of them.
-        pattern = build_family_regex(use.name, _generalize_instances)
-        return use.pattern if _matches_any_name(pattern, objects.fixed_names) else pattern
+    if use.pattern and (pattern := build_regex_for_generated_name(use.name, _generalize_hostnames)):
+        return pattern
     may_vary = use.kind == "queue" and (use.name in objects.self_deleting or use.name not in objects.queues)
     if not may_vary or not _INSTANCE.search(use.name):
         return ""

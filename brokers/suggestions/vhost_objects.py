@@ -40,6 +40,7 @@ class VhostObjects:
     """The queues, exchanges and bindings of a vhost.
 
     - `expiring`: the queues that were declared with x-expires, temporary or not.
+    - `plain`: the queues that were declared without exclusive, auto-delete or x-expires. A policy may expire them.
     - `sources`: maps each queue or exchange to the exchanges that it is bound to.
     - `fallbacks`: maps each queue to its dead-letter exchange, and each exchange to its alternate exchange.
     - `dead_letter_keys`: maps each queue to its dead-letter routing key.
@@ -56,6 +57,7 @@ class VhostObjects:
     exchanges: frozenset[str] = frozenset()
     temporary: frozenset[str] = frozenset()
     expiring: frozenset[str] = frozenset()
+    plain: frozenset[str] = frozenset()
     sources: Mapping[Resource, frozenset[str]] = field(default_factory=dict)
     fallbacks: Mapping[Resource, str] = field(default_factory=dict)
     dead_letter_keys: Mapping[Resource, str] = field(default_factory=dict)
@@ -78,9 +80,13 @@ class VhostObjects:
         return (self.queues - self.temporary) | self.exchanges
 
     @cached_property
+    def temporary_by_declaration(self) -> frozenset[str]:
+        return self.temporary - self.plain
+
+    @cached_property
     def self_deleting(self) -> frozenset[str]:
         """The queues that a client may declare under another name next time, which a suggestion must allow for."""
-        return self.temporary | self.expiring
+        return self.temporary_by_declaration | self.expiring
 
     @cached_property
     def fixed_names(self) -> frozenset[str]:
@@ -118,6 +124,10 @@ class _ListedObject(msgspec.Struct, frozen=True):
     def policy_exchange(self) -> str:
         policy = self.effective_policy_definition
         return str(policy.get("dead-letter-exchange", "")) if isinstance(policy, dict) else ""
+
+    @property
+    def is_plain(self) -> bool:
+        return True not in (self.exclusive, self.auto_delete) and self.get_argument("x-expires") is None
 
     @property
     def detail(self) -> QueueDetail:
@@ -160,6 +170,7 @@ def read_vhost_objects(broker: Broker, vhost: str, now_ms: int) -> dict[str, Vho
             exchanges=frozenset(exchange.name or DEFAULT_EXCHANGE for exchange in exchanges[name]),
             temporary=_select_temporary_queues(broker, name, queues[name]),
             expiring=frozenset(queue.name for queue in queues[name] if queue.get_argument("x-expires") is not None),
+            plain=frozenset(queue.name for queue in queues[name] if queue.is_plain),
             sources={resource: frozenset(names) for resource, names in sources[name].items()},
             fallbacks={
                 **_find_names_in_argument("queue", queues[name], "x-dead-letter-exchange"),

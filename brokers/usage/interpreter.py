@@ -17,6 +17,7 @@ from brokers.usage.operations import UsageOperation
 from brokers.usage.store import ActivityBatch, ActivityKey
 
 LISTENER_NAME: Final = "Warren: usage"
+_REMEMBERED_QUEUES: Final = 5_000
 _ACTOR: Final = "user_who_performed_action"
 # The actor of what RabbitMQ does by itself, and of connections between its own components.
 INTERNAL_USERS: Final = frozenset({"", "rmq-internal", "rmq-cli", "none"})
@@ -38,13 +39,20 @@ class EventInterpreter:
     """Converts broker events into records of user activity.
 
     The records are collected in `batch`. Events that show who changed a broker object are also collected in `changes`.
-    The caller is responsible for saving and clearing both attributes.
+    The caller saves both attributes, and then calls `start_batch`.
     """
 
     def __init__(self, channels: ChannelTracker) -> None:
         self.channels = channels
         self.batch = ActivityBatch()
         self.changes: dict[AuthoredChange, int] = {}
+
+    def start_batch(self) -> None:
+        """Clear the saved records. Remember the latest declarations, because other events have only a queue's name."""
+        declared = list(self.batch.is_temporary.items())
+        self.batch = ActivityBatch()
+        self.batch.is_temporary.update(declared[-_REMEMBERED_QUEUES:])
+        self.changes = {}
 
     def handle_event(self, routing_key: str, event: Event, at_ms: int) -> None:
         """Process an event from the amq.rabbitmq.event exchange."""
@@ -126,8 +134,8 @@ class EventInterpreter:
         created = routing_key.endswith(".created")
         vhost = get_text_field(event, "vhost")
         is_temporary = kind == "queue" and is_temporary_queue(name, events.parse_queue_lifetime(event))
-        if is_temporary:
-            self.batch.temporary.add((vhost, name))
+        if kind == "queue" and created:
+            self.batch.is_temporary[vhost, name] = is_temporary
         self._record_operation(event, UsageOperation.DECLARE if created else UsageOperation.DELETE, kind, name, at_ms)
         if (target := events.get_table_field(event, "arguments").get(_FORWARDING[kind])) is not None:
             self._record_operation(event, UsageOperation.FORWARD_FROM, kind, name, at_ms)
@@ -145,7 +153,8 @@ class EventInterpreter:
         kind, destination = get_text_field(event, "destination_kind"), get_text_field(event, "destination_name")
         self._record_operation(event, UsageOperation.BIND_FROM, "exchange", source, at_ms)
         self._record_operation(event, UsageOperation.BIND_TO, kind, destination, at_ms)
-        if (vhost, destination) not in self.batch.temporary and not build_regex_for_generated_name(destination):
+        is_temporary = kind == "queue" and self.batch.is_temporary.get((vhost, destination))
+        if not is_temporary and not build_regex_for_generated_name(destination):
             self._record_author(routing_key, event, at_ms, "binding", vhost, source, destination)
 
     def _record_operation(self, event: Event, operation: UsageOperation, kind: str, name: str, at_ms: int) -> None:

@@ -7,7 +7,12 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from brokers.libraries.generated_names import build_family_regex, build_regex_for_generated_name
+from brokers.libraries.generated_names import (
+    NameOrigin,
+    build_family_regex,
+    build_regex_for_generated_name,
+    find_name_origin,
+)
 from brokers.registry.models import Broker
 from brokers.usage.models import Observation
 from brokers.usage.names import list_name_prefixes, remove_pod_suffix
@@ -62,7 +67,8 @@ class QueueOwners:
             return frozenset(users)
         # A generated name identifies a user only if nobody else generates names of that form.
         users = self._by_form.get((operation, _normalize(queue)), set())
-        users = users or self._by_name.get((operation, build_family_regex(queue)), set())
+        if not users and find_name_origin(queue) >= NameOrigin.RANDOM:
+            users = self._by_name.get((operation, build_family_regex(queue)), set())
         return frozenset(users if len(users) == 1 else ())
 
 

@@ -65,7 +65,7 @@ def _record_connections_and_consumers(
     connections = Management(clients.endpoint, client=clients.patient).list_connection_summaries()
     connections = [connection for connection in connections if (connection.user or "") not in INTERNAL_USERS]
     batch = ActivityBatch()
-    batch.temporary.update(find_temporary_queues(definitions))
+    batch.is_temporary.update((name, True) for name in find_temporary_queues(definitions))
     for connection in connections:
         _add_connection_to_batch(batch, connection, now)
     for consumer in definitions.consumers or ():

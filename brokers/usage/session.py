@@ -153,7 +153,7 @@ class ListenerSession:
             return False
         store.save_batch(broker_id, interpreter.batch)
         save_authors(broker_id, interpreter.changes)
-        interpreter.batch, interpreter.changes = store.ActivityBatch(), {}
+        interpreter.start_batch()
         changes: dict[str, object] = {"channels": self._channels.serialize()} if self._channels.changed else {}
         if self._event_ms and not self._is_losing_events:
             changes["errors"] = {source: error for source, error in errors.items() if error}

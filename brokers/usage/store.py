@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import hashlib
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 from django.db import transaction
 from django.db.models import QuerySet
 
-from brokers.libraries.generated_names import build_family_regex, build_regex_for_generated_name
+from brokers.libraries.generated_names import build_family_regex, build_regex_for_generated_name, is_instance_name
 from brokers.nul_characters import replace_nul_characters
-from brokers.registry.temporary_queues import classify_stored_queues
 from brokers.usage import coverage
+from brokers.usage.families import select_family_members
 from brokers.usage.models import Observation, UsageState
 from brokers.usage.operations import FAILURES, PERMISSION_OF, UsageOperation
 
@@ -60,17 +60,17 @@ class ActivityBatch:
 
     def __init__(self) -> None:
         self.rows: dict[ActivityKey, ActivityStats] = {}
-        # The (vhost, name) of the queues that are known to be temporary.
-        self.temporary: set[tuple[str, str]] = set()
+        # By (vhost, name): what a queue's declaration or current settings show. This overrides the stored settings.
+        self.is_temporary: dict[tuple[str, str], bool] = {}
 
     def add(self, key: ActivityKey, at_ms: int, *, count: int = 0, host: str = "", rate: float = 0) -> None:
         """Record one operation by a user.
 
-        Temporary queues share one row per family, and so do other objects whose names never repeat.
+        Names that never repeat share one row. Other temporary queues may join their family when the batch is saved.
         """
         name = replace_nul_characters(key.name)
         pattern = build_regex_for_generated_name(name) if key.kind in {"queue", "exchange"} else ""
-        if key.kind == "queue" and (key.vhost, key.name) in self.temporary:
+        if key.kind == "queue" and self.is_temporary.get((key.vhost, key.name)) and is_instance_name(name):
             pattern = build_family_regex(name)
         user, vhost = replace_nul_characters(key.user[:255]), replace_nul_characters(key.vhost[:255])
         key = ActivityKey(
@@ -107,7 +107,8 @@ def save_batch(broker_id: int, batch: ActivityBatch) -> None:
             if UsageState.objects.select_for_update().only("pk").filter(pk=broker_id).first() is None:
                 return  # The broker was removed.
             new = _update_existing_rows(broker_id, dict(rows[start : start + _CHUNK]))
-            new = _update_existing_rows(broker_id, _merge_rows_into_families(broker_id, new)) if new else {}
+            if new:
+                new = _update_existing_rows(broker_id, _merge_rows_into_families(broker_id, new, batch.is_temporary))
             new = _update_existing_rows(broker_id, _merge_rows_over_per_user_limits(broker_id, new)) if new else {}
             Observation.objects.bulk_create(_build_observation(broker_id, key, seen) for key, seen in new.items())
             created += len(new)
@@ -135,12 +136,9 @@ def _update_existing_rows(broker_id: int, rows: dict[ActivityKey, ActivityStats]
 
 
 def _merge_rows_into_families(
-    broker_id: int, new: dict[ActivityKey, ActivityStats]
+    broker_id: int, new: dict[ActivityKey, ActivityStats], is_temporary: Mapping[tuple[str, str], bool]
 ) -> dict[ActivityKey, ActivityStats]:
-    """Return the new rows, with queues merged into the families of temporary queues that their users already have.
-
-    Most events have only a queue's name, and the queue may be gone before Warren reads its settings.
-    """
+    """Return the new rows, with temporary queues merged into their families."""
     candidates: dict[tuple[str, str], dict[ActivityKey, str]] = defaultdict(dict)
     for key, seen in new.items():
         if (
@@ -151,13 +149,10 @@ def _merge_rows_into_families(
             candidates[key.user, key.vhost][key] = pattern
     family_keys = {}
     for (user, vhost), patterns in candidates.items():
-        stored = Observation.objects.filter(broker_id=broker_id, user=user, vhost=vhost, kind="queue")
-        families = set(stored.filter(pattern__in=set(patterns.values())).values_list("pattern", flat=True))
-        members = [key for key, pattern in patterns.items() if pattern in families]
-        is_temporary = classify_stored_queues(broker_id, vhost, (new[key].name for key in members))
-        for key in members:
-            if is_temporary.get(new[key].name, True):
-                family_keys[key] = key._replace(name="", pattern=patterns[key])
+        members = select_family_members(broker_id, user, vhost, (new[key].name for key in patterns), is_temporary)
+        for key, pattern in patterns.items():
+            if new[key].name in members:
+                family_keys[key] = key._replace(name="", pattern=pattern)
     merged = ActivityBatch()
     for key, seen in new.items():
         merged.merge(family_keys.get(key, key), seen)

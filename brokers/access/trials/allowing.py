@@ -79,9 +79,12 @@ def _find_instance_pattern(trial: Trial, refusal: TrialRefusal) -> str:
     broker, step = trial.plan.broker, refusal.step
     objects = read_vhost_objects(broker, step.vhost, clock.now_ms()).get(step.vhost) or VhostObjects()
     operation = build_observed_operation(refusal.use, objects)
-    if operation.is_guess:
-        # What looks like a hostname may be what tells two applications apart, as in tenant-1 and tenant-2.
-        used = {use.name for use in read_user_activity(broker, step.user, step.vhost, 0).uses}
-        if any(map(re.compile(operation.pattern).fullmatch, objects.non_temporary_object_names - used)):
-            return ""
-    return operation.pattern
+    if not (operation.family or operation.is_guess):
+        return operation.pattern
+    used = {use.name for use in read_user_activity(broker, step.user, step.vhost, 0).uses}
+    if operation.family and not operation.list_names_added_by_family(set(objects.names) - used):
+        return operation.family
+    # What looks like a hostname may be what tells two applications apart, as in tenant-1 and tenant-2.
+    matches = re.compile(operation.pattern).fullmatch
+    is_shared = operation.is_guess and any(map(matches, objects.non_temporary_object_names - used))
+    return "" if is_shared else operation.pattern

@@ -11,7 +11,7 @@ from typing import Final
 from django.db.models import Max, QuerySet
 
 from brokers import clock
-from brokers.libraries.generated_names import build_family_regex, get_family
+from brokers.libraries.generated_names import build_family_regex, get_family, is_instance_name
 from brokers.nul_characters import remove_nul_characters, replace_nul_characters
 from brokers.registry.models import Broker
 from brokers.usage.coverage import SourceCoverage, read_coverage
@@ -251,11 +251,10 @@ def _summarize_usage_by_permission(usage: Usage) -> list[PermissionUse]:
 def _build_operation_row(uses: list[RecordedOperation]) -> OperationUsageRow:
     families = {get_family(use.name) for use in uses if use.pattern}
     patterns = {use.pattern for use in uses if use.pattern}
-    # Some queues were recorded by name before their family was known.
-    fixed = {
-        use.name for use in uses if not use.pattern and not (patterns and build_family_regex(use.name) in patterns)
-    }
-    names = (*sorted(fixed), *sorted(families))
+    named = {use.name for use in uses if not use.pattern}
+    # These were recorded before their family was known, or are lasting queues that only resemble the family.
+    similar = {name for name in named if patterns and build_family_regex(name) in patterns}
+    names = (*sorted(named - similar), *sorted(families), *sorted(one for one in similar if not is_instance_name(one)))
     last = _ms_to_datetime(max(use.last_ms for use in uses))
     return OperationUsageRow(_VERBS[uses[0].operation], names[:_NAMES], len(names[_NAMES:]), last)
 

@@ -13,6 +13,7 @@ from brokers.clock import DAY_MS, now_ms
 from brokers.teams.models import Team
 from brokers.usage.models import CoveredPeriod
 from brokers.usage.operations import AMQP_091
+from brokers.usage.store import ActivityBatch, ActivityKey, save_batch
 from dashboard.accounts.models import AuditEntry, Role
 from tests.access.reviews.conftest import EVERYTHING
 from tests.access.reviews.test_workflow import Reviewer
@@ -70,6 +71,21 @@ def test_trial_reports_only_what_it_has_seen(shop):
     shop.observe(shop.worker, "get", "queue", "exports")
     assert [(one["operation"], one["name"]) for one in trial.get("refusals")] == [("get", "exports")]
     assert shop.place.row(shop.worker, shop.vhost) == EVERYTHING
+
+
+def test_trial_checks_lasting_queues_that_resemble_a_family(shop):
+    shop.place.real.api("PUT", f"queues/{shop.vhost}/jobs.300", {"durable": True})
+    trial = RunningTrial(shop, narrow(shop, read=r"^jobs\.200$"))
+    for numbers, is_temporary in ((range(4711, 4715), True), ((100, 200), False)):
+        batch = ActivityBatch()
+        for name in (f"jobs.{number}" for number in numbers):
+            batch.is_temporary[shop.vhost, name] = is_temporary
+            batch.add(ActivityKey(shop.worker, shop.vhost, "consume", "queue", name), now_ms())
+        save_batch(shop.place.broker.pk, batch)
+    assert {one["name"] for one in trial.get("refusals")} == {"jobs.100", "jobs.4714"}
+    assert trial.allow("jobs.4714") == 200
+    assert [one["name"] for one in trial.get("refusals")] == ["jobs.100"]
+    assert "generated" in trial.limits()
 
 
 def test_topic_permissions_are_never_reported_as_safe(shop):

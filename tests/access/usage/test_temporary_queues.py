@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from brokers.clock import now_ms
@@ -19,50 +21,124 @@ from tests.access.reviews.test_suggestions import access, consumer, evidence, su
 from tests.support.builders import append_snapshot, make_broker, snapshot_queue
 
 pytestmark = pytest.mark.django_db
+EXPIRES = ['{<<"x-expires">>,signedint,10000}']
+POD = "cache.web-7d9f8c6b5d-xkqz{}"
+TENANT = "tenant.100{}.events"
+DEVICE = "mqtt-subscription-door-{}qos1"
 
 
-def handle(broker, routing_key, **fields):
+@pytest.fixture
+def shop():
+    broker = make_broker()
     UsageState.objects.get_or_create(broker=broker)
+    return broker
+
+
+def use_queues(broker, form, values, **settings):
+    """Declare and consume queues, with each event in its own batch."""
     interpreter = EventInterpreter(ChannelTracker(b""))
-    interpreter.handle_event(routing_key, {"vhost": "shop", "user_who_performed_action": "app", **fields}, now_ms())
-    store.save_batch(broker.pk, interpreter.batch)
+    actor = {"vhost": "shop", "user_who_performed_action": "app"}
+    for name in map(form.format, values):
+        for key, fields in (("queue.created", {"name": name, **settings}), ("consumer.created", {"queue": name})):
+            interpreter.handle_event(key, actor | fields, now_ms())
+            store.save_batch(broker.pk, interpreter.batch)
+            interpreter.start_batch()
+
+
+def store_queue(broker, name, **settings):
+    queue = snapshot_queue("shop", name, detail=QueueDetail(durable=True, **settings), ready=0)
+    append_snapshot(broker, {Kind.QUEUE: [queue]})
+
+
+def read_uses(broker):
+    return read_user_activity(broker, "app", "shop", 0).uses
+
+
+def read_fixed_names(broker):
+    return {use.name for use in read_uses(broker) if not use.pattern}
+
+
+def suggest_beside(broker, other, **fields):
+    objects = replace(with_queues(other), **fields)
+    seen = evidence(*(build_observed_operation(use, objects) for use in read_uses(broker)))
+    return suggest(seen, objects, others={"other": consumer(other, objects=objects)})
 
 
 @pytest.mark.parametrize(
-    "names",
+    ("form", "settings", "named"),
     [
-        ("cache.web-7d9f8c6b5d-xkqzp", "cache.web-5c6b7d8f9-m2tlw", "cache.web-bcdfghjkl-24567"),
-        ("cache.3f2a9c0d4b5e", "cache.0c0d4b5e3f2a", "cache.ffa9c0d4b5e1"),
+        (POD, {"arguments": EXPIRES}, 0),
+        ("celeryev.0b9f1c52-7a51-4c0e-9d0b-5e3f8a6c2d1{}", {"auto_delete": True}, 0),
+        ("spring.gen-MRBv9sqISkuCiPfOYfpo4{}", {"exclusive": True}, 0),
+        ("amq.gen-JzTY20BRgKO-HjmUJj0wL{}", {"exclusive": True}, 0),
+        ("cache.3f2a9c0d4b5{}", {"arguments": EXPIRES}, 3),
+        ("cache.471{}", {"exclusive": True}, 3),
+        (DEVICE, {"auto_delete": True}, 3),
     ],
 )
-def test_family_shares_its_rows_and_keeps_its_permissions(names):
-    shop = make_broker()
-    for name in names[:2]:
-        handle(shop, "queue.created", name=name, arguments=['{<<"x-expires">>,signedint,10000}'])
-        handle(shop, "consumer.created", queue=name)
-    uses = read_user_activity(shop, "app", "shop", 0).uses
-    assert [use.operation for use in uses] == ["consume", "declare"]
-    assert load_queue_owners(shop, 0, ())["shop"].find_owners(names[0]) == {"app"}
-    objects = with_queues("cache.orders")
-    seen = evidence(*(build_observed_operation(use, objects) for use in uses))
-    suggestion = suggest(seen, objects, others={"other": consumer("cache.orders", objects=objects)})
-    assert [access(suggestion, name) for name in (*names, "cache.orders")] == ["cwr", "cwr", "cwr", ""]
+def test_family_shares_its_rows_and_keeps_its_permissions(shop, form, settings, named):
+    use_queues(shop, form, "24567", **settings)
+    assert len(read_uses(shop)) == 2 * (named + 1)
+    suggestion = suggest_beside(shop, "cache.orders")
+    assert [access(suggestion, name) for name in (*map(form.format, "269"), "cache.orders")] == ["cwr"] * 3 + [""]
+    assert suggestion.is_recommended
 
 
-def test_lasting_queues_keep_their_own_rows():
-    shop = make_broker()
-    append_snapshot(shop, {Kind.QUEUE: [snapshot_queue("shop", "jobs.100", detail=QueueDetail(durable=True), ready=0)]})
-    handle(shop, "queue.created", name="jobs.4711", exclusive=True)
-    for name in ("jobs.100", "orders.100"):
-        handle(shop, "consumer.created", queue=name)
-    uses = read_user_activity(shop, "app", "shop", 0).uses
-    assert [use.pattern or use.name for use in uses] == ["jobs.100", "orders.100", r"jobs\.[0-9]+"]
+@pytest.mark.parametrize("form", [TENANT, DEVICE])
+@pytest.mark.parametrize(("values", "is_complete"), [("1", True), ("13456", False)])
+def test_suggestion_excludes_another_users_queue(shop, form, values, is_complete):
+    use_queues(shop, form, values, auto_delete=True)
+    suggestion = suggest_beside(shop, form.format(2))
+    assert [access(suggestion, form.format(value)) for value in (values[-1], 2, 9)] == ["cwr", "", ""]
+    assert suggestion.is_recommended == ("family" not in suggestion.limits) == is_complete
 
 
-def test_page_lists_earlier_rows_under_their_family():
-    shop = make_broker()
-    for name in ("cache.agent-xkqzp", "orders"):
-        handle(shop, "queue.created", name=name)
-    handle(shop, "queue.created", name="cache.agent-m2tlw", auto_delete=True)
+@pytest.mark.parametrize(("other", "by_policy"), [("mqtt-subscription-billingqos1", False), (DEVICE.format(2), True)])
+def test_suggestion_excludes_another_users_session(shop, other, by_policy):
+    use_queues(shop, DEVICE, "13456", auto_delete=True)
+    plain = frozenset([other] if by_policy else [])
+    assert access(suggest_beside(shop, other, temporary=frozenset({other}), plain=plain), other) == ""
+
+
+def test_suggestion_excludes_another_users_masstransit_endpoint(shop):
+    form = "web_{}_endpoint_kd4oyyfxjyyfyq3jbdp8tsn3rj"
+    use_queues(shop, form, ["Api"], arguments=EXPIRES)
+    suggestion = suggest_beside(shop, form.format("Billing"))
+    assert [access(suggestion, form.format(name)) for name in ("Api", "Billing")] == ["cwr", ""]
+
+
+def test_names_are_kept_beside_a_lasting_queue_of_the_same_form(shop):
+    store_queue(shop, TENANT.format(2))
+    use_queues(shop, TENANT, "13456", auto_delete=True)
+    assert read_fixed_names(shop) == set(map(TENANT.format, "13456"))
+
+
+@pytest.mark.parametrize("form", [TENANT, DEVICE, POD])
+def test_lasting_queues_keep_their_own_rows(shop, form):
+    use_queues(shop, form, "2456", exclusive=True)
+    store_queue(shop, form.format(8), exclusive=True)  # An earlier queue with the same name.
+    before = len(read_uses(shop))
+    use_queues(shop, form, "89", durable=True)
+    assert len(read_uses(shop)) == before + 4
+
+
+def test_unread_queues_join_a_family_that_expires_by_policy(shop):
+    store_queue(shop, POD.format(2), effective_policy={"expires": 60_000})
+    batch = store.ActivityBatch()
+    batch.add(store.ActivityKey("app", "shop", "consume", "queue", POD.format(2)), now_ms())
+    store.save_batch(shop.pk, batch)
+    use_queues(shop, POD, "456", durable=True)
+    assert [bool(use.pattern) for use in read_uses(shop)] == [True, True]
+
+
+@pytest.mark.parametrize(("form", "owners"), [("cache.3f2a9c0d4b5{}", {"app"}), (TENANT, set())])
+def test_only_random_names_belong_to_their_familys_user(shop, form, owners):
+    use_queues(shop, form, "2456", exclusive=True)
+    assert load_queue_owners(shop, 0, ())["shop"].find_owners(form.format(9)) == owners
+
+
+def test_page_lists_earlier_rows_under_their_family(shop):
+    use_queues(shop, "{}", (POD.format(2), "orders"))
+    use_queues(shop, POD, "4", auto_delete=True)
     configure, *_ = _summarize_usage_by_permission(read_user_activity(shop, "app", "shop", 0))
-    assert [line.names for line in configure.lines] == [("orders", "cache.agent-*")]
+    assert [line.names for line in configure.lines] == [("orders", "cache.web-*")]

@@ -17,6 +17,7 @@ UUID = "0b9f1c52-7a51-4c0e-9d0b-5e3f8a6c2d14"
 EXCLUSIVE = {"exclusive": True}
 AUTO_DELETE = {"auto_delete": True}
 EXPIRES = {"arguments": {"x-expires": 60_000}}
+EXPIRES_IN_A_DAY = {"arguments": {"x-expires": 86_400_000}}
 POLICIES = [
     Policy(vhost="/", name=name, pattern=pattern, definition={"expires": 1_800_000})
     for name, pattern in (("all", ".*"), ("almost all", r"^(?!amq\.)"), ("caches", r"^cache\."))
@@ -46,6 +47,7 @@ def is_temporary(name, settings):
         ("cache.agent-xkqzp", EXPIRES, "cache.agent-*"),
         ("cache.3f2a9c0d4b5e", {"policy": "caches"}, "cache.*"),
         ("reply.V1StGXR8_Z5jdHi6B-myT", EXPIRES, "reply.*"),
+        ("cache.report-29979010-xkqzp", EXPIRES_IN_A_DAY, "cache.report-*-*"),
         ("reply.4711", EXCLUSIVE, "reply.*"),
         ("lock", EXCLUSIVE, "lock"),
     ],
@@ -61,6 +63,11 @@ def test_client_queues_are_temporary(name, settings, family):
     [
         ("orders", {"policy": "all"}),
         ("orders", {"durable": False}),
+        ("billing-pgsql", EXPIRES_IN_A_DAY),
+        ("orders-crmv2", EXPIRES_IN_A_DAY),
+        ("invoices-xmlv2", EXPIRES_IN_A_DAY),
+        ("s3ToEc2SyncV2", EXPIRES_IN_A_DAY),
+        ("billing-pgsql", {"durable": False, "policy": "all"}),
         ("orders.1", EXPIRES),
         ("orders.20261231", EXPIRES),
         ("orders-24567", EXPIRES),

@@ -108,6 +108,7 @@ def describe_missing_evidence(snapshot: AccessSnapshot) -> str:
     texts = {
         "little_evidence": f"Observed for only {observed} of the required {RECOMMENDED_AFTER_DAYS} days.",
         "startup": "Warren hasn’t seen this user’s clients restart.",
+        "family": "The suggestion may miss some of this user’s temporary queues.",
     }
     return " ".join(texts[code] for code in TENTATIVE if code in suggestion.limits) or "The review needs a refresh."
 
