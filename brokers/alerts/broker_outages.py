@@ -87,12 +87,16 @@ def _iter_outage_sample_times(most_ms: int) -> Iterator[int]:
 
 def iter_outages(broker_id: int, after_ms: int, until_ms: int) -> Iterator[Outage]:
     """Yield the periods in which the broker was polled but did not respond."""
-    events = BrokerEvent.objects.filter(broker_id=broker_id, kind__in=_KINDS, at_ms__lte=until_ms)
+    events = BrokerEvent.objects.filter(broker_id=broker_id, at_ms__lte=until_ms)
     answers = events.filter(kind=EventKind.BACK, at_ms__lte=after_ms)
     first_ms = answers.order_by("-at_ms").values_list("at_ms", flat=True).first()
+    # With one query for all kinds, SQLite would also read the alarms and node events.
+    first, *others = (
+        events.filter(kind=kind, at_ms__gte=first_ms or 0).values_list("at_ms", "id", "kind") for kind in _KINDS
+    )
     began_ms: int | None = None
     before_ms = 0
-    for at_ms, kind in events.filter(at_ms__gte=first_ms or 0).order_by("at_ms", "id").values_list("at_ms", "kind"):
+    for at_ms, _, kind in sorted(first.union(*others, all=True)):
         if kind == EventKind.UNREACHABLE:
             began_ms = at_ms if began_ms is None else began_ms
         elif kind == EventKind.UNASKED and began_ms is not None:

@@ -12,7 +12,6 @@ from functools import partial
 
 import numpy as np
 from django.db import transaction
-from django.db.models import QuerySet
 
 from brokers.by_broker import BrokerCache
 from brokers.clock import HOUR_MS
@@ -36,29 +35,33 @@ def iter_cleanup_tasks(broker_id: int, retention: Retention, now_ms: int) -> Ite
     hour = now_ms // HOUR_MS
     if _done.get(broker_id) == hour:
         return
-    while find_expired_objects(broker_id, retention, now_ms).exists():
+    while find_expired_objects(broker_id, retention, now_ms):
         yield partial(delete_batch_of_expired_objects, broker_id, retention, now_ms)
     _done[broker_id] = hour
 
 
-def find_expired_objects(broker_id: int, retention: Retention, now_ms: int) -> QuerySet[BrokerObject]:
-    """Return the objects that were deleted from the broker long enough ago to be purged.
+def find_expired_objects(
+    broker_id: int, retention: Retention, now_ms: int
+) -> list[tuple[int, str, int, int, int | None]]:
+    """Return the next batch of objects to purge, as (row ID, kind, object ID, first seen, deletion time).
 
     Ages are measured from the start of the current hour, so the result changes only hourly.
     """
     hour_ms = now_ms // HOUR_MS * HOUR_MS
     longest_ms = max(retention.get_duration_ms(level) for level in Level)
-    ids = BrokerObject.objects.filter(broker_id=broker_id).values("pk")
-    short = ids.filter(SHORT_LIVED, gone_ms__lte=hour_ms - SHORT_LIVED_KEPT_MS)
+    rows = BrokerObject.objects.filter(broker_id=broker_id).values_list(
+        "id", "kind", "slot", "first_seen_ms", "gone_ms"
+    )
+    short = rows.filter(SHORT_LIVED, gone_ms__lte=hour_ms - SHORT_LIVED_KEPT_MS)
     # An OR, or leaving out the kinds, would read every deleted object.
-    old = [ids.filter(kind=kind, gone_ms__lte=hour_ms - longest_ms) for kind in Kind]
-    return BrokerObject.objects.filter(pk__in=short.union(*old, all=True))
+    old = [rows.filter(kind=kind, gone_ms__lte=hour_ms - longest_ms) for kind in Kind]
+    batches = (list(expired.order_by("gone_ms")[:_AT_ONCE]) for expired in (short, *old))
+    return next(filter(None, batches), [])
 
 
 def delete_batch_of_expired_objects(broker_id: int, retention: Retention, now_ms: int) -> int:
     """Delete one batch of expired objects with their history, and return how many were deleted."""
-    rows = find_expired_objects(broker_id, retention, now_ms).order_by("kind", "slot")[:_AT_ONCE]
-    objects = list(rows.values_list("id", "kind", "slot", "first_seen_ms", "gone_ms"))
+    objects = find_expired_objects(broker_id, retention, now_ms)
     lives: dict[tuple[str, int], tuple[int, int]] = {}
     for _, kind, slot, began_ms, gone_ms in objects:
         ended_ms = gone_ms or began_ms  # expired objects always have `gone_ms`

@@ -17,7 +17,7 @@ def find_group_title(broker_id: int | None, vhost: str, queue: str, key: str) ->
     if broker_id is None or "\x00" in vhost + queue + key:
         return ""
     place = {"broker_id": broker_id, "vhost": vhost, "queue": queue}
-    row = get_stored_messages().filter(**place, group_key=key).first()
+    row = get_stored_messages().filter(**place, group_key=key).order_by("place", "pk").first()
     if row is None:
         return FailureGroup.objects.filter(**place, key=key).values_list("title", flat=True).first() or ""
     message = RawMessage(bytes(row.exchange), bytes(row.routing_key), bytes(row.properties), bytes(row.body))

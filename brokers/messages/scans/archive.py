@@ -5,10 +5,13 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from django.db.models import Q
+
 from brokers import clock
 from brokers.jobs.models import Job, JobState
 from brokers.jobs.services import BusyError
 from brokers.jobs.worker import run_job_now
+from brokers.large_tables import match_unindexed
 from brokers.messages.archive_storage import get_stored_messages
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.messages.scans import store
@@ -31,8 +34,10 @@ class Archive(NamedTuple):
 
 
 def list_archives(broker_id: int | None = None, vhost: str = "", queue: str = "") -> list[Archive]:
-    filters = {name: value for name, value in {"broker_id": broker_id, "vhost": vhost, "queue": queue}.items() if value}
+    filters = {name: value for name, value in {"vhost": vhost, "queue": queue}.items() if value}
     rows = get_stored_messages().filter(**filters)
+    if broker_id:
+        rows = rows.filter(Q(broker_id=broker_id) if queue else match_unindexed("broker", broker_id))
     # Counting each queue's range of the index is much faster than grouping all rows.
     return [
         Archive(place["broker_id"], place["vhost"], place["queue"], rows.filter(**place).count())

@@ -10,6 +10,7 @@ from ninja import Query, Router, Status
 
 from brokers.access.models import Trial
 from brokers.access.trials.lifecycle import select_running_trials
+from brokers.large_tables import match_unindexed
 from dashboard.access.actions import trials as acting
 from dashboard.access.api.trial_schemas import AccessTrial, AllowedOperation, serialize_trial
 from dashboard.access.queries.edits.trial import get_running_trial_or_404
@@ -45,7 +46,7 @@ def start_trial(request: HttpRequest, response: HttpResponse, broker_id: int, pl
 def list_trials(request: HttpRequest, broker_id: int, query: Query[PageQuery]) -> dict[str, Any]:
     """List the running trials, newest first. Requires the operator role on the broker."""
     broker = get_broker_and_require_role(get_api_rights(request), broker_id, Role.OPERATOR)
-    trials = select_running_trials().filter(plan__broker=broker)
+    trials = select_running_trials().filter(match_unindexed("plan__broker", broker.pk))
     return build_page(request, query, [serialize_trial(trial) for trial in trials[query.page_slice]], trials.count())
 
 

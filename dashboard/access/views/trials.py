@@ -13,6 +13,7 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 
 from brokers.access.models import Trial
 from brokers.access.trials.lifecycle import select_running_trials
+from brokers.large_tables import match_unindexed
 from dashboard.access.actions import trials as acting
 from dashboard.access.queries.edits.plan import format_plan_title
 from dashboard.access.queries.edits.trial import get_running_trial_or_404, summarize_trial
@@ -25,7 +26,7 @@ from dashboard.accounts.rights import Role, get_request_rights
 @require_safe
 def list_trials(request: HttpRequest, broker_id: int) -> HttpResponse:
     broker = get_broker_and_require_role(get_request_rights(request), broker_id, Role.OPERATOR)
-    trials = select_running_trials().filter(plan__broker=broker)
+    trials = select_running_trials().filter(match_unindexed("plan__broker", broker.pk))
     rows = [(format_plan_title(trial.plan), summarize_trial(trial)) for trial in trials]
     return render(request, "access/edits/trials.html", {"broker": broker, "rows": rows})
 

@@ -13,6 +13,7 @@ from brokers.alerts.document import rule_to_document
 from brokers.alerts.models import OPEN, Alert, AlertPhase, Channel, Rule, Watch
 from brokers.alerts.rule_warnings import list_rule_warnings
 from brokers.clock import WEEK_MS
+from brokers.large_tables import Unindexed
 from brokers.registry.models import Broker
 from brokers.registry.pattern_check import PatternCheck
 from brokers.series.metrics import Kind
@@ -62,7 +63,7 @@ def build_rule_rows(rules: Iterable[Rule], now_ms: int, broker_id: int | None = 
     alerts = Alert.objects.filter(broker_id=broker_id) if broker_id else Alert.objects.all()
     if vhost:
         alerts = alerts.filter(Q(vhost=vhost) | Q(kind=Kind.VHOST, object=vhost))
-    week = alerts.filter(fired_ms__gte=now_ms - WEEK_MS).order_by().values_list("rule_id")
+    week = alerts.filter(fired_ms__gte=now_ms - WEEK_MS).order_by().values_list(Unindexed("rule_id"))
     fired = dict(week.annotate(times=Count("fired_ms", distinct=True)))
     counts: dict[int, Counter[str]] = {}
     standing = alerts.filter(state__in=OPEN).order_by().values_list("rule_id", "state")

@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from django.db.models import Exists, OuterRef, Q, QuerySet, Subquery
+from django.db.models.lookups import IsNull
 
 from brokers import clock
 from brokers.jobs.models import LIVE, Job
@@ -47,7 +48,9 @@ NO_CHANGE = Q(
         *("letters.reveal", "broker.test", "broker.poll_now", "channel.test"),
     )
 ) | (Q(action="letters.export") & ~Q(intent__has_key="take"))
-_HAS_UNDO = Exists(AuditStep.objects.filter(entry=OuterRef("pk")).exclude(sealed_undo=b""))
+_UNDO_STEPS = AuditStep.objects.filter(entry=OuterRef("pk")).exclude(sealed_undo=b"").order_by()
+# For EXISTS, PostgreSQL may read the steps of all entries.
+_HAS_UNDO = IsNull(Subquery(_UNDO_STEPS.values("pk")[:1]), False)
 _REPLAY = Subquery(Job.objects.filter(match_unindexed("kind", REPLAY), audit_id=OuterRef("pk")).values("pk")[:1])
 _HAS_LIVE_JOB = Exists(Job.objects.filter(audit_id=OuterRef("pk"), state__in=LIVE))
 

@@ -10,6 +10,7 @@ from ninja import Query, Router, Schema
 from pydantic import Field
 
 from brokers import clock
+from brokers.clock import HOUR_MS
 from brokers.metrics.read import rank_objects_by_metric
 from brokers.metrics.registry import Form, MetricDefinition, list_metrics
 from brokers.registry.models import Broker, BrokerObject
@@ -128,7 +129,7 @@ def list_top_objects_by_metric(request: HttpRequest, broker_id: int, query: Quer
         start_ms,
         end_ms,
         by=query.by.value,
-        slots=_list_object_ids_to_rank(person, broker, query),
+        slots=_list_object_ids_to_rank(person, broker, query, start_ms),
     )
     rows = BrokerObject.objects.filter(broker=broker, kind=query.kind.value, slot__in=[rank.slot for rank in ranked])
     named = {row.slot: row for row in rows}
@@ -181,10 +182,11 @@ def _validate_ranking_query(query: TopQuery) -> tuple[int, int]:
     return start_ms, end_ms
 
 
-def _list_object_ids_to_rank(person: Rights, broker: Broker, query: TopQuery) -> list[int] | None:
+def _list_object_ids_to_rank(person: Rights, broker: Broker, query: TopQuery, start_ms: int) -> list[int] | None:
     """Return the time series IDs of the objects to rank, or None to rank all objects."""
     if person.can_see_whole_broker(broker.pk) and not query.vhost:
         return None
     if query.kind is Kind.NODE and not person.can_see_whole_broker(broker.pk):
         raise Http404(f"Node not found on {broker.name}, or you don't have access to it.")
-    return resolve_series_objects(person, broker, query.kind, query.vhost, ()).series_ids
+    # The first rollup sample can begin up to an hour before the range.
+    return resolve_series_objects(person, broker, query.kind, query.vhost, (), start_ms - HOUR_MS).series_ids

@@ -43,12 +43,13 @@ class SeriesObjects:
 
 
 def resolve_series_objects(
-    person: Rights, broker: Broker, kind: Kind, vhosts: Sequence[str], names: Sequence[str]
+    person: Rights, broker: Broker, kind: Kind, vhosts: Sequence[str], names: Sequence[str], since_ms: int = 0
 ) -> SeriesObjects:
     """Return the objects that a time series request names, including deleted ones.
 
     If no names are given, return all objects of this kind that the user can see. Raises Http404 if a named object
-    doesn't exist or the user may not see it, with the same message in both cases.
+    doesn't exist or the user may not see it, with the same message in both cases. Queues and exchanges that were
+    deleted before `since_ms` are left out.
     """
     sees_all_vhosts = person.can_see_whole_broker(broker.pk)
     sees = person.build_vhost_predicate_for_role(broker.pk)
@@ -70,8 +71,7 @@ def resolve_series_objects(
         rows = _filter_by_names(_get_object_queryset(broker, kind), "name", vhosts)
         objects = [ObjectName(slot, name, "") for slot, name in rows.values_list("slot", "name") if sees(name)]
     else:
-        rows = _filter_by_names(_filter_by_names(_get_object_queryset(broker, kind), "vhost", vhosts), "name", names)
-        objects = [ObjectName(*row) for row in rows.values_list("slot", "vhost", "name") if sees(row[1])]
+        objects = [named for named in _list_in_vhosts(broker, kind, vhosts, names, since_ms) if sees(named.vhost)]
     if kind in {Kind.EXCHANGE, Kind.QUEUE} and not names:
         without = set(vhosts) - {named.vhost for named in objects}
         missing = not all(map(sees, vhosts)) or not _has_all_vhosts(broker, without)
@@ -80,6 +80,16 @@ def resolve_series_objects(
     if missing:
         raise nothing
     return SeriesObjects(kind, tuple(sorted(objects, key=lambda named: named.slot)))
+
+
+def _list_in_vhosts(
+    broker: Broker, kind: Kind, vhosts: Sequence[str], names: Sequence[str], since_ms: int
+) -> list[ObjectName]:
+    rows = _filter_by_names(_filter_by_names(_get_object_queryset(broker, kind), "vhost", vhosts), "name", names)
+    columns = rows.values_list("slot", "vhost", "name")
+    if since_ms:
+        columns = columns.filter(gone_ms=None).union(columns.filter(gone_ms__gte=since_ms), all=True)
+    return [ObjectName(*row) for row in columns]
 
 
 def _get_object_queryset(broker: Broker, kind: Kind) -> QuerySet[BrokerObject]:

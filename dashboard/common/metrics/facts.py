@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 import numpy as np
+from django.db.models import Q
 from numpy.typing import NDArray
 
 from brokers.collect.fetching.capability_cache import (
@@ -27,6 +28,7 @@ from brokers.health.duplicate_clusters import Cluster
 from brokers.health.nodes import NodeHealth
 from brokers.health.problem import Problem
 from brokers.health.queues import QueueGroup
+from brokers.large_tables import match_unindexed
 from brokers.rabbitmq.errors import build_grant_command
 from brokers.rabbitmq.hosting import Grant, GrantMethod
 from brokers.rabbitmq.identity import Identity
@@ -307,7 +309,9 @@ def _load_problem_start_times(broker_ids: list[int]) -> dict[int, dict[tuple[str
     if not broker_ids:
         return starts
     rows = (
-        BrokerEvent.objects.filter(broker_id__in=broker_ids)
+        BrokerEvent.objects.filter(
+            match_unindexed("broker", *broker_ids) if broker_ids[1:] else Q(broker=broker_ids[0])
+        )
         .exclude(severity="ok")
         .order_by("-at_ms")
         .values_list("broker_id", "kind", "node", "at_ms")[:400]

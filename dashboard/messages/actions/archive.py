@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from django.db.models import Count, Q, QuerySet
 
+from brokers.large_tables import match_unindexed
 from brokers.messages import archive_storage, archiving, safety_copies
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.registry.models import Broker
@@ -96,7 +97,11 @@ def describe_moved_copies(count: int) -> str:
 
 def count_archived_messages_per_queue(broker: Broker) -> tuple[Loss, ...]:
     """Count the archived messages of a broker by queue, including its safety copies."""
-    queues = archive_storage.get_messages_with_content().filter(broker=broker).values_list("vhost", "queue")
+    queues = (
+        archive_storage.get_messages_with_content()
+        .filter(match_unindexed("broker", broker.pk))
+        .values_list("vhost", "queue")
+    )
     counts = queues.annotate(total=Count("pk"), copies=Count("pk", filter=Q(place=Place.COPY)))
     return tuple(_build_preview_item_for_archive(broker, *row) for row in counts.order_by("vhost", "queue"))
 

@@ -49,8 +49,12 @@ def find_access_problems(broker: Broker, now_ms: int) -> CheckResult:
         return CheckResult()
     deleted = steps.filter(follows=True)
     failed_sign_in = Q(operation=UsageOperation.FAILED_SIGN_IN, user__in=deleted.values("user"))
-    refusals = Observation.objects.filter(Q(operation=UsageOperation.REFUSED) | failed_sign_in, broker=broker)
-    state = _State(now_ms, (step_ms, refusals.aggregate(at=Max("last_ms"))["at"]))
+    usage = Observation.objects.filter(broker=broker)
+    latest = (
+        usage.filter(kind).aggregate(at=Max("last_ms"))["at"]
+        for kind in (Q(operation=UsageOperation.REFUSED), failed_sign_in)
+    )
+    state = _State(now_ms, (step_ms, max(filter(None, latest), default=None)))
     before = load_check_state(broker, CheckType.NARROWING, _State)
     # The permission history can be stored a moment after a step.
     is_settled = before.checked_ms - step_ms > _RECHECK_MS

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import Final
 
 from django.db.models import Count, Exists, OuterRef, Q
@@ -61,9 +62,10 @@ def read_audit_log_events(selection: EventSelection) -> Iterator[Event]:
     if not wanted:
         return
     access = {action for action in wanted if CATEGORIES[action] == Category.ACCESS}
-    visible = selection.build_scope_filter(_build_object_filter) & match_unindexed("action", *wanted)
+    for_objects = partial(_build_object_filter, selection.since_ms)
+    visible = selection.build_scope_filter(for_objects) & match_unindexed("action", *wanted)
     if access:
-        visible &= ~Q(action__in=access) | selection.build_scope_filter(_build_object_filter, Role.OPERATOR)
+        visible &= ~Q(action__in=access) | selection.build_scope_filter(for_objects, Role.OPERATOR)
     rows = AuditEntry.objects.filter(visible, _build_search_filter(selection)).exclude(outcome=ActionOutcome.REFUSED)
     # A job that failed may have moved or deleted messages before it did.
     rows = rows.filter(~Q(outcome=ActionOutcome.FAILED) | Exists(Job.objects.filter(audit_id=OuterRef("pk"))))
@@ -95,7 +97,7 @@ def _build_search_filter(selection: EventSelection) -> Q:
     return is_readable & (selection.build_search_filter("subject", "who", "action") | Q(pk__in=named))
 
 
-def _build_object_filter(place: EventScope) -> Q:
+def _build_object_filter(since_ms: int | None, place: EventScope) -> Q:
     """Return a filter for the audit log entries about the queues, exchanges or policies in `place`.
 
     An entry matches if one of these objects is its `subject` or is among its `AffectedObject` rows.
@@ -112,8 +114,10 @@ def _build_object_filter(place: EventScope) -> Q:
             own | to_exchange if kind == "exchange" else own & ~to_exchange
         )
     subjects = {name for _, name in place.objects} | place.dead_letter_queues
+    if since_ms is not None:
+        condition &= Q(at__gte=_ms_to_datetime(since_ms))
     named = AuditEntry.objects.filter(condition, subject__in=subjects).order_by().values("pk")
-    return Q(pk__in=named.union(place.get_affected_objects().values("entry"), all=True))
+    return Q(pk__in=named.union(place.get_affected_objects(since_ms).values("entry"), all=True))
 
 
 def _load_changed_policy_per_entry(entries: Sequence[AuditEntry]) -> dict[int, AffectedObject]:

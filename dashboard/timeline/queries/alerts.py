@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 from itertools import groupby, islice
 
 from django.db.models import Case, F, Q, When
 
 from brokers.alerts.models import Alert
 from brokers.alerts.occurrences import get_problem_identity_for_alert
-from brokers.large_tables import iter_in_pages
+from brokers.large_tables import iter_in_pages, match_unindexed
 from brokers.problems.models import Occurrence
 from brokers.registry.slots import BATCH
 from dashboard.common.links.problems import get_alerts_url
@@ -25,7 +26,7 @@ def read_alert_events(selection: EventSelection) -> Iterator[Event]:
     if Category.ALERTS not in selection.categories:
         return
     alerts = Alert.objects.annotate(place=Case(When(kind="vhost", then=F("object")), default=F("vhost"))).filter(
-        selection.build_scope_filter(_build_object_filter, vhost_field="place"),
+        selection.build_scope_filter(partial(_build_object_filter, selection), vhost_field="place"),
         selection.build_period_filter("fired_ms"),
         selection.build_search_filter("rule__name", "object"),
         fired_ms__isnull=False,
@@ -80,12 +81,14 @@ def _load_stored_problem_keys(alerts: Sequence[Alert]) -> set[str]:
 def _build_target_filter(target: TimelineTarget) -> Q:
     if not target.kind:
         return Q(pk__in=[])
-    condition = Q(broker_id=target.broker_id, kind=target.kind)
+    condition = match_unindexed("broker", target.broker_id) & Q(kind=target.kind)
     return condition if target.kind == "broker" else condition & Q(object=target.name or target.vhost)
 
 
-def _build_object_filter(place: EventScope) -> Q:
+def _build_object_filter(selection: EventSelection, place: EventScope) -> Q:
     queues = place.list_object_names("queue")
     exchanges = place.list_object_names("exchange")
-    named = Alert.objects.filter(broker_id=place.broker_id, object__in=[*queues, *exchanges])
+    named = Alert.objects.filter(
+        selection.build_period_filter("fired_ms"), broker_id=place.broker_id, object__in=[*queues, *exchanges]
+    )
     return Q(pk__in=named.filter(Q(kind="queue", object__in=queues) | Q(kind="exchange", object__in=exchanges)))

@@ -38,7 +38,9 @@ def read_observed_changes(selection: EventSelection) -> Iterator[Event]:
         return
     rows = ObservedChange.objects.filter(
         Q(*conditions, _connector=Q.OR),
-        selection.build_scope_filter(lambda place: Q(pk__in=place.get_affected_objects().values("change"))),
+        selection.build_scope_filter(
+            lambda place: Q(pk__in=place.get_affected_objects(selection.since_ms).values("change"))
+        ),
         selection.build_period_filter("since_ms" if selection.by_earliest_time else "at_ms", "at_ms"),
     )
     if selection.search:

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from django.db.models import Q, Value
 
 from brokers.collect.models import BrokerEvent
+from brokers.large_tables import match_unindexed
 from brokers.libraries.generated_names import get_family
 from brokers.nul_characters import remove_nul_characters
 from dashboard.timeline.models import TemporaryQueueSummary
@@ -22,6 +23,10 @@ def read_temporary_queue_summaries(selection: EventSelection) -> Iterator[Event]
         selection.build_scope_filter(lambda place: Q(family__in=[get_family(name) for _, name in place.objects])),
         selection.build_period_filter("at_ms", "end_ms"),
     )
+    if selection.since_ms is not None:
+        # Without this, the database would check the end of every earlier summary.
+        lasting = TemporaryQueueSummary.objects.filter(end_ms__gte=selection.since_ms)
+        rows = rows.filter(at_ms__gte=min(lasting.values_list("at_ms", flat=True), default=selection.since_ms))
     if selection.search:
         family = get_family(remove_nul_characters(selection.search))
         rows = rows.alias(label=Value(Category.TEMPORARY.label))
@@ -50,8 +55,8 @@ def read_downtimes(selection: EventSelection) -> Iterator[Event]:
     rows = BrokerEvent.objects.filter(
         selection.build_period_filter("at_ms", "end_ms"),
         selection.build_search_filter("title", "detail"),
-        broker_id__in=selection.brokers,
-        end_ms__isnull=False,
+        match_unindexed("broker", *selection.brokers),
+        pk__in=BrokerEvent.objects.filter(end_ms__isnull=False),
     )
     for row in rows.order_by(*selection.get_ordering("at_ms"))[: selection.limit]:
         yield Event(

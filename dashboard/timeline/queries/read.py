@@ -28,11 +28,12 @@ LOOKBACK_MS: Final = HOUR_MS
 # A note with a duration can reach into the lookback period. If it began longer ago than this, it is not a change.
 _MAX_LEAD_TIME_MS: Final = DAY_MS
 MAX_MARKERS: Final = 200
+# The cheapest sources come first, because their events shorten the period that the others read.
 _SOURCES: Final = (
-    read_audit_log_events,
-    read_observed_changes,
     read_notes,
     read_node_events,
+    read_observed_changes,
+    read_audit_log_events,
     read_access_changes,
     read_alert_events,
     read_temporary_queue_summaries,
@@ -129,7 +130,13 @@ def list_chart_markers(
 
 
 def _read_all_events(selection: EventSelection) -> list[Event]:
-    return _sort_newest_first(event for source in _SOURCES for event in source(selection)) if selection.places else []
+    """Return at least the first `limit` events in the selection's order, sorted newest first."""
+    events: list[Event] = []
+    for source in _SOURCES if selection.places else ():
+        events = _sort_newest_first((*events, *source(selection)))
+        if len(events) >= selection.limit > 0 and not selection.oldest_first:
+            selection = replace(selection, since_ms=max(events[selection.limit - 1].at_ms, selection.since_ms or 0))
+    return events
 
 
 def _sort_newest_first(events: Iterable[Event]) -> list[Event]:

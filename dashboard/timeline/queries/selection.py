@@ -64,12 +64,12 @@ class EventScope:
         """Return the names of the objects of one kind."""
         return sorted(name for own_kind, name in self.objects if own_kind == kind)
 
-    def get_affected_objects(self) -> QuerySet[AffectedObject]:
+    def get_affected_objects(self, since_ms: int | None) -> QuerySet[AffectedObject]:
         """Return the records of changes that affected the selected queues, exchanges and policies."""
         condition = Q(pk__in=self.policy_changes)
         for kind in {kind for kind, _ in self.objects}:
             condition |= Q(broker_id=self.broker_id, kind=kind, name__in=self.list_object_names(kind), vhost=self.vhost)
-        return AffectedObject.objects.filter(condition)
+        return AffectedObject.objects.filter(condition, Q() if since_ms is None else Q(at_ms__gte=since_ms))
 
 
 @dataclass(frozen=True, slots=True)

@@ -50,7 +50,7 @@ def test_short_lived_queues_are_forgotten_after_two_days() -> None:
     assert np.nanmax(read_history(70)) == 70
     before = {slot: read_history(slot) for slot in (ORDERS, PARCELS)}
     stored, groups = sum(Span.objects.values_list("stored_bytes", flat=True)), Block.objects.count()
-    assert not object_expiry.find_expired_objects(broker.id, get_default_retention(), BEGIN + 48 * HOUR).exists()
+    assert not object_expiry.find_expired_objects(broker.id, get_default_retention(), BEGIN + 48 * HOUR)
 
     while object_expiry.delete_batch_of_expired_objects(broker.id, get_default_retention(), BEGIN + 49 * HOUR):
         pass
