@@ -5,7 +5,7 @@ from __future__ import annotations
 from brokers import clock
 from brokers.alerts.evaluate import evaluate_rules
 from brokers.alerts.models import OPEN, Alert, AlertPhase, Notification, Recipient, Silence
-from brokers.batch_delete import KEEPS_MS, delete_in_batches
+from brokers.batch_delete import KEEPS_MS, delete_in_batches, has_upgrade_grace_ended
 from brokers.clock import DAY_MS
 
 # Alerts that never fired are kept only briefly.
@@ -26,7 +26,7 @@ def tidy() -> int:
         delete_in_batches(Recipient.objects.filter(closed_ms__lt=now - KEEPS_MS))
         + delete_in_batches(ended)
         + delete_in_batches(never_fired)
-        + delete_in_batches(Silence.objects.filter(ends_ms__lt=now - KEEPS_MS))
+        + (delete_in_batches(Silence.objects.filter(ends_ms__lt=now - KEEPS_MS)) if has_upgrade_grace_ended() else 0)
         + delete_in_batches(
             Notification.objects.exclude(outcome=Notification.Outcome.DUE).filter(created_ms__lt=now - KEEPS_MS)
         )
