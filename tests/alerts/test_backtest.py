@@ -5,11 +5,13 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from brokers.alerts.backtest import run_backtest
+from brokers.alerts.backtest import load_backtest_objects, run_backtest
 from brokers.alerts.compiled_rule import compile_rule
 from brokers.alerts.evaluate import evaluate_rules
 from brokers.alerts.models import Alert
+from brokers.alerts.selection import RuleScope
 from brokers.registry.slots import ObjectIndex
+from brokers.series.metrics import Kind
 from tests.alerts.histories import EVERY_MS, START, declare, make_rule, poll
 from tests.support.builders import make_broker
 
@@ -21,9 +23,8 @@ def test_backtest_without_history_finds_nothing(monkeypatch: pytest.MonkeyPatch)
     broker = make_broker()
     declare(broker, ["orders", "mails"])
     rule = compile_rule(make_rule(measure="growth", above=1))
-    assert run_backtest(rule, broker, ObjectIndex(broker.id, revision=-1), START, START + 60_000) == []
-    directory = ObjectIndex(broker.id, revision=-1)
-    directory.refresh()
+    assert run_backtest(rule, broker, ObjectIndex(broker.id), START, START + 60_000) == []
+    directory = load_backtest_objects(RuleScope(Kind.QUEUE), broker.id, START, START + 240 * EVERY_MS)
     assert run_backtest(rule, broker, directory, START, START + 60_000) == []
 
 
@@ -47,8 +48,7 @@ def test_backtest_matches_live_evaluation(monkeypatch: pytest.MonkeyPatch, measu
         poll(broker, place, ready=ready, unacked=np.zeros(20), published=published)
         evaluate_rules(broker.id)
         first = first or START + place * EVERY_MS
-    directory = ObjectIndex(broker.id, revision=-1)
-    directory.refresh()
+    directory = load_backtest_objects(RuleScope(Kind.QUEUE), broker.id, START, START + 240 * EVERY_MS)
     rows = Alert.objects.filter(fired_ms__isnull=False).order_by("fired_ms", "slot")
     written = list(rows.values_list("slot", "fired_ms", "ended_ms"))
     assert len(written) > 3
@@ -64,7 +64,6 @@ def test_backtest_reports_peak_of_unresolved_alert() -> None:
     declare(broker, ["orders"])
     for place, ready in enumerate((610, 3880, 2000)):
         poll(broker, place, ready=[ready])
-    directory = ObjectIndex(broker.id, revision=-1)
-    directory.refresh()
+    directory = load_backtest_objects(RuleScope(Kind.QUEUE), broker.id, START, START + 240 * EVERY_MS)
     [one] = run_backtest(compile_rule(make_rule(above=100)), broker, directory, START - 1, START + 3 * EVERY_MS)
     assert (one.fired_ms, one.ended_ms, one.peak) == (START, None, 3880)

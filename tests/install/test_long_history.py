@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from functools import partial
 
 import numpy as np
 import pytest
+from django.db.migrations.recorder import MigrationRecorder
 from django.test import Client
 
 from brokers.alerts.backtest import load_backtest_objects
 from brokers.alerts.models import Silence
 from brokers.alerts.selection import RuleScope
 from brokers.alerts.tasks import tidy
-from brokers.clock import DAY_MS, now_ms
+from brokers.clock import DAY_MS, now, now_ms
 from brokers.collect.models import PollState
 from brokers.lag.flow import QueueFlow
 from brokers.large_tables import iter_in_pages, list_distinct_values
 from brokers.metrics.streams import select_stream_ids
+from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectName, assign_object_ids, save_object_details_and_deletions
 from brokers.series.metrics import Kind
@@ -25,7 +28,7 @@ from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights, Role, Scope
 from dashboard.timeline.queries import TimelineTarget, read_timeline
 from dashboard.timeline.tasks import delete_old_changes
-from tests.support.builders import make_broker, make_user
+from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 
 pytestmark = pytest.mark.django_db
 
@@ -84,14 +87,42 @@ def test_distinct_values_skip_duplicates_and_empty_text() -> None:
 
 
 def test_audit_page_stops_counting(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("dashboard.audit_log.queries.search.MOST_COUNTED", 2)
+    monkeypatch.setattr("dashboard.audit_log.queries.search.MAX_COUNTED", 2)
     client.force_login(make_user("ann", Role.ADMINISTRATOR))
     AuditEntry.objects.bulk_create(AuditEntry(who=who, action="queue.purge") for who in ("al", "al", "bo"))
     assert "More than <b>2</b>" in " ".join(client.get("/settings/audit").text.split())
     assert "More than" not in client.get("/settings/audit?who=al").text
 
 
+def backdate_upgrade(days: int) -> None:
+    MigrationRecorder.Migration.objects.update(applied=now() - timedelta(days=days))
+
+
+def test_upgrade_deletes_no_old_events_or_silences() -> None:
+    broker = make_broker()
+    PollState.objects.update(last_ok_ms=now_ms())
+    broker.events.create(at_ms=0)
+    Silence.objects.create(created_ms=0, starts_ms=0, ends_ms=0)
+    backdate_upgrade(399)
+    tidy()
+    delete_old_changes()
+    assert (broker.events.count(), Silence.objects.count()) == (1, 1)
+
+
+def test_queue_keeps_old_purges_of_its_dead_letter_queue(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dashboard.timeline.queries.selection._MAX_MESSAGE_ACTIONS", 2)
+    broker = make_broker()
+    dead = snapshot_queue("/", "dead", detail=QueueDetail(dead_letters_of=("orders",)))
+    append_snapshot(broker, {Kind.QUEUE: [snapshot_queue("/", "orders"), dead]})
+    for subject in ("dead", "other", "other"):
+        broker.audit_entries.create(vhost="/", action="queue.purge", subject=subject, outcome="done")
+    rights = Rights(scopes=frozenset({Scope(Role.VIEWER, broker.pk, "")}))
+    [event] = read_timeline(rights, TimelineTarget(broker.pk, "/", "queue", "orders")).events
+    assert "dead" in event.title
+
+
 def test_silences_expire_400_days_after_their_end() -> None:
+    backdate_upgrade(401)
     for days in (401, 399, -1):
         Silence.objects.create(reason=str(days), created_ms=0, starts_ms=0, ends_ms=now_ms() - days * DAY_MS)
     tidy()
@@ -106,6 +137,7 @@ def test_broker_events_never_expire_before_metrics(history_days: int, unreachabl
     broker = make_broker()
     set_retention(broker.pk, Retention(hour_d=history_days))
     PollState.objects.update(last_ok_ms=now_ms() - unreachable_days * DAY_MS)
+    backdate_upgrade(401)
     for days in (399, 401, 501):
         broker.events.create(title=str(days), at_ms=now_ms() - days * DAY_MS)
     broker.events.create(title="long downtime", at_ms=0, end_ms=now_ms())

@@ -19,7 +19,9 @@ from brokers.registry.connections import get_management_user_client
 
 
 def select_running_trials() -> QuerySet[Trial]:
-    return Trial.objects.filter(plan__state=PlanState.PLANNED).select_related("plan__broker").order_by("-pk")
+    # The subquery makes SQLite start from the few trials instead of all plans.
+    trials = Trial.objects.filter(plan__state=PlanState.PLANNED, plan__in=Trial.objects.values("plan"))
+    return trials.select_related("plan__broker").order_by("-pk")
 
 
 def can_run_as_trial(plan: Plan) -> bool:

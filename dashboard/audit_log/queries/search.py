@@ -23,8 +23,8 @@ from dashboard.audit_log.models import AuditChange
 
 PER_PAGE = 50
 # The audit log is never pruned, so counting has to stop somewhere.
-MOST_COUNTED = 1_000
-_MOST_CHOICES = 5_000
+MAX_COUNTED = 1_000
+_MAX_CHOICES = 5_000
 HIDDEN_PLACE = "a vhost that you can’t access"
 _PLACE = ("to", "to_broker_id", "to_vhost", "declared_exchanges")
 # An entry without an outcome is in progress for this long, or while its job runs. After that it was interrupted.
@@ -139,7 +139,7 @@ def find_undone_entry_ids(entry_ids: Collection[int]) -> set[int]:
 
 def paginate_entries(rows: QuerySet[AuditEntry], *, before: int | None = None, after: int | None = None) -> Page:
     """Return the page of entries before or after an entry ID."""
-    total = rows.order_by().values("pk")[: MOST_COUNTED + 1].count()
+    total = rows.order_by().values("pk")[: MAX_COUNTED + 1].count()
     if after is not None:
         entries = list(rows.filter(pk__gt=after).order_by("id")[: PER_PAGE + 1])
         newer, entries = len(entries) > PER_PAGE, entries[:PER_PAGE][::-1]
@@ -151,8 +151,8 @@ def paginate_entries(rows: QuerySet[AuditEntry], *, before: int | None = None, a
         newer = before is not None
     return Page(
         entries=entries,
-        total=min(total, MOST_COUNTED),
-        has_uncounted=total > MOST_COUNTED,
+        total=min(total, MAX_COUNTED),
+        has_uncounted=total > MAX_COUNTED,
         older=entries[-1].pk if entries and older else None,
         newer=entries[0].pk if entries and newer else None,
     )
@@ -187,9 +187,9 @@ def list_filter_choices(rights: Rights) -> Choices:
     names: dict[str, list[str]] = {}
     for column in ("who", "broker_name", "action"):
         if rights.is_global_admin and rights.only_broker_id is None:
-            names[column] = sorted(list_distinct_values(AuditEntry, column, _MOST_CHOICES))
+            names[column] = sorted(list_distinct_values(AuditEntry, column, _MAX_CHOICES))
         else:
-            names[column] = sorted(filter(None, rows.values_list(column, flat=True).distinct()[:_MOST_CHOICES]))
+            names[column] = sorted(filter(None, rows.values_list(column, flat=True).distinct()[:_MAX_CHOICES]))
     return Choices(names["who"], names["broker_name"], sorted(set(map(get_main_name, names["action"]))))
 
 

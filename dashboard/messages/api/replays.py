@@ -71,7 +71,7 @@ def list_replays(request: HttpRequest, query: Query[ReplaysQuery]) -> dict[str, 
     """List replays from the vhosts that you can see, newest first."""
     person = get_api_rights(request)
     states = [query.state] if query.state else []
-    ids = list(visible_replays.iter_visible_replay_ids(person, states=states, broker_id=query.broker_id))
+    ids = visible_replays.list_visible_replay_ids(person, states=states, broker_id=query.broker_id)
     items = [serialize_replay(replay) for replay in visible_replays.load_replays(person, ids[query.page_slice])]
     return build_page(request, query, items, len(ids))
 

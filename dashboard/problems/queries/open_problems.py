@@ -19,6 +19,7 @@ from brokers.by_broker import BrokerCache
 from brokers.collect.state import Condition
 from brokers.health.detectors import Detector, DetectorRun
 from brokers.health.problem import Code
+from brokers.large_tables import match_unindexed
 from brokers.problems.faults import KEY_LENGTH, ProblemIdentity
 from brokers.problems.models import Occurrence
 from brokers.problems.unchecked import UncheckedProblems
@@ -193,8 +194,9 @@ def find_problem(rights: Rights, broker_id: int, key: str, now_ms: int) -> Probl
     """
     if len(key) != KEY_LENGTH or not key.isalnum():
         return None
-    occurrences = Occurrence.objects.filter(key=key).order_by(F("ended_ms").desc(nulls_first=True))
-    known = occurrences.filter(broker_id=broker_id).first()
+    occurrences = Occurrence.objects.filter(match_unindexed("broker", broker_id), key=key)
+    known = occurrences.order_by(F("ended_ms").desc(nulls_first=True)).first()
+    latest = Occurrence.objects.filter(pk=known.pk) if known else Occurrence.objects.none()
     if known and known.kind != "broker":
         problems = list_problems_for_object(rights, broker_id, known.kind, known.vhost, known.name, now_ms)
     else:
@@ -203,7 +205,7 @@ def find_problem(rights: Rights, broker_id: int, key: str, now_ms: int) -> Probl
     if problem := next((problem for problem in problems.all if problem.fault.key == key), None):
         return problem
     for facts in problems.facts:
-        for fault, stored in iter_stored_problems(rights, broker_id, ProblemSelection(), occurrences):
+        for fault, stored in iter_stored_problems(rights, broker_id, ProblemSelection(), latest):
             problem = _build_resolved_problem(problems.brokers[facts.id], fault, stored)
             if stored.ended_ms is None and not facts.has_fresh_data:
                 problem.status = ProblemStatus.SUPPRESSED

@@ -7,6 +7,7 @@ from itertools import groupby, islice
 from typing import Final
 
 from django.db.models import Count, Min, Q
+from django.db.models.lookups import IsNull
 from django.urls import reverse
 
 from brokers.access.history import get_record_key
@@ -14,7 +15,7 @@ from brokers.access.models import AccessChange
 from brokers.access.records import Change, RecordKind
 from brokers.collect.models import BrokerEvent
 from brokers.collect.snapshot.events import EventKind
-from brokers.large_tables import iter_in_pages, match_unindexed
+from brokers.large_tables import Unindexed, iter_in_pages, match_unindexed
 from dashboard.accounts.rights import Role
 from dashboard.common.permission_changes import describe_change
 from dashboard.timeline.models import AffectedObject, ObservedChange
@@ -120,8 +121,8 @@ def read_access_changes(selection: EventSelection) -> Iterator[Event]:
         selection.build_scope_filter(role=Role.OPERATOR),
         selection.build_period_filter("since_ms" if selection.by_earliest_time else "at_ms", "at_ms"),
         selection.build_search_filter("user", "vhost", "exchange", "author"),
+        IsNull(Unindexed("plan"), True),
         by_whom="",
-        plan=None,
     ).exclude(kind=RecordKind.VHOST)
     readings = groupby(
         iter_in_pages(rows.order_by(*selection.get_ordering("at_ms")), selection.limit + 1),

@@ -29,8 +29,8 @@ MESSAGE_ACTIONS: Final = frozenset(
 _OBJECT_KINDS: Final = ("queue", "exchange", *POLICY_KINDS)
 # An object is checked against this many of its vhost's latest policy changes.
 _POLICY_CHANGES: Final = 200
-# A queue's dead-letter queues are found among this many of its vhost's latest purges, replays and similar actions.
-_MESSAGE_ACTIONS_READ: Final = 500
+# With more purges, replays and similar actions, a vhost's existing queues are read instead of the older actions.
+_MAX_MESSAGE_ACTIONS: Final = 500
 
 
 class TimelineTarget(NamedTuple):
@@ -179,13 +179,8 @@ def _add_related_objects(place: EventScope) -> None:
         return
     queues = BrokerObject.objects.filter(broker_id=place.broker_id, kind="queue", vhost=place.vhost)
     details = _load_details_by_name(queues.filter(name__in=place.list_object_names("queue")), QueueDetail)
-    # Only a dead-letter queue's definition names its sources, so check the queues whose messages were handled.
-    actions = AuditEntry.objects.filter(
-        match_unindexed("broker", place.broker_id), vhost=place.vhost, action__in=MESSAGE_ACTIONS
-    )
-    handled = set(actions.order_by("-at").values_list("subject", flat=True)[:_MESSAGE_ACTIONS_READ])
-    emptied = _load_details_by_name(queues.filter(name__in=handled), QueueDetail)
-    place.dead_letter_queues = {name for name, one in emptied.items() if details.keys() & set(one.dead_letters_of)}
+    candidates = _load_possible_dead_letter_queues(place, queues)
+    place.dead_letter_queues = {name for name, one in candidates.items() if details.keys() & set(one.dead_letters_of)}
     if sources := {name for detail in details.values() for name in detail.dead_letters_of}:
         place.objects |= {("queue", name) for name in sources}
         details |= _load_details_by_name(queues.filter(name__in=sources), QueueDetail)
@@ -205,6 +200,19 @@ def _add_related_objects(place: EventScope) -> None:
         candidates = candidates or [other for other in current if other.name == name]
         if any(_is_policy_effective(candidate, others, place, details) for candidate in candidates):
             place.policy_changes.add(pk)
+
+
+def _load_possible_dead_letter_queues(place: EventScope, queues: QuerySet[BrokerObject]) -> dict[str, QueueDetail]:
+    """Only a dead-letter queue's definition names its sources, so load the queues whose messages were handled."""
+    actions = AuditEntry.objects.filter(action__in=MESSAGE_ACTIONS).order_by("-at")
+    latest = list(actions.values_list("broker_id", "vhost", "subject")[:_MAX_MESSAGE_ACTIONS])
+    handled = {name for broker_id, vhost, name in latest if (broker_id, vhost) == (place.broker_id, place.vhost)}
+    found = _load_details_by_name(queues.filter(name__in=handled), QueueDetail)
+    if len(latest) == _MAX_MESSAGE_ACTIONS:
+        for name, detail in queues.filter(gone_ms=None).values_list("name", "detail"):
+            if b'"dead_letters_of":["' in bytes(detail):
+                found[name] = msgspec.json.decode(bytes(detail), type=QueueDetail)
+    return found
 
 
 def _is_policy_effective(

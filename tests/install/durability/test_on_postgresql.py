@@ -25,6 +25,7 @@ _STORED = [
         for name in ("read", "reference", "upkeep", "retention", "latest_snapshot")
     ),
     "tests/brokers/registry/test_slots.py",
+    "tests/install/test_long_history.py",
     *(f"tests/alerts/test_{name}.py" for name in ("composing", "delivery", "failing_channels")),
     *(f"tests/problems/system/test_{name}.py" for name in ("tasks", "channels", "pages")),
     "tests/brokers/collect/test_claims.py",

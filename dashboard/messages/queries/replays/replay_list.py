@@ -5,7 +5,6 @@ from __future__ import annotations
 import datetime as dt
 import sys
 from dataclasses import dataclass
-from itertools import islice
 
 from django.db.models import Q
 
@@ -14,7 +13,7 @@ from dashboard.accounts.rights import Rights
 from dashboard.core import formats
 from dashboard.core.cells import Cell, Cells, View, hash_static_content
 from dashboard.messages.queries.replays.params import Show
-from dashboard.messages.queries.replays.visible_replays import Replay, iter_visible_replay_ids, load_replays
+from dashboard.messages.queries.replays.visible_replays import Replay, list_visible_replay_ids, load_replays
 from dashboard.messages.queries.replays.words import get_state_badge
 
 PAGE_SIZE = 50
@@ -100,8 +99,8 @@ def build_replay_list(
     vhost: str = "",
 ) -> ReplayList:
     """Return a page of the replays that the user can see, newest first, optionally for one broker or vhost."""
-    visible = iter_visible_replay_ids(rights, which=_FILTERS.get(show), broker_id=broker_id, vhost=vhost)
-    ids = list(islice(visible, min(number * PAGE_SIZE + 1, sys.maxsize)))
+    limit = min(number * PAGE_SIZE + 1, sys.maxsize)
+    ids = list_visible_replay_ids(rights, which=_FILTERS.get(show), broker_id=broker_id, vhost=vhost, limit=limit)
     listed = load_replays(rights, ids[(number - 1) * PAGE_SIZE : number * PAGE_SIZE])
     rows = tuple(
         ReplayRow(replay, _list_warning_badges(replay), formats.to_datetime(replay.job.created_ms, zone))
@@ -110,7 +109,7 @@ def build_replay_list(
     cells: Cells = {}
     for row in rows:
         cells |= _build_live_row_values(row)
-    some = bool(ids) or any(iter_visible_replay_ids(rights, broker_id=broker_id, vhost=vhost))
+    some = bool(ids or list_visible_replay_ids(rights, broker_id=broker_id, vhost=vhost, limit=1))
     return ReplayList(show, rows, len(ids) > number * PAGE_SIZE, some, number, cells, broker_id, vhost)
 
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from functools import cache, partial
+from itertools import islice
 
 from django.db.models import Q
 from django.db.models.fields.json import KT
@@ -144,10 +145,16 @@ class Replay:
         return value if isinstance(value, int) else 0
 
 
-def iter_visible_replay_ids(
-    rights: Rights, *, states: Iterable[str] = (), which: Q | None = None, broker_id: int | None = None, vhost: str = ""
-) -> Iterator[int]:
-    """Yield the IDs of the replays that a user can see, newest first.
+def list_visible_replay_ids(
+    rights: Rights,
+    *,
+    states: Iterable[str] = (),
+    which: Q | None = None,
+    broker_id: int | None = None,
+    vhost: str = "",
+    limit: int | None = None,
+) -> list[int]:
+    """Return the IDs of the replays that a user can see, newest first.
 
     Pass `broker_id` or `vhost` to include only the replays that read from that broker or vhost.
     """
@@ -158,11 +165,9 @@ def iter_visible_replay_ids(
         jobs = jobs.filter(broker_id=broker_id)
     places = jobs.order_by("-id").values_list("id", "broker_id", KT("params__vhost"))
     sees = cache(partial(_can_view_vhost, rights))
-    return (
-        pk
-        for pk, broker, source in iter_in_pages(places, 100)
-        if vhost in {"", str(source)} and sees(broker, str(source))
-    )
+    rows = iter(places) if limit is None else iter_in_pages(places, 100)
+    visible = (pk for pk, broker, source in rows if vhost in {"", str(source)} and sees(broker, str(source)))
+    return list(islice(visible, limit))
 
 
 def describe_active_replays(rights: Rights) -> str:
