@@ -19,6 +19,7 @@ DEFAULT_PARTS = ("charts", "pages", "history", "polling")
 NAMES = (
     *DEFAULT_PARTS,
     "access_audit",
+    "aged",
     "alert_rules",
     "chart_panels",
     "definitions_import",

@@ -26,7 +26,7 @@ def working_folder(prefix: str) -> Iterator[Path]:
             stop_session_brokers(folder)
 
 
-def set_up_django(folder: Path, log_level: str) -> None:
+def set_up_django(folder: Path, log_level: str, settings: dict[str, str] | None = None) -> None:
     """Set up Django with its data under `folder`, ignoring any existing Warren settings."""
     for name in [name for name in os.environ if name.startswith("WARREN_") and not name.startswith("WARREN_TEST_")]:
         del os.environ[name]
@@ -36,5 +36,6 @@ def set_up_django(folder: Path, log_level: str) -> None:
         "DJANGO_SETTINGS_MODULE": "dashboard.settings",
         "WARREN_DATA_DIR": str(data),
         "WARREN_LOG_LEVEL": log_level,
+        **(settings or {}),
     }
     django.setup()

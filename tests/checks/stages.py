@@ -313,6 +313,15 @@ RELEASE = (
         (*_pytest("soak/test_unattended.py", workers=0), "--capture=no"),
         (NEWEST,),
     ),
+    *(
+        Stage(
+            f"aged-{database}",
+            "The query plans of every page and task after 400 days",
+            (sys.executable, "-m", "benchmarks", "aged", "--steps", "plans", "--databases", database),
+            has_tests=False,
+        )
+        for database in ("sqlite", "postgresql")
+    ),
     Stage("lag-4.0", "Consumer lag against the true age", _pytest("soak/test_lag_truth.py", workers=0), ("4.0",)),
     *(
         Stage(

@@ -1,0 +1,126 @@
+"""Fills the tables that grow with time. Related rows have the same ID, and all belong to broker 1."""
+
+from __future__ import annotations
+
+from benchmarks.aged.cluster import LASTING_QUEUES, get_queue_name
+from benchmarks.aged.rows import ID, TIME, Past, Sql, cycle
+from brokers.access.models import AccessChange, Plan, PlanStep
+from brokers.alerts.models import Alert, Attempt, Change, Notification, Recipient, Silence
+from brokers.collect.models import BrokerEvent
+from brokers.jobs.models import Job
+from brokers.messages.models import ArchivedMessage, FailureGroup, GroupEvent, LedgerBatch
+from brokers.probe.models import ProbeRound
+from brokers.problems.faults import BACKLOG, ProblemIdentity
+from brokers.problems.models import Occurrence
+from brokers.usage.models import CoveredPeriod, Observation
+from dashboard.accounts.models import AuditEntry, AuditStep
+from dashboard.audit_log.models import AuditChange
+from dashboard.timeline.annotations.models import Annotation
+from dashboard.timeline.models import AffectedObject, ObservedChange, TemporaryQueueSummary
+
+_SLOT = Sql(f"i % {LASTING_QUEUES}")
+_QUEUE = Sql(f"'app.' || ({_SLOT.text})")
+_UNIQUE = Sql("'key' || i")
+_END = Sql("t + 120000")
+_PLACE = {"broker": 1, "vhost": "/"}
+_PERMISSIONS = {
+    "kind": "permissions",
+    "user": _QUEUE,
+    "vhost": "/",
+    "before": {"configure": ".*", "write": ".*", "read": ".*"},
+    "after": {"configure": "", "write": ".*", "read": ".*"},
+}
+
+
+def get_problem_key(number: int) -> str:
+    return ProblemIdentity(1, "queue", "/", get_queue_name(number), BACKLOG).key
+
+
+def insert_records(past: Past) -> None:
+    _insert_alerts(past)
+    _insert_timeline(past)
+    _insert_replays(past)
+    _insert_access(past)
+
+
+def _insert_alerts(past: Past) -> None:
+    key = cycle(*map(get_problem_key, range(LASTING_QUEUES)))
+    problem = {**_PLACE, "kind": "queue", "severity": "warning", "ended_ms": _END}
+    named = {**problem, "name": _QUEUE, "title": "No consumers"}
+    past.insert(Occurrence, kept_days=30, **named, key=key, code=BACKLOG, source="health")
+    past.insert(Alert, **problem, rule=1, slot=_SLOT, object=_QUEUE, state="ended", fired_ms=TIME, value=0, peak=900)
+    past.insert(Change, alert=ID, before="pending", after="firing")
+    sent = {"channel": 1, "group": "rule:1:1:0"}
+    past.insert(Notification, **sent, key=_UNIQUE, rule=1, broker=1, kind="firing", message={}, outcome="sent")
+    past.insert(Attempt, notification=ID, took_ms=20)
+    past.insert(
+        Recipient,
+        **named,
+        **sent,
+        alert=ID,
+        problem_key=key,
+        notification=ID,
+        first_sent_ms=TIME,
+        sent_ms=TIME,
+        closed_ms=_END,
+    )
+    past.insert(Silence, reason="Deploy", ends_ms=_END, object=_QUEUE, done=True)
+
+
+def _insert_timeline(past: Past) -> None:
+    action = cycle("queue.declare", "letters.replay", "letters.look")
+    member = {"user": 1, "who": "admin", "via": "page"}
+    past.insert(
+        AuditEntry,
+        **_PLACE,
+        **member,
+        broker_name="busy",
+        action=action,
+        subject=_QUEUE,
+        outcome="done",
+        finished_at=TIME,
+    )
+    past.insert(AuditChange, entry=ID, subject=_QUEUE, after={"durable": True})
+    # Steps are deleted after 30 days, long before their entries.
+    Past(min(past.days, 30), past.end_ms, past.rows).insert(
+        AuditStep, entry=ID, position=0, subject=_QUEUE, state="done"
+    )
+    change = cycle("consumers.gone", "queue.declare", "binding.add")
+    past.insert(ObservedChange, **_PLACE, action=change, title=_QUEUE)
+    past.insert(AffectedObject, **_PLACE, change=ID, kind="queue", name=_QUEUE, action=change)
+    past.insert(TemporaryQueueSummary, **_PLACE, family="celeryev.*", declared=10, deleted=10)
+    past.insert(Annotation, **_PLACE, text=_UNIQUE, kind="deploy", who="admin")
+    alarm = {"kind": cycle("memory_alarm_over", "memory_alarm"), "severity": cycle("ok", "critical")}
+    past.insert(BrokerEvent, **alarm, broker=1, node="rabbit@busy", title="Memory alarm")
+    past.insert(ProbeRound, kept_days=30, **_PLACE, queue_type="classic", took_ms=12)
+
+
+def _insert_replays(past: Past) -> None:
+    past.insert(
+        Job,
+        kind=cycle("operations", "replay", "operations"),
+        broker=1,
+        source=Sql(f"""'[1, "/", "' || {_QUEUE.text} || '"]'"""),
+        title=_QUEUE,
+        params={"vhost": "/", "queue": get_queue_name(1)},
+        counts={"sent": 1},
+        state="done",
+        started_ms=TIME,
+        ended_ms=_END,
+        audit_id=ID,
+    )
+    past.insert(LedgerBatch, job=ID, number=0, settled_ms=_END)
+    past.insert(
+        ArchivedMessage, **_PLACE, queue=_QUEUE, job=ID, size=0, acknowledged=True, place="replayed", left_ms=_END
+    )
+    past.insert(FailureGroup, **_PLACE, queue=_QUEUE, key=_UNIQUE, title="TimeoutError", stored_state="resolved")
+    past.insert(GroupEvent, group=ID, kind="replayed", count=1, job=ID)
+
+
+def _insert_access(past: Past) -> None:
+    past.insert(AccessChange, **_PERMISSIONS, broker=1)
+    past.insert(Plan, broker=1, edits=[], preview={}, state="applied", applied_ms=TIME, ended_ms=TIME)
+    past.insert(PlanStep, **_PERMISSIONS, plan=ID, number=1, outcome="done", at_ms=TIME)
+    operation = cycle("declare", "consume", "get")
+    past.insert(Observation, **_PLACE, digest=_UNIQUE, user=_QUEUE, operation=operation, kind="queue", name=_UNIQUE)
+    past.insert(CoveredPeriod, broker=1, source="polling", to_ms=_END)
