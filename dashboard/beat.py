@@ -15,7 +15,7 @@ from celery import beat
 from brokers import clock
 from brokers.periodic.task import LONGEST_BEAT_S, PeriodicTask
 from dashboard.install.checks.monitor import record_loop
-from dashboard.schedule import TASKS
+from dashboard.schedule import HEARTBEAT, TASKS
 
 django.setup()
 
@@ -27,6 +27,8 @@ logger = logging.getLogger(__name__)
 
 _TASKS = {task.name: task for task in TASKS}
 _CLEANUP_SPACING = dt.timedelta(seconds=7)
+# Late enough for the first polls and the first tracking of problems.
+_FIRST_HEARTBEAT_S = 20
 
 
 class Scheduler(beat.Scheduler):
@@ -47,6 +49,9 @@ class Scheduler(beat.Scheduler):
         rare = [task.name for task in TASKS if (task.interval_s or 0) > LONGEST_BEAT_S]
         for name, entry in self.schedule.items():
             entry.last_run_at = now - _CLEANUP_SPACING * (rare.index(name) if name in rare else 0)
+        # A restart has already delayed the heartbeat.
+        if heartbeat := self.schedule.get(HEARTBEAT.name):
+            heartbeat.last_run_at = now - dt.timedelta(seconds=HEARTBEAT.beat_interval_s - _FIRST_HEARTBEAT_S)
 
     def tick(self, *args: Any, **kwargs: Any) -> float:
         """Start the schedule over if the clock was set back. Celery would wait until the clock has caught up."""
