@@ -54,6 +54,8 @@ _LISTED_DEPTH = IntervalRule(2.5, 300)
 _DEFINITIONS = IntervalRule(30, 115, shortest_s=60, longest_s=600)
 # The shorter interval used after a poll detects a change. It limits refreshes if queues change constantly.
 _CHANGED_DEFINITIONS = IntervalRule(6, 115, longest_s=600)
+# What a group of metrics costs on an empty broker, including its share of the node metrics.
+_FIXED_COST_US = 3_000
 # The upper limit for any interval, however small the budget is.
 LONGEST_MS = 600_000
 # The maximum retry delay after a timeout.
@@ -106,7 +108,7 @@ def build_schedule(
         for tier, pace in paces.items()
     }
     definitions_ms = compute_definitions_interval_ms(objects, factor)
-    costs = [(sizes[tier] * paces[tier].cost_us, every[tier]) for tier in tiers]
+    costs = [(_FIXED_COST_US + sizes[tier] * paces[tier].cost_us, every[tier]) for tier in tiers]
     costs.append((objects * _DEFINITIONS.cost_us, definitions_ms))
     return PollSchedule(every, definitions_ms, sum(cost_us / 1000 / every_ms for cost_us, every_ms in costs))
 

@@ -158,3 +158,7 @@ def test_shorter_interval_takes_effect_immediately() -> None:
     assert claims.list_broker_ids_due_for_poll(NOW_MS + 1000) == [shop.id]
     assert claims.claim_poll(shop.id, NOW_MS + 1000) is not None
     assert PollState.objects.get(broker=shop).next_due_ms <= NOW_MS + 6000
+
+
+def test_estimated_load_of_a_small_broker_matches_the_benchmark() -> None:
+    assert build_poll_plan(NEW, 20, 5000).share == pytest.approx(0.004, rel=0.2)

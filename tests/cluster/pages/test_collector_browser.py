@@ -18,7 +18,7 @@ def test_collector_page_works_on_a_phone(page: Page, shop_dashboard: DashboardSe
     page.set_viewport_size({"width": 360, "height": 740})
     page.goto(f"{shop_dashboard.url}/settings/collector")
     cost = page.locator("[data-live$='.poll.cost']:visible")
-    expect(cost).to_contain_text("of one CPU", timeout=SLOW_MS)
+    expect(cost).to_contain_text("of a broker CPU", timeout=SLOW_MS)
     call = page.locator("code.q", has_text="/metrics/detailed").first
     expect(call).to_be_visible(timeout=SLOW_MS)
     box = call.bounding_box()

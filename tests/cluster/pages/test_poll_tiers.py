@@ -62,7 +62,7 @@ def test_collector_page_has_a_row_per_metric_group() -> None:
     page = read_html(client.get("/settings/collector"))
     assert f'data-live="b.{broker.pk}.poll.tier.depth.every"' in page
     assert "Capacity, bytes, memory" in page
-    assert "of one CPU" in page
+    assert "of a broker CPU" in page
 
 
 @pytest.mark.django_db

@@ -103,7 +103,7 @@ def build_polling_summary(poll: PollState, now_ms: int, snapshot: LatestSnapshot
     cells: Cells = {
         f"{key}.often": Cell(text=often),
         f"{key}.cost": Cell(
-            text=f"{formats.format_percent(health.share)} of one CPU" if tick.calls else "—",
+            text=f"{formats.format_percent(health.share)} of a broker CPU" if tick.calls else "—",
             share=min(1.0, health.share / CPU_WARNING_SHARE) if tick.calls else None,
             state="warning" if health.share > CPU_WARNING_SHARE else "",
             exact=(
