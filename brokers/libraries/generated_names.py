@@ -106,6 +106,11 @@ def get_family(name: str) -> str:
     return _PARTS.sub("*", name)
 
 
+def is_fully_generated(family: str) -> bool:
+    """Return whether a family has no fixed word. Shown as it is, such as `*`, it would seem to mean every queue."""
+    return "*" in family and not any(map(str.isalnum, family))
+
+
 @lru_cache(maxsize=4096)
 def build_family_regex(name: str, convert_rest: Callable[[str], str] = escape_name) -> str:
     """Return an unanchored regular expression for a name's family, or "" if no part of the name is generated."""

@@ -94,3 +94,13 @@ def test_summaries_are_limited_in_number_and_age(clock):
         clock.advance(days * 86_400)
         tasks.delete_old_changes()
         assert TemporaryQueueSummary.objects.count() == count
+
+
+def test_active_family_of_uuids_has_no_wildcard_and_no_end(clock):
+    shop = make_broker()
+    for digit in "123":
+        clock.advance(60)
+        record(shop, f"0c7f3a52-9d1e-4b6a-8f27-5e4d3c2b1a0{digit}", exclusive=True)
+    [event] = read_timeline(ADMIN, TimelineTarget()).events
+    assert event.title == "Temporary queues with generated names"
+    assert event.time_span_text.startswith("Last activity ")

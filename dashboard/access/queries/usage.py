@@ -11,7 +11,7 @@ from typing import Final
 from django.db.models import Max, QuerySet
 
 from brokers import clock
-from brokers.libraries.generated_names import build_family_regex, get_family, is_instance_name
+from brokers.libraries.generated_names import build_family_regex, get_family, is_fully_generated, is_instance_name
 from brokers.nul_characters import remove_nul_characters, replace_nul_characters
 from brokers.registry.models import Broker
 from brokers.usage.coverage import SourceCoverage, read_coverage
@@ -250,6 +250,7 @@ def _summarize_usage_by_permission(usage: Usage) -> list[PermissionUse]:
 
 def _build_operation_row(uses: list[RecordedOperation]) -> OperationUsageRow:
     families = {get_family(use.name) for use in uses if use.pattern}
+    families = {"(generated names)" if is_fully_generated(family) else family for family in families}
     patterns = {use.pattern for use in uses if use.pattern}
     named = {use.name for use in uses if not use.pattern}
     # These were recorded before their family was known, or are lasting queues that only resemble the family.

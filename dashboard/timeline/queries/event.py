@@ -94,7 +94,7 @@ class Event:
         Empty if neither applies.
         """
         if self.end_ms is not None:
-            label = "Resolved at" if self.category == Category.ALERTS else "Until"
+            label = {Category.ALERTS: "Resolved at", Category.TEMPORARY: "Last activity"}.get(self.category, "Until")
             return f"{label} {formats.format_time_of_day(self.end_ms, now_ms=self.at_ms)}"
         start = formats.format_time_of_day(self.since_ms, now_ms=self.at_ms) if self.since_ms else ""
         is_long = self.since_ms is not None and self.at_ms - self.since_ms > 120_000

@@ -8,7 +8,7 @@ from django.db.models import Q, Value
 
 from brokers.collect.models import BrokerEvent
 from brokers.large_tables import match_unindexed
-from brokers.libraries.generated_names import get_family
+from brokers.libraries.generated_names import get_family, is_fully_generated
 from brokers.nul_characters import remove_nul_characters
 from dashboard.timeline.models import TemporaryQueueSummary
 from dashboard.timeline.queries.event import Category, Event, Position
@@ -37,7 +37,7 @@ def read_temporary_queue_summaries(selection: EventSelection) -> Iterator[Event]
             position=Position(row.at_ms, "temporary", row.pk),
             category=Category.TEMPORARY,
             action="queue.temporary",
-            title=f"Temporary queues {row.family}" if row.family else "Other temporary queues",
+            title=_format_family_title(row.family),
             label="Queue",
             icon="queue",
             detail="At least " + " and ".join(f"{count:,} {verb}" for verb, count in counts.items() if count),
@@ -46,6 +46,12 @@ def read_temporary_queue_summaries(selection: EventSelection) -> Iterator[Event]
             broker=selection.brokers[row.broker_id],
             vhost=row.vhost,
         )
+
+
+def _format_family_title(family: str) -> str:
+    if is_fully_generated(family):
+        return "Temporary queues with generated names"
+    return f"Temporary queues {family}" if family else "Other temporary queues"
 
 
 def read_downtimes(selection: EventSelection) -> Iterator[Event]:

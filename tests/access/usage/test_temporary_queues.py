@@ -142,3 +142,9 @@ def test_page_lists_earlier_rows_under_their_family(shop):
     use_queues(shop, POD, "4", auto_delete=True)
     configure, *_ = _summarize_usage_by_permission(read_user_activity(shop, "app", "shop", 0))
     assert [line.names for line in configure.lines] == [("orders", "cache.web-*")]
+
+
+def test_page_shows_no_wildcard_for_uuids(shop):
+    use_queues(shop, "0c7f3a52-9d1e-4b6a-8f27-5e4d3c2b1a0{}", "12", exclusive=True)
+    configure, *_ = _summarize_usage_by_permission(read_user_activity(shop, "app", "shop", 0))
+    assert [line.names for line in configure.lines] == [("(generated names)",)]
