@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field, replace
 
 from dashboard.accounts.rights import Rights
 from dashboard.cluster.queries.collector.page import CollectorPage, build_collector_page
 from dashboard.core.cells import Cell, Cells, View, hash_static_content
+from dashboard.core.wording import format_quantity
 from dashboard.problems.queries.system_problems import (
     SystemProblemRow,
     can_see_system_status,
     list_open_system_problems,
 )
 from dashboard.problems.system import report
-from dashboard.problems.system.status import read_system_status
+from dashboard.problems.system.status import SystemStatus, read_system_status
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,12 +37,37 @@ def build_status_page(rights: Rights, now_ms: int) -> StatusPage:
     if not can_see_system_status(rights):
         return StatusPage(collector, collector.cells)
     status = read_system_status(now_ms)
-    page = StatusPage(collector, dict(collector.cells), list_open_system_problems(rights))
-    _add_table(page, "summary", report.summarize_status(status), rights)
-    _add_table(page, "tasks", map(report.describe_task, status.tasks), rights)
+    active_ids = {problem.pk for problem in status.active_problems}
+    problems = tuple(replace(row, is_resolving=row.id not in active_ids) for row in list_open_system_problems(rights))
+    page = StatusPage(collector, dict(collector.cells), problems)
+    summary = report.summarize_status(status)
+    page.cells["page.headline"] = _build_headline(page, status, summary)
+    _add_table(page, "summary", summary, rights)
+    tasks = sorted(map(report.describe_task, status.tasks), key=lambda line: line.state in {"ok", "idle"})
+    _add_table(page, "tasks", tasks, rights)
     _add_table(page, "channels", (report.describe_channel(status, channel) for channel in status.channels), rights)
     _add_table(page, "backups", map(report.describe_backup, status.backups), rights)
     return page
+
+
+def _build_headline(page: StatusPage, status: SystemStatus, summary: Sequence[report.StatusLine]) -> Cell:
+    """Return the worst news on the page."""
+    polling = Cell(text=page.collector.detail, state=page.collector.running.state)
+    # Waiting a few seconds for the first poll is no fault.
+    if polling.state == "critical" or (polling.state == "unknown" and not page.problems):
+        return polling
+    if status.heartbeat_blockers:
+        return Cell(text=" ".join(["Alerts may reach nobody.", *status.heartbeat_blockers]), state="critical")
+    if active := [row for row in page.problems if not row.is_resolving]:
+        text = active[0].title if len(active) == 1 else f"{len(active):,} system problems are open"
+        return Cell(text=f"{text}.", state=active[0].severity.value)
+    if areas := [line.name for line in summary if line.is_failing]:
+        return Cell(text=f"Needs attention: {', '.join(areas)}.", state="warning")
+    if page.problems and polling.state != "warning":
+        return Cell(text=f"{format_quantity(len(page.problems), 'system problem')} resolving.", state="notice")
+    if polling.state == "ok" and not status.channels:
+        return Cell(text=f"{report.NO_CHANNEL} {polling.text}", state="warning")
+    return polling
 
 
 def _add_table(page: StatusPage, name: str, lines: Iterable[report.StatusLine], rights: Rights) -> None:

@@ -41,8 +41,10 @@ class BackupOutcome:
 def write_backup_file(path: Path) -> BackupOutcome:
     """Write and verify a backup, then give it its final name.
 
-    Raises BackupError if `path` exists and is not a backup.
+    Raises BackupError if `path` exists and is not a backup, or if its folder is missing.
     """
+    if not path.parent.exists():
+        raise BackupError(f"The folder {path.parent.absolute()} doesn't exist.")
     if path.exists() and not (path.is_file() and contents.is_backup(path)):
         raise BackupError(f"{path} already exists and is not a backup. Choose another file.")
     with create_temp_file_next_to(path) as part:
@@ -84,7 +86,11 @@ def create_temp_file_in_data_folder() -> AbstractContextManager[Path]:
 @contextmanager
 def create_temp_file_next_to(path: Path) -> Iterator[Path]:
     """Yield an empty, owner-only temporary file next to `path`, and delete it afterward."""
-    descriptor, name = tempfile.mkstemp(prefix=f"{path.name}.", suffix=".part", dir=path.parent)
+    try:
+        descriptor, name = tempfile.mkstemp(prefix=f"{path.name}.", suffix=".part", dir=path.parent)
+    except OSError as error:
+        error.filename = str(path.parent.absolute())  # The random file name would mean nothing to the user.
+        raise
     os.close(descriptor)
     try:
         yield Path(name)

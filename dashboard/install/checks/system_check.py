@@ -26,7 +26,7 @@ def check_system_status() -> Iterator[Finding]:
     """Yield each area's problems, or else its summary. Only a critical problem fails the check."""
     status = read_system_status(clock.now_ms())
     for line in summarize_status(status):
-        problems = [one for one in status.problems if _AREAS[one.kind] == line.name and one.missing_ms is None]
+        problems = [one for one in status.active_problems if _AREAS[one.kind] == line.name]
         for problem in problems:
             detail = f"{problem.title}. {problem.detail} {problem.error}".strip()
             yield Finding(
@@ -35,7 +35,7 @@ def check_system_status() -> Iterator[Finding]:
         if not problems:
             yield Finding(
                 line.name,
-                escape_for_terminal(line.text),
+                escape_for_terminal(f"{line.text} {line.error}".strip()),
                 "See Settings › Status." if line.is_failing else "",
                 is_warning=True,
             )

@@ -9,7 +9,7 @@ from django.conf import settings
 from brokers import clock
 from brokers.alerts.channels.base import DeliveryError
 from brokers.alerts.channels.outgoing import post, summarize_response_or_raise
-from brokers.periodic.parts import record_failure
+from brokers.periodic.parts import record_failure, record_skip
 from brokers.problems.models import SystemProblem
 from dashboard.problems.system.self_check import check_faults
 from dashboard.problems.system.status import read_system_status
@@ -28,6 +28,7 @@ def beat() -> bool:
         return False
     if status.heartbeat_blockers:
         logger.warning("Withheld the heartbeat. %s", " ".join(status.heartbeat_blockers))
+        record_skip()
         return False
     try:
         summarize_response_or_raise(url, post(url, b"", {}, is_from_settings=True))

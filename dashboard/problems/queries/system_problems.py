@@ -33,6 +33,8 @@ class SystemProblemRow:
     acknowledged_by: str
     comment: str
     may_operate: bool
+    # The fault is gone, and the problem resolves unless it returns soon.
+    is_resolving: bool
 
     @property
     def status(self) -> ProblemStatus:
@@ -96,6 +98,7 @@ def _build_rows(rights: Rights, problems: Iterable[SystemProblem]) -> tuple[Syst
             acknowledged_by=problem.acknowledged_by,
             comment=problem.comment,
             may_operate=problem.ended_ms is None and rights.has_role(Role.OPERATOR),
+            is_resolving=problem.ended_ms is None and problem.missing_ms is not None,
         )
         for problem in problems
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import datetime as dt
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -12,6 +13,7 @@ from brokers.periodic.backup_results import WARREN_DATA
 from brokers.periodic.models import BackupResult
 from brokers.registry.models import Broker
 from brokers.topology.models import DefinitionsCopy
+from dashboard.core import formats
 from dashboard.core.config.data_folder import COMMAND
 from dashboard.problems.system.fault import Fault, format_names
 
@@ -56,11 +58,12 @@ def list_backup_health(now_ms: int) -> list[BackupHealth]:
 def iter_backup_faults(now_ms: int) -> Iterator[Fault]:
     own, *nightly = list_backup_health(now_ms)
     if own.is_failing:
+        last = formats.format_time_of_day(own.succeeded_ms, dt.UTC, now_ms)
         yield Fault(
             subject="data",
             name=own.name,
             title="Backup of Warren’s data failed",
-            detail="The last backup command failed.",
+            detail=f"Last successful backup: {last} UTC." if own.succeeded_ms else "No earlier backup is recorded.",
             advice=f"Fix the error, then run “{COMMAND} backup” again.",
             error=own.error,
             started_ms=own.result.failing_since_ms,

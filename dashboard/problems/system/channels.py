@@ -26,18 +26,22 @@ def list_enabled_channels() -> list[Channel]:
 
 
 def iter_channel_faults(now_ms: int) -> Iterator[Fault]:
-    for channel in list_enabled_channels():
-        if is_channel_failing(channel, now_ms):
-            since = formats.format_time_of_day(channel.failing_since_ms, dt.UTC, now_ms)
-            yield Fault(
-                subject=str(channel.pk),
-                name=channel.name,
-                title=f"Notification channel {channel.name} is failing",
-                detail=f"Notifications to {channel.name} have failed since {since} UTC.",
-                advice="Fix the channel or its receiver, then send a test in Settings › Notifications.",
-                error=channel.last_error,
-                started_ms=channel.failing_since_ms,
-            )
+    channels = list_enabled_channels()
+    failing = [channel for channel in channels if is_channel_failing(channel, now_ms)]
+    are_all_failing = failing == channels
+    effect = "No channel works, so nobody is notified. " if are_all_failing else ""
+    for channel in failing:
+        since = formats.format_time_of_day(channel.failing_since_ms, dt.UTC, now_ms)
+        yield Fault(
+            subject=str(channel.pk),
+            name=channel.name,
+            title=f"Notification channel {channel.name} is failing",
+            detail=f"{effect}Notifications to {channel.name} have failed since {since} UTC.",
+            advice="Fix the channel or its receiver, then send a test in Settings › Notifications.",
+            error=channel.last_error,
+            severity="critical" if are_all_failing else "warning",
+            started_ms=channel.failing_since_ms,
+        )
 
 
 def get_undelivered_notifications(channel_id: int, since_ms: int) -> QuerySet[Notification]:

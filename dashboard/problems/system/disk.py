@@ -6,11 +6,15 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from itertools import pairwise
 
+from brokers.alerts.models import Channel, Notification, Recipient
 from brokers.clock import DAY_MS, HOUR_MS, MINUTE_MS
 from brokers.collect.disk import ON_SERVER, REMEDY, get_disk_space
 from brokers.collect.models import PollState
+from brokers.health.problem import Code
 from brokers.periodic.models import DiskSample
+from brokers.problems.faults import ProblemIdentity
 from brokers.problems.models import SystemProblem
+from brokers.registry.models import Broker
 from dashboard.core import formats
 from dashboard.problems.system.fault import Fault
 
@@ -23,6 +27,9 @@ _KEEP_MS = (_PERIODS + 1) * DAY_MS
 # With less than this above the reserve, no trend is needed.
 _LEAST_SPARE_BYTES = 128 * 2**20
 _FILLING = "filling"
+_FULL = "full"
+# A broker reports the full disk once its poll is overdue and its problem has lasted 30 seconds.
+_BROKER_REPORT_MS = 2 * MINUTE_MS
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,13 +91,25 @@ def iter_disk_faults(now_ms: int) -> Iterator[Fault]:
         )
     if disk.is_full:
         yield Fault(
-            subject="full",
+            subject=_FULL,
             name="Data disk",
             title="Data disk is full",
             detail=disk.summary,
             advice=REMEDY,
             severity="critical",
         )
+
+
+def is_left_to_brokers(problem: SystemProblem, channel: Channel, now_ms: int) -> bool:
+    """Return whether this is a full disk that a broker's own problem has reported to the channel, or soon may."""
+    if (problem.kind, problem.subject) != (SystemProblem.Kind.DISK, _FULL):
+        return False
+    broker_ids = Broker.objects.filter(paused=False).values_list("pk", flat=True)
+    keys = [ProblemIdentity(pk, "broker", "", "", Code.NOT_STORED.value).key for pk in broker_ids]
+    if keys and channel.problems and now_ms - problem.found_ms < _BROKER_REPORT_MS:
+        return True
+    notified = Recipient.objects.filter(problem_key__in=keys, channel=channel, ended_ms=None, sent_ms__isnull=False)
+    return notified.filter(closed_ms=None).exclude(notification__outcome=Notification.Outcome.GIVEN_UP).exists()
 
 
 def _list_losses(samples: Mapping[int, int], period_ms: int, now_ms: int) -> list[int]:

@@ -14,6 +14,7 @@ from brokers.teams.routing import list_general_channels
 from dashboard.problems.notifications.due_check import get_reminder_cutoff_ms
 from dashboard.problems.notifications.outbox import enqueue_notification
 from dashboard.problems.system.channels import FAILS_MS, has_lost_alerts, is_channel_failing, list_enabled_channels
+from dashboard.problems.system.disk import is_left_to_brokers
 from dashboard.problems.system.messages import build_firing_message, build_resolved_message
 
 Outcome = Notification.Outcome
@@ -68,7 +69,7 @@ def _choose_channels(problem: SystemProblem, general: list[Channel], working: li
 def _is_due(problem: SystemProblem, channel: Channel, latest: Notification | None, now_ms: int) -> bool:
     is_acknowledged = problem.acknowledged_ms is not None
     if latest is None:
-        return not is_acknowledged
+        return not is_acknowledged and not is_left_to_brokers(problem, channel, now_ms)
     if latest.outcome == Outcome.GIVEN_UP:
         return not is_acknowledged and channel.failing_since_ms is None
     if problem.kind == SystemProblem.Kind.CHANNEL:

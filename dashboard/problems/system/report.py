@@ -7,12 +7,17 @@ from dataclasses import dataclass
 from django.conf import settings
 
 from brokers.alerts.models import Channel
+from brokers.periodic.models import FAILURE_EXPIRES_MS
+from dashboard import schedule
 from dashboard.core import formats
 from dashboard.core.wording import format_quantity
 from dashboard.problems.system.backups import BackupHealth
 from dashboard.problems.system.fault import format_names
 from dashboard.problems.system.status import SystemStatus
 from dashboard.problems.system.task_health import TaskHealth
+
+NO_CHANNEL = "No channel is enabled, so nobody is notified."
+_ON_DEMAND = frozenset(task.label for task in schedule.TASKS if task.is_due or task.brokers or not task.interval_s)
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,18 +54,19 @@ def describe_task(task: TaskHealth) -> StatusLine:
     error = f"Last error, {formats.format_time_of_day(task.failed_ms)}: {task.error}" if task.error else ""
     if task.is_overdue:
         return StatusLine(task.name, "stale", "Overdue", error, task.succeeded_ms)
-    if (task.failed_ms or 0) > (task.succeeded_ms or 0):
+    if task.has_last_run_failed:
         return StatusLine(task.name, "notice", "Last run failed", error, task.succeeded_ms)
     if task.succeeded_ms:
         return StatusLine(task.name, "ok", "OK", error, task.succeeded_ms)
-    return StatusLine(task.name, "idle", "Not run yet")
+    return StatusLine(task.name, "idle", "Runs when needed" if task.name in _ON_DEMAND else "Scheduled")
 
 
 def describe_channel(status: SystemStatus, channel: Channel) -> StatusLine:
     if channel in status.failing_channels:
-        return StatusLine(channel.name, "warning", "Failing", channel.last_error)
+        state = "critical" if status.failing_channels == status.channels else "warning"
+        return StatusLine(channel.name, state, "Failing", channel.last_error)
     if channel.last_error:
-        return StatusLine(channel.name, "notice", "Last attempt failed", channel.last_error)
+        return StatusLine(channel.name, "warning", "Last attempt failed", channel.last_error)
     if channel.last_ms:
         return StatusLine(channel.name, "ok", "OK", succeeded_ms=channel.last_ms)
     return StatusLine(channel.name, "idle", "Nothing sent yet")
@@ -69,9 +75,10 @@ def describe_channel(status: SystemStatus, channel: Channel) -> StatusLine:
 def describe_backup(backup: BackupHealth) -> StatusLine:
     if backup.is_failing:
         return StatusLine(backup.name, "warning", "Failing", backup.error, backup.succeeded_ms)
+    if backup.result.failing_since_ms:
+        return StatusLine(backup.name, "warning", "Last attempt failed", backup.error, backup.succeeded_ms)
     if backup.error:
-        text = "Last attempt failed" if backup.result.failing_since_ms else "Skipped"
-        return StatusLine(backup.name, "notice", text, backup.error, backup.succeeded_ms)
+        return StatusLine(backup.name, "notice", "Skipped", backup.error, backup.succeeded_ms)
     if backup.succeeded_ms:
         return StatusLine(backup.name, "ok", "OK", succeeded_ms=backup.succeeded_ms)
     return StatusLine(backup.name, "idle", "None recorded")
@@ -82,24 +89,36 @@ def _summarize_tasks(status: SystemStatus) -> StatusLine:
         names = ", ".join(task.name for task in failing)
         return StatusLine("Tasks", describe_task(failing[0]).state, f"Failing: {names}.")
     if not status.is_self_check_running:
-        return StatusLine("Tasks", "unknown", "The self-check hasn’t run in the last 3 minutes.")
+        if status.get_task(schedule.SELF_CHECK.label).succeeded_ms is None:
+            return StatusLine("Tasks", "unknown", "The self-check hasn’t run yet.")
+        return StatusLine("Tasks", "warning", "The self-check is overdue.")
     if overdue := [task.name for task in status.tasks if task.is_overdue]:
         return StatusLine("Tasks", "stale", f"Overdue: {format_names(overdue)}.")
+    recent = [task for task in status.tasks if status.now_ms - (task.failed_ms or 0) < FAILURE_EXPIRES_MS]
+    if failed := [task.name for task in recent if task.has_last_run_failed]:
+        return StatusLine("Tasks", "notice", f"Last run failed: {format_names(failed)}.")
     return StatusLine("Tasks", "ok", "No task is failing.")
 
 
 def _summarize_channels(status: SystemStatus) -> StatusLine:
-    if status.failing_channels:
-        return StatusLine("Channels", "warning", f"Failing: {', '.join(one.name for one in status.failing_channels)}.")
     if not status.channels:
-        return StatusLine("Channels", "notice", "No channel is enabled, so nobody is notified.")
-    return StatusLine("Channels", "ok", "No channel is failing.")
+        return StatusLine("Channels", "notice", NO_CHANNEL)
+    lines = [describe_channel(status, channel) for channel in status.channels]
+    return _summarize_lines("Channels", lines, "No channel is failing.")
 
 
 def _summarize_backups(status: SystemStatus) -> StatusLine:
-    if failing := [backup.name for backup in status.backups if backup.is_failing]:
-        return StatusLine("Backups", "warning", f"Failing: {', '.join(failing)}.")
-    return StatusLine("Backups", "ok", "No backup is failing.")
+    return _summarize_lines("Backups", [describe_backup(one) for one in status.backups], "No backup is failing.")
+
+
+def _summarize_lines(area: str, lines: list[StatusLine], healthy_text: str) -> StatusLine:
+    """Name the lines in the worst state, grouped by their text."""
+    for state in ("critical", "warning", "notice"):
+        if worst := [line for line in lines if line.state == state]:
+            names = {line.text: [one.name for one in worst if one.text == line.text] for line in worst}
+            summary = " ".join(f"{text}: {format_names(names[text])}." for text in sorted(names))
+            return StatusLine(area, state, summary, worst[0].error if len(worst) == 1 else "")
+    return StatusLine(area, "ok", healthy_text)
 
 
 def _summarize_disk(status: SystemStatus) -> StatusLine:
@@ -121,6 +140,12 @@ def _summarize_heartbeat(status: SystemStatus) -> StatusLine:
         return StatusLine("Heartbeat", "notice", text)
     if status.heartbeat_blockers:
         return StatusLine("Heartbeat", "critical", " ".join(["Withheld.", *status.heartbeat_blockers]))
+    task = status.get_task(schedule.HEARTBEAT.label)
+    if task.has_last_run_failed:
+        return StatusLine("Heartbeat", "warning", "Last attempt failed.", task.error)
+    if task.succeeded_ms is None:
+        return StatusLine("Heartbeat", "unknown", "Not sent yet.")
+    age = formats.format_duration(max(0, status.now_ms - task.succeeded_ms) // 1000)
     if status.is_heartbeat_running:
-        return StatusLine("Heartbeat", "ok", "Sent every minute.")
-    return StatusLine("Heartbeat", "unknown", "Not sent recently.")
+        return StatusLine("Heartbeat", "ok", f"Last sent {age} ago.")
+    return StatusLine("Heartbeat", "warning", f"Overdue. Last sent {age} ago.")

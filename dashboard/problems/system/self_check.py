@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 
 from django.db import transaction
@@ -65,6 +65,19 @@ def check_faults(kind: Kind, now_ms: int) -> None:
                 _record_fault(kind, faults[subject], now_ms)
             elif problem := rows.select_for_update().filter(subject=subject).first():
                 _record_absence(problem, now_ms)
+
+
+def select_active_problems(problems: Sequence[SystemProblem], now_ms: int) -> list[SystemProblem]:
+    """Return the problems whose fault exists right now. If a detector fails, the last self-check decides."""
+    subjects: dict[str, set[str]] = {}
+    for kind in {Kind(problem.kind) for problem in problems}:
+        stored = {one.subject for one in problems if one.kind == kind and one.missing_ms is None}
+        subjects[kind] = run_part(f"{kind.label} self-check", 0, partial(_find_subjects, kind, now_ms), default=stored)
+    return [problem for problem in problems if problem.subject in subjects[problem.kind]]
+
+
+def _find_subjects(kind: Kind, now_ms: int) -> set[str]:
+    return {fault.subject for fault in DETECTORS[kind](now_ms)}
 
 
 def _record_fault(kind: Kind, fault: Fault, now_ms: int) -> None:

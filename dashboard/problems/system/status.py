@@ -13,15 +13,18 @@ from brokers.problems.system import list_system_problems
 from dashboard import schedule
 from dashboard.accounts.models import ApiToken
 from dashboard.problems.system.backups import BackupHealth, list_backup_health
-from dashboard.problems.system.channels import is_channel_failing, list_enabled_channels
+from dashboard.problems.system.channels import FAILS_MS, is_channel_failing, list_enabled_channels
 from dashboard.problems.system.disk import DiskHealth, read_disk_health
 from dashboard.problems.system.notifications import get_notifications
+from dashboard.problems.system.self_check import select_active_problems
 from dashboard.problems.system.stalls import has_polled_recently, is_delivery_stalled
 from dashboard.problems.system.task_health import TaskHealth, list_task_health
 from dashboard.problems.system.tokens import list_expiring_tokens
 
 # The self-check and the heartbeat run at least once a minute.
-_LATE_MS = 3 * MINUTE_MS
+_LATE_MS = 90_000
+# The time that the self-check gets to open a problem, and that a channel then gets to deliver it.
+_REPORT_MS = 2 * MINUTE_MS
 
 
 def read_system_status(now_ms: int) -> SystemStatus:
@@ -38,6 +41,11 @@ class SystemStatus:
     @cached_property
     def problems(self) -> list[SystemProblem]:
         return list_system_problems()
+
+    @cached_property
+    def active_problems(self) -> list[SystemProblem]:
+        """The open problems that aren't resolving. This doesn't wait for the next self-check."""
+        return select_active_problems(self.problems, self.now_ms)
 
     @cached_property
     def tasks(self) -> list[TaskHealth]:
@@ -76,8 +84,11 @@ class SystemStatus:
     def is_heartbeat_running(self) -> bool:
         return self._is_running(schedule.HEARTBEAT.label)
 
+    def get_task(self, name: str) -> TaskHealth:
+        return next(task for task in self.tasks if task.name == name)
+
     def _is_running(self, name: str) -> bool:
-        task = next(task for task in self.tasks if task.name == name)
+        task = self.get_task(name)
         return not task.is_failing and abs(self.now_ms - (task.succeeded_ms or 0)) < _LATE_MS
 
     def _iter_blockers(self) -> Iterator[str]:
@@ -94,7 +105,9 @@ class SystemStatus:
                 yield f"{task.name} has stopped."
             if not (task.is_failing and task.is_essential):
                 continue
-            if task.fails_everywhere or not self._is_known(SystemProblem.Kind.TASK, task.name):
+            if task.fails_everywhere or self._is_report_overdue(
+                SystemProblem.Kind.TASK, task.name, task.failing_since_ms
+            ):
                 yield f"{task.name} is failing."
         yield from self._iter_channel_blockers()
 
@@ -105,13 +118,15 @@ class SystemStatus:
             yield "Every notification channel is failing."
             return
         for channel in self.failing_channels:
-            if not self._is_known(SystemProblem.Kind.CHANNEL, str(channel.pk)):
+            if self._is_report_overdue(SystemProblem.Kind.CHANNEL, str(channel.pk), channel.failing_since_ms):
                 yield f"Channel {channel.name} is failing, and nobody has been notified."
 
-    def _is_known(self, kind: str, subject: str) -> bool:
-        """Return whether a fault's problem was delivered or acknowledged."""
-        return any(
-            problem.acknowledged_ms or get_notifications(problem).filter(outcome=Notification.Outcome.SENT).exists()
-            for problem in self.problems
-            if (problem.kind, problem.subject) == (kind, subject)
-        )
+    def _is_report_overdue(self, kind: str, subject: str, since_ms: int | None) -> bool:
+        """Return whether a fault's problem is neither acknowledged, nor delivered, nor about to be delivered."""
+        problem = next((one for one in self.problems if (one.kind, one.subject) == (kind, subject)), None)
+        if problem is None:
+            # A task can take as long as a channel to count as failing, because polls can be five minutes apart.
+            return not self.channels or abs(self.now_ms - (since_ms or 0)) >= FAILS_MS + _REPORT_MS
+        if problem.acknowledged_ms or get_notifications(problem).filter(outcome=Notification.Outcome.SENT).exists():
+            return False
+        return not self.channels or abs(self.now_ms - problem.found_ms) >= _REPORT_MS

@@ -61,6 +61,10 @@ class TaskHealth:
         return self.failing_since_ms is not None
 
     @property
+    def has_last_run_failed(self) -> bool:
+        return (self.failed_ms or 0) > (self.succeeded_ms or 0)
+
+    @property
     def is_essential(self) -> bool:
         return self.name in _ESSENTIAL or self.name.startswith(CHANNEL_PART.format(""))
 

@@ -32,12 +32,12 @@ def list_expiring_tokens(now_ms: int) -> list[ApiToken]:
 
 def iter_token_faults(now_ms: int) -> Iterator[Fault]:
     for token in list_expiring_tokens(now_ms):
-        name = f"{token.name} of {token.user.username}"
+        name = f"{token.name} (owner: {token.user.username})"
         state = "has expired" if token.has_expired else "is about to expire"
         yield Fault(
             subject=str(token.pk),
             name=name,
             title=f"API token {name} {state}",
             detail=f"Valid until {token.expires_at:%Y-%m-%d %H:%M} UTC. Last used on {token.last_used_at:%Y-%m-%d}.",
-            advice="Create a new token, update the clients that use this one, then revoke it.",
+            advice="Create a new token, switch the clients to it, then revoke the old token.",
         )

@@ -15,6 +15,7 @@ from brokers.alerts.models import Channel
 from brokers.clock import now_ms
 from brokers.teams.models import Team
 from dashboard.problems.notifications.compose import create_due_notifications
+from dashboard.problems.notifications.heartbeat import beat
 from tests.alerts.receivers import status
 from tests.alerts.rows import make_alerts, make_rule
 from tests.problems.system.support import Installation, list_payloads, list_titles
@@ -81,3 +82,14 @@ def test_upgrade_forgets_failed_tests_but_not_failed_alerts(warren: Installation
     migration = import_module("brokers.alerts.migrations.0015_forget_failed_tests")
     migration.forget_failed_tests(apps, connection.schema_editor())
     assert Channel.objects.get(failing_since_ms=None).name == "tested"
+
+
+def test_heartbeat_allows_time_to_report_a_failing_channel(warren: Installation) -> None:
+    warren.add_channel("pager")
+    warren.add_channel("mail", fallback=True)
+    Channel.objects.filter(name="pager").update(failing_since_ms=now_ms())
+    warren.is_delivering = False
+    warren.clock.advance(301)
+    assert beat()
+    assert warren.run(2)
+    assert not warren.run(1)

@@ -90,3 +90,14 @@ def test_critical_alert_is_listed_before_a_system_warning() -> None:
 def test_metrics_survive_a_failing_status(monkeypatch) -> None:
     monkeypatch.setattr("dashboard.problems.system.status.read_disk_health", lambda _: 1 / 0)
     assert "warren_alerting_healthy 0.0" in signed_in(make_user("root", Role.ADMINISTRATOR)).get("/metrics").text
+
+
+def test_advice_is_shown_until_the_problem_is_resolving(warren: Installation) -> None:
+    client = signed_in(make_user("ada", Role.ADMINISTRATOR))
+    assert "revoke the old token" in client.get("/problems").text
+    ApiToken.objects.all().delete()
+    assert "Resolving" in client.get("/settings/status").text
+    warren.run(1)
+    page = client.get("/problems").text
+    assert "Resolving" in page
+    assert "revoke the old token" not in page

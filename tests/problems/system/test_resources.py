@@ -20,9 +20,10 @@ from brokers.collect.models import PollState
 from brokers.topology.definition_backups import run_nightly_backup, save_backup
 from dashboard.accounts import tokens
 from dashboard.accounts.models import ApiToken
+from dashboard.problems.detection.tasks import track
 from dashboard.problems.system.status import read_system_status
 from tests.problems.system.support import Installation, list_payloads, list_received, list_titles
-from tests.support.builders import make_broker, make_user
+from tests.support.builders import append_snapshot, make_broker, make_user
 from tests.support.misbehaving import misbehaving_server, respond_with
 
 pytestmark = pytest.mark.gate
@@ -48,6 +49,19 @@ def test_disk(warren: Installation, monkeypatch: Any, free_mb: list[int], minute
     assert list_received(ops) == [f"{title} (Warren)" for title in expected]
 
 
+@pytest.mark.parametrize(("work", "title"), [(track, "Warren’s disk is full"), (list, "Data disk is full")])
+def test_full_disk_notifies_once(warren: Installation, monkeypatch: Any, work: Any, title: str) -> None:
+    ops = warren.add_channel("ops", fallback=True)
+    alerts_only = warren.add_channel("alerts only", fallback=True, problems=False)
+    append_snapshot(make_broker(), {})
+    warren.is_polling = False
+    monkeypatch.setattr(disk, "_measure_disk_space", partial(disk.DiskSpace, "/data", 2**25, 0, 2**26))
+    warren.run(4, work)
+    [received] = list_received(ops)
+    assert title in received
+    assert list_received(alerts_only) == ["Critical: Data disk is full (Warren)"]
+
+
 def test_only_a_long_lived_token_in_use_is_a_problem(warren: Installation) -> None:
     ops = warren.add_channel("ops")
     user = make_user("ci")
@@ -64,8 +78,8 @@ def test_only_a_long_lived_token_in_use_is_a_problem(warren: Installation) -> No
             tokens.authenticate_token(secret)
     warren.run(1)
     warren.run(2, minutes=1440)
-    assert list_titles() == ["API token scrape of ci has expired"]
-    assert list_received(ops) == ["Warning: API token scrape of ci is about to expire (Warren)"]
+    assert list_titles() == ["API token scrape (owner: ci) has expired"]
+    assert list_received(ops) == ["Warning: API token scrape (owner: ci) is about to expire (Warren)"]
     ApiToken.objects.filter(name="scrape").delete()
     warren.run(2)
     assert not list_titles()
@@ -117,7 +131,7 @@ def test_failed_backup_command_is_a_problem_until_it_succeeds(warren: Installati
         call_command("backup", tmp_path / "missing" / "backup")
     warren.run(2, minutes=3)
     [payload] = list_payloads(ops)
-    assert "No such file or directory" in payload["text"]
+    assert f"The folder {tmp_path / 'missing'} doesn't exist." in payload["text"]
     call_command("backup", tmp_path / "backup", stderr=StringIO())
     warren.run(2)
     assert not list_titles()

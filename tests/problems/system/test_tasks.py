@@ -160,3 +160,11 @@ def test_crashing_delivery_stops_the_heartbeat_only_without_another_channel(warr
     Channel.objects.filter(name="ops").update(enabled=False)
     warren.is_delivering = False
     assert not warren.run(1)
+
+
+def test_heartbeat_allows_time_to_report_a_failure_on_one_broker(warren: Installation) -> None:
+    warren.add_channel("ops")
+    warren.is_delivering = False
+    make_broker()
+    fail = partial(record_run, "Alert evaluation", make_broker().pk)
+    assert [warren.run(1, fail) for _ in range(4)] == [True, True, True, False]

@@ -120,7 +120,7 @@ def describe_collector_status(states: Sequence[BrokerState], last_ms: int) -> tu
         advice = find_redis_cause(active[0]) or f"Start it with {COMMAND} up."
         return (
             Cell(text="Stopped", state="critical"),
-            f"The collector is not running, so no broker is being polled. {advice}",
+            f"Warren’s worker is not running, so no broker is being polled. {advice}",
         )
     if stopped:
         waiting = (
@@ -132,7 +132,9 @@ def describe_collector_status(states: Sequence[BrokerState], last_ms: int) -> tu
     late = sum(state.condition in {Condition.LATE, Condition.UNREACHABLE} for state in active)
     if late:
         brokers = f"{formats.format_count(late)} of {formats.format_count(len(active))} brokers"
-        return Cell(text="Stale data", state="warning"), f"The collector is running, but data is stale for {brokers}."
+        if late == len(active):
+            brokers = "the broker" if late == 1 else "all brokers"
+        return Cell(text="Stale data", state="warning"), f"Warren is polling, but data is stale for {brokers}."
     return Cell(text="Running", state="ok"), "All brokers are being polled on time."
 
 
