@@ -9,6 +9,7 @@ from django.db.models import Exists, OuterRef, Q, QuerySet
 
 from brokers.alerts.models import Channel, Notification
 from brokers.clock import DAY_MS, MINUTE_MS
+from brokers.large_tables import Unindexed, match_unindexed
 from brokers.problems.models import SYSTEM_GROUP_PREFIX
 from dashboard.core import formats
 from dashboard.problems.system.fault import Fault
@@ -48,9 +49,9 @@ def get_undelivered_notifications(channel_id: int, since_ms: int) -> QuerySet[No
     """Return the notifications that are waiting, or were abandoned since `since_ms`, newest first."""
     # A notification is created shortly before its first attempt, and retried for a day.
     abandoned = Q(outcome=Notification.Outcome.GIVEN_UP, created_ms__gte=since_ms - MINUTE_MS)
-    rows = Notification.objects.filter(channel=channel_id, created_ms__gte=since_ms - DAY_MS)
+    rows = Notification.objects.filter(match_unindexed("channel", channel_id), created_ms__gte=since_ms - DAY_MS)
     rows = rows.filter(Q(outcome=Notification.Outcome.DUE) | abandoned)
-    return rows.exclude(kind=Notification.Kind.TEST).order_by("-pk")
+    return rows.exclude(kind=Notification.Kind.TEST).order_by(Unindexed("pk").desc())
 
 
 def has_lost_alerts(channel_id: int, since_ms: int, now_ms: int) -> bool:

@@ -8,6 +8,7 @@ from functools import cached_property
 from brokers.alerts.delivery import CHANNEL_PART
 from brokers.alerts.models import Channel, Notification
 from brokers.clock import MINUTE_MS
+from brokers.large_tables import match_unindexed
 from brokers.problems.models import SystemProblem
 from brokers.problems.system import list_system_problems
 from dashboard import schedule
@@ -127,6 +128,7 @@ class SystemStatus:
         if problem is None:
             # A task can take as long as a channel to count as failing, because polls can be five minutes apart.
             return not self.channels or abs(self.now_ms - (since_ms or 0)) >= FAILS_MS + _REPORT_MS
-        if problem.acknowledged_ms or get_notifications(problem).filter(outcome=Notification.Outcome.SENT).exists():
+        sent = get_notifications(problem).filter(match_unindexed("outcome", Notification.Outcome.SENT))
+        if problem.acknowledged_ms or sent.exists():
             return False
         return not self.channels or abs(self.now_ms - problem.found_ms) >= _REPORT_MS
