@@ -83,6 +83,5 @@ def test_report_suggests_fixes_for_failures(settings: Any, monkeypatch: pytest.M
     assert f"wrong  Data folder: {settings.WARREN_DATA_DIR} has only" in report
     assert "wrong  Clock: The last poll's timestamp is" in report
     assert "ok     Brokers: No brokers are being polled." in report
-    failed = 4 + ("wrong  Data disk:" in report)  # only with SQLite
-    assert report.count("→") == failed
-    assert report.endswith(f"\n{failed} checks failed.\n")
+    assert report.count("→") == 4 + ("warn   Data disk:" in report)  # only with SQLite
+    assert report.endswith("\n4 checks failed.\n")
