@@ -72,6 +72,6 @@ def _backtest_rule(document: RuleDocument, start_ms: int, end_ms: int) -> Backte
 
 
 def _serialize_alert(broker: Broker, alert: SimulatedAlert) -> BacktestAlert:
-    began, fired, ended = map(format_timestamp, (alert.began_ms, alert.fired_ms, alert.ended_ms))
+    began, fired, ended = (format_timestamp(ms) for ms in (alert.began_ms, alert.fired_ms, alert.ended_ms))
     peak = serialize_number_or_infinity(alert.peak)
     return BacktestAlert(broker.name, alert.vhost, alert.object, began, fired, ended, peak)

@@ -179,8 +179,8 @@ def _add_related_objects(place: EventScope) -> None:
         return
     queues = BrokerObject.objects.filter(broker_id=place.broker_id, kind="queue", vhost=place.vhost)
     details = _load_details_by_name(queues.filter(name__in=place.list_object_names("queue")), QueueDetail)
-    candidates = _load_possible_dead_letter_queues(place, queues)
-    place.dead_letter_queues = {name for name, one in candidates.items() if details.keys() & set(one.dead_letters_of)}
+    possible = _load_possible_dead_letter_queues(place, queues)
+    place.dead_letter_queues = {name for name, one in possible.items() if details.keys() & set(one.dead_letters_of)}
     if sources := {name for detail in details.values() for name in detail.dead_letters_of}:
         place.objects |= {("queue", name) for name in sources}
         details |= _load_details_by_name(queues.filter(name__in=sources), QueueDetail)
