@@ -6,9 +6,8 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from itertools import islice
 
-from brokers.periodic.parts import run_part
-
 from brokers.health.problem import Code, Severity
+from brokers.periodic.parts import run_part
 from brokers.problems.faults import ProblemIdentity
 from brokers.problems.models import CHECKED_SOURCES, Check, Occurrence, Source
 from brokers.problems.unchecked import UncheckedProblems

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import partial
 
-from brokers.periodic.parts import run_part
 from django.db.models import Min, OuterRef, Q, QuerySet, Subquery
 from msgspec.structs import replace
 
 from brokers.alerts.message import Message
 from brokers.alerts.models import Alert, AlertPhase, Hold, Notification, Recipient
 from brokers.alerts.optional_text import OptionalText
+from brokers.periodic.parts import run_part
 from dashboard.problems.detection.tracking import GRACE_MS
 from dashboard.problems.notifications import messages
 from dashboard.problems.notifications.due_check import get_open_recipients

@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from functools import cached_property
 
-from brokers.periodic.parts import run_part
-
 from brokers.alerts.models import Channel, Rule
 from brokers.health.analysis import analyze_snapshot
 from brokers.health.problem import Code
+from brokers.periodic.parts import run_part
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
 from brokers.teams.models import Team

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from functools import partial
 
-from brokers.periodic.parts import run_part
-
 from brokers.auto_scans.models import AutoScanQueue
 from brokers.health.detectors import Detector
 from brokers.messages.models import FailureGroup, GroupState
+from brokers.periodic.parts import run_part
 from brokers.problems.models import Occurrence, Source
 from dashboard.problems.detection.failures.occurrences import sync_failure_problems
 from dashboard.problems.detection.failures.stopped_scans import sync_stopped_scan_problems
