@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from brokers.alerts.message import Message
 from brokers.alerts.models import Alert, AlertPhase, Hold, Notification, Recipient
 from brokers.alerts.optional_text import OptionalText
+from brokers.large_tables import match_unindexed
 from brokers.periodic.parts import run_part
 from dashboard.problems.detection.tracking import GRACE_MS
 from dashboard.problems.notifications import messages
@@ -26,9 +27,12 @@ ENDS_WAIT_MS = 180_000
 
 def record_ended_alerts() -> None:
     """Copy the end time of each resolved alert to its recipients."""
-    ended = get_open_recipients().filter(alert__state=AlertPhase.ENDED, ended_ms=None)
+    # Not a join: during a storm of alerts, PostgreSQL's outdated statistics make a join quadratic.
+    alert = Alert.objects.filter(match_unindexed("state", AlertPhase.ENDED), pk=OuterRef("alert_id"))
+    end_ms = Subquery(alert.values("ended_ms"))
+    ended = get_open_recipients().alias(end_ms=end_ms).filter(ended_ms=None, end_ms__isnull=False)
     if ended.exists():
-        ended.update(ended_ms=Subquery(Alert.objects.filter(pk=OuterRef("alert_id")).values("ended_ms")))
+        ended.update(ended_ms=end_ms)
 
 
 def notify_about_resolutions(now_ms: int) -> int:
