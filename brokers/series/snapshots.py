@@ -16,6 +16,7 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
+from brokers.clock import MINUTE_MS
 from brokers.series import sql
 from brokers.series.codec import CorruptSnapshotError, PackedTable, decode_packed_table
 from brokers.series.metrics import Kind
@@ -25,6 +26,10 @@ logger = logging.getLogger(__name__)
 
 # The cache size per process. Ten minutes of 10,000 queues take 1 to 3 MB per metric.
 CACHE_BYTES = 48_000_000
+# An older snapshot has been compacted and deleted, so its tables are never read again.
+_CACHE_MS = 30 * MINUTE_MS
+# The Python objects of an entry. On a small broker, they take much more memory than its values.
+_ENTRY_BYTES = 500
 
 
 class SnapshotRow(msgspec.Struct, frozen=True, gc=False):
@@ -186,6 +191,11 @@ def _cache_table(row: SnapshotRow, kind: Kind, names: frozenset[str], table: Pac
         kept = PackedTable(slots, columns)
         _cache[key] = kept
         _cached_bytes += kept.nbytes
-        while _cached_bytes > CACHE_BYTES and len(_cache) > 1:
+        while len(_cache) > 1 and _should_evict_oldest(row.at_ms):
             _cached_bytes -= _cache.popitem(last=False)[1].nbytes
         return kept
+
+
+def _should_evict_oldest(at_ms: int) -> bool:
+    _, oldest_ms, _, _ = next(iter(_cache))
+    return oldest_ms < at_ms - _CACHE_MS or _cached_bytes + len(_cache) * _ENTRY_BYTES > CACHE_BYTES

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from brokers.registry.models import Broker
-from brokers.series import store
+from brokers.series import snapshots, store
 from brokers.series.codec import Snapshot, Table
 from brokers.series.metrics import Kind
 from brokers.series.models import Snapshot as StoredSnapshot
@@ -142,3 +142,14 @@ def test_rate_is_never_computed_across_a_counter_reset(counter: list[float], pac
         base = max([at for at in range(index) if times[index] - times[at] >= MIN_RATE_SPAN_MS], default=0)
         known = [value for value in counter[base : index + 1] if value == value]
         assert known == sorted(known)
+
+
+def test_table_cache_levels_off() -> None:
+    broker = make_broker()
+    sizes = []
+    for minute in range(0, 120, 10):
+        at_ms = write(broker, minute * 60, {0: {"ready": 1}}).at_ms
+        rows = snapshots.list_snapshot_rows(broker.id, at_ms, at_ms)
+        assert list(snapshots.iter_snapshot_metrics(rows, Kind.QUEUE, ["ready"]))
+        sizes.append(len(snapshots._cache))
+    assert sizes == [1, 2, 3, *[4] * 9]
