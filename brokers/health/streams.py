@@ -66,7 +66,9 @@ def list_reader_lags(snapshot: LatestSnapshot, summary: StreamReaderSummary, row
 
 def _iter_lags(stream: StreamPositions, published: float) -> Iterator[ReaderLag]:
     for one in stream.connected:
-        yield ReaderLag(one.name, ReaderStatus.CONNECTED, one.behind, offset=one.offset)
+        is_estimated = one.behind is None and bool(one.lag)
+        behind = one.lag if is_estimated else one.behind
+        yield ReaderLag(one.name, ReaderStatus.CONNECTED, behind, is_estimated, one.offset)
     for one in (*stream.missing, *stream.stuck):
         status = ReaderStatus.MISSING if one.left_ms else ReaderStatus.STUCK
         unread = int(one.count_unread(published))

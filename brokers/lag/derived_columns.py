@@ -18,6 +18,7 @@ from brokers.lag.streams.columns import (
     StoppedReading,
     add_unread_messages,
     correct_consumer_states,
+    find_listed_lags,
     find_stopped_readings,
 )
 from brokers.lag.streams.positions import StreamPositions
@@ -76,7 +77,8 @@ def add_derived_columns(
             snapshot, directory, facts.protocols, facts.last
         )
         stopped = find_stopped_readings(snapshot, facts.last, facts.stream_positions)
-        snapshot = add_unread_messages(snapshot, stopped)
+        listed = find_listed_lags(snapshot, facts.stream_positions, is_exported=facts.live)
+        snapshot = add_unread_messages(snapshot, listed, stopped)
         columns |= time_lag_tracker.compute_lag_columns(
             broker_id, snapshot, directory, live=facts.live, heads=facts.heads, last_ms=last_ms, every_ms=every_ms
         )

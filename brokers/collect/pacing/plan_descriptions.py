@@ -177,7 +177,7 @@ def _explain_prometheus_only_metrics(unknown: dict[str, str], missing: str) -> N
         unknown[f"{Kind.BROKER}.{name}"] = f"The management API does not report this metric. {why}"
     for name in ("connections", "leaders", "received", "confirmed"):
         unknown[f"{Kind.NODE}.{name}"] = f"The management API does not report this metric per node. {why}"
-    unknown[f"{Kind.QUEUE}.stream_lag"] = f"Warren collects this metric only from Prometheus. {why}"
+    unknown[f"{Kind.QUEUE}.stream_lag"] = f"Without Prometheus, this metric requires a listed stream consumer. {why}"
 
 
 def _explain_missing_counters(chosen: PollPlan, abilities: PollingCapabilities, unknown: dict[str, str]) -> None:

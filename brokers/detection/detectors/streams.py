@@ -25,6 +25,8 @@ from brokers.severity import Severity
 from brokers.text.wording import format_quantity
 
 _NAMED: Final = 3
+# A lag that is known only from listings takes three minutes to confirm, which replaces the notification delay.
+_RISING_MS: Final = 170_000
 _RETENTION: Final = "before retention removes the unread messages."
 # The code, title and advice.
 _TEXTS: Final = {
@@ -88,12 +90,14 @@ def _build_finding(
     else:
         messages = int(np.nansum(table.get_metric_values("stream_lag")[partitions or rows]))
         name = f", {quote_names([readers[0].name])}," if readers and readers[0].name and readers[0].behind else ""
-        lag = f"{format_quantity(messages, 'message')} behind" if messages else "behind"
+        bound = "at least " if readers and readers[0].at_least else ""
+        lag = f"{bound}{format_quantity(messages, 'message')} behind" if messages else "behind"
         is_slow = state is ConsumerState.FALLING_BEHIND
         detail = f"The slowest consumer{name} is {lag}, and the gap is growing." if is_slow else "A consumer has left."
     if partitions:
         detail += f" This affects {len(rows):,} of the super stream’s {format_quantity(len(partitions), 'partition')}."
     since_ms = min((one.since_ms for one in stopped if one.since_ms), default=None)
+    has_lasted = snapshot.at_ms - since_ms >= MISSING_MS if since_ms else _has_kept_rising(snapshot, summary, rows)
     return Finding(
         code=code.value,
         kind=identity.kind,
@@ -104,12 +108,18 @@ def _build_finding(
         detail=detail,
         advice=advice,
         since_ms=since_ms,
-        delay_ms=0 if since_ms and snapshot.at_ms - since_ms >= MISSING_MS else None,
+        delay_ms=0 if has_lasted else None,
         messages=messages or None,
         level=float(len(stopped)) if stopped else None,
         unit="stopped consumers" if stopped else "",
         queues=tuple((identity.vhost, table.objects[row].name) for row in rows) if partitions else (),
     )
+
+
+def _has_kept_rising(snapshot: LatestSnapshot, summary: StreamReaderSummary, rows: Sequence[int]) -> bool:
+    slots = summary.positions.keys() & snapshot.table(Kind.QUEUE).slots[rows].tolist()
+    consumers = (one for slot in slots for one in summary.positions[slot].connected)
+    return any(0 < one.rising_ms <= snapshot.at_ms - _RISING_MS for one in consumers)
 
 
 def _describe_stopped_reader(reader: ReaderLag) -> str:

@@ -1,12 +1,13 @@
-"""Corrects the lag and the consumer state of streams whose consumers are stuck or missing."""
+"""Corrects the lag and the consumer state of streams whose consumers are slow, stuck or missing."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
 
+from brokers.clock import MINUTE_MS
 from brokers.lag.pace import get_declared_pauses
 from brokers.lag.queue_trends import Floats
 from brokers.lag.state import ConsumerState
@@ -15,6 +16,8 @@ from brokers.lag.work_hints import WorkHints
 from brokers.series.codec import Snapshot, Table
 from brokers.series.current import get_metric_values_for_objects
 from brokers.series.metrics import Kind
+
+_OUTDATED_MS: Final = 15 * MINUTE_MS
 
 
 class StoppedReading(NamedTuple):
@@ -76,15 +79,37 @@ def _is_older(stream: StreamPositions, last: Snapshot | None) -> bool:
     return last is not None and stream.read_ms < last.at_ms
 
 
-def add_unread_messages(snapshot: Snapshot, readings: list[StoppedReading]) -> Snapshot:
-    """Return the snapshot with a `stream_lag` that includes the consumers that RabbitMQ doesn't report."""
-    known = [reading for reading in readings if not np.isnan(reading.lag)]
+def find_listed_lags(
+    snapshot: Snapshot, streams: Mapping[int, StreamPositions], *, is_exported: bool
+) -> dict[int, float]:
+    """Return each stream's lag at the last listing of its consumers, by row.
+
+    If `is_exported`, Prometheus has a newer lag for the consumers that have an offset.
+    """
+    if not streams:
+        return {}
+    table = snapshot.table(Kind.QUEUE)
+    rows = np.flatnonzero(np.isin(table.slots, list(streams)) & (table.column("consumers") != 0))
+    lags: dict[int, float] = {}
+    for row, slot in zip(rows.tolist(), table.slots[rows].tolist(), strict=True):
+        stream = streams[slot]
+        if not stream.connected or snapshot.at_ms - stream.read_ms > _OUTDATED_MS:
+            continue
+        slowest = max(stream.connected, key=lambda one: (one.lag or 0, one.lag is None, one.offset is not None))
+        if slowest.lag is not None and not (is_exported and slowest.offset is not None):
+            lags[row] = slowest.lag
+    return lags
+
+
+def add_unread_messages(snapshot: Snapshot, listed: Mapping[int, float], readings: list[StoppedReading]) -> Snapshot:
+    """Return the snapshot with a `stream_lag` that includes the consumers that Prometheus doesn't report."""
+    known = [*listed.items(), *((one.row, one.lag) for one in readings if not np.isnan(one.lag))]
     if not known:
         return snapshot
     table = snapshot.table(Kind.QUEUE)
     lag = table.column("stream_lag").copy()
-    for reading in known:
-        lag[reading.row] = np.fmax(lag[reading.row], reading.lag)
+    for row, messages in known:
+        lag[row] = np.fmax(lag[row], messages)
     queues = Table(table.slots, {**table.columns, "stream_lag": lag})
     return Snapshot(snapshot.at_ms, {**snapshot.tables, Kind.QUEUE: queues}, snapshot.complete)
 

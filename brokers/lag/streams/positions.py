@@ -55,6 +55,9 @@ class Position(msgspec.Struct, frozen=True, omit_defaults=True):
     # Since when it has had messages to read without any progress, and when it left.
     waiting_ms: int = 0
     left_ms: int = 0
+    # Its lag at the last listing, and since when that has been rising. For an AMQP consumer, it is a lower bound.
+    lag: int | None = None
+    rising_ms: int = 0
 
     def count_unread(self, published: float) -> float:
         """Return the lag of a consumer that has stopped. It is a lower bound if `behind` is unknown."""
@@ -148,6 +151,9 @@ def _advance(old: Position, new: Subscription, before: StreamPositions, publishe
     latest = max(0, arrived if new.consumed is None or old.consumed is None else consumed) / elapsed_s
     pace = old.pace + min(1, elapsed_s / 30) * (latest - old.pace)
     position = replace(old, name=new.name or old.name, probation_ms=probation_ms, pace=round(pace, 2))
+    lag = _measure_lag(old, new, arrived)
+    is_rising = (lag or 0) > (old.lag or 0)
+    position = replace(position, lag=lag, rising_ms=(old.rising_ms or now_ms) if is_rising else 0)
     if new.consumed is None:
         return position if old.waiting_ms else replace(position, end=published)
     has_moved = new.consumed != old.consumed or new.offset != old.offset
@@ -159,6 +165,18 @@ def _advance(old: Position, new: Subscription, before: StreamPositions, publishe
     if has_moved or not waiting_ms or new.behind != old.behind:
         position = replace(position, end=published, consumed=new.consumed, offset=new.offset, behind=new.behind)
     return replace(position, waiting_ms=waiting_ms)
+
+
+def _measure_lag(old: Position, new: Subscription, arrived: int) -> int | None:
+    # Before the first delivery, the offset is meaningless.
+    if not new.consumed or old.consumed is None:
+        return None
+    if new.behind is not None:
+        return new.behind
+    # An AMQP consumer below its prefetch limit has received everything. At the limit, it may have started anywhere.
+    if not new.is_full:
+        return 0
+    return max(0, (old.lag or 0) + arrived - max(0, new.consumed - old.consumed)) or None
 
 
 def _extrapolate(position: Position, seconds: float, end: int) -> Position:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 
 import numpy as np
 import pytest
@@ -13,6 +14,7 @@ from brokers.collect.responses.protocols import count_non_amqp091_traffic, detec
 from brokers.collect.responses.types import Scrape
 from brokers.lag import derived_columns
 from brokers.lag.state import ConsumerState
+from brokers.lag.streams.positions import StreamPositions, Subscription, update_positions
 from brokers.lag.uncounted import MissedTraffic, OtherProtocolCounts
 from brokers.rabbitmq.structs import ChannelDetails, Consumer, QueueRef
 from brokers.registry.details import QueueDetail
@@ -41,6 +43,7 @@ class PolledQueue:
         self.directory.refresh()
         self.last: Snapshot | None = None
         self.at = 0
+        self.inputs = derived_columns.PollInputs()
 
     def play(
         self, polls: int, queue: Played, others: Callable[[float], OtherProtocolCounts], every_ms: int = POLL
@@ -52,7 +55,7 @@ class PolledQueue:
             figures = {"redelivered": 0.0, "stream_lag": math.nan, **queue(self.at / 1000)}
             columns = {name: np.array([value]) for name, value in figures.items()}
             snapshot = Snapshot(NOW + self.at, {Kind.QUEUE: Table(np.zeros(1, dtype=np.uint32), columns)})
-            told = derived_columns.PollInputs(last=self.last, protocols=others(self.at / 1000))
+            told = replace(self.inputs, last=self.last, protocols=others(self.at / 1000))
             self.last = derived_columns.add_derived_columns(self.broker.id, snapshot, self.directory, told)
             store.save_snapshot(self.broker.id, self.last, POLL)
             table = self.last.table(Kind.QUEUE)
@@ -223,3 +226,30 @@ def test_consumer_protocol_is_inferred_from_its_channel_name() -> None:
     ]
     told = {ObjectName("/", "old"): True, ObjectName("/", "mixed"): False, ObjectName("/", "mqtt"): False}
     assert detect_amqp091_only_queues(consumers) == told
+
+
+@pytest.mark.parametrize("has_offset", [True, False])
+@pytest.mark.parametrize(
+    ("lags", "problems"),
+    [
+        pytest.param([0, 0, 300, 600, 900, 1200, 1500, 0, 0, 0], [5, 6], id="slow"),
+        pytest.param([0, 0, 300, 600, 100, 0, 0], [], id="brief"),
+        pytest.param([9000, 8000, 7000, 6000, 5000, 4000], [], id="replay"),
+        pytest.param([500, 540, 480, 530, 490, 520], [], id="steady"),
+    ],
+)
+def test_a_slow_stream_consumer_is_found_without_an_exported_lag(
+    watched: Callable[[QueueDetail], PolledQueue], has_offset: bool, lags: list[int], problems: list[int]
+) -> None:
+    queue = watched(QueueDetail(type="stream", consumers_counted=not has_offset))
+    stream = StreamPositions()
+    found = []
+    for minute, lag in enumerate(lags):
+        end = 10_000 + 600 * minute
+        consumer = Subscription(1, "billing", end - lag, lag > 0, *((end - lag, lag) if has_offset else ()))
+        stream = update_positions(stream, [consumer], end, NOW + queue.at, lambda: (0, 0))
+        queue.inputs = derived_columns.PollInputs(live=not has_offset, stream_positions={0: stream})
+        polls = queue.play(4, lambda s: simulate_constant_depth(10_000 + 10 * s, 0, 1)(s), count_idle_protocols, 15_000)
+        if polls[-1]["consumer_state"] == BEHIND and not polls[-1]["tentative"]:
+            found.append(minute)
+    assert found == problems
