@@ -83,6 +83,8 @@ class QueueDetail(msgspec.Struct, frozen=True, omit_defaults=True):
     super_stream: str = ""
     # If it has several clients, the one that holds most of its unacked messages.
     main_holder: str = ""
+    # The exchanges of an auto-delete queue that isn't exclusive. The timeline doesn't keep its bindings.
+    bound_to: tuple[str, ...] | None = None
 
     @property
     def is_dead_letter_queue(self) -> bool:

@@ -213,6 +213,7 @@ def _encode_queue_details(
     holders = find_main_holders(declared.consumers or (), declared.channels or (), declared.client_names_by_connection)
     super_streams = map_partitions_to_super_streams(declared)
     libraries = LibraryRecognizer(declared)
+    exchanges = _map_auto_delete_queues_to_exchanges(declared)
 
     def was_consumed(queue: ObjectName) -> bool:
         return queue in clients or bool(_decode_stored_detail(before.get(queue)).last_clients)
@@ -243,6 +244,7 @@ def _encode_queue_details(
             workers_full=library.workers_full,
             super_stream=super_streams.get(name, ""),
             main_holder=holders.get(name, ""),
+            bound_to=exchanges.get(name),
         )
         # A stream's consumers are followed by `stream_positions`.
         if name in declared.stuck and not (draft.type == "stream" or draft.delays_in_worker or library.workers_full):
@@ -256,6 +258,18 @@ def _encode_queue_details(
             )
         details[name] = _encoder.encode(detail.with_dead_letter_override(overrides.get(name)))
     return details
+
+
+def _map_auto_delete_queues_to_exchanges(declared: BrokerDefinitions) -> dict[ObjectName, tuple[str, ...]]:
+    sources: dict[tuple[str, str], set[str]] = {
+        (one.vhost, one.name): set() for one in declared.queues or () if one.auto_delete and not one.exclusive
+    }
+    if not sources or declared.bindings is None:
+        return {}
+    for one in declared.bindings:
+        if one.destination_type == "queue" and (one.vhost, one.destination) in sources:
+            sources[one.vhost, one.destination].add(one.source)
+    return {ObjectName(*queue): tuple(sorted(names)) for queue, names in sources.items()}
 
 
 def _delays_for_consumed_queues(

@@ -46,6 +46,8 @@ class Routing(msgspec.Struct):
     down: list[str] = []
     # The auto-delete queues with fixed names that disappeared when the drops began.
     vanished: list[str] = []
+    # False if their bindings are unknown, so that the only link is the timing.
+    were_bound: bool = False
     had_subscribers: bool = False
     # The name and user of each publishing client.
     publishers: list[tuple[str, str]] = []
@@ -136,24 +138,33 @@ def find_down_queues(broker: Broker, snapshot: LatestSnapshot, exchange: KnownOb
     return select_lasting_queues(broker, exchange.vhost, (down & bound) - set(routing.queues))
 
 
-def find_vanished_queues(broker: Broker, exchange: KnownObject, routing: Routing, started_ms: int) -> list[str]:
-    """Return the auto-delete queues that were probably the last subscribers of an exchange without bindings.
+def read_vanished_queues(broker: Broker, exchange: KnownObject, routing: Routing, started_ms: int) -> None:
+    """Update `routing` with the auto-delete queues that were the last subscribers of an exchange without bindings.
 
     A fixed name shows that a queue belongs to a service, which now misses messages, and not to a passing client.
-    The bindings of temporary queues aren't stored, so the link is the timing.
     """
     if exchange.name in {"", _MQTT_EXCHANGE} or routing.queues or routing.had_subscribers:
-        return []
+        routing.vanished = []
+        return
     queues = BrokerObject.objects.filter(broker=broker, kind="queue", vhost=exchange.vhost)
     gone = queues.filter(gone_ms__range=(started_ms - MINUTE_MS, started_ms + MINUTE_MS))
-    names = []
+    sources = {}
     for name, encoded in gone.filter(first_seen_ms__lt=started_ms - 3 * MINUTE_MS).values_list("name", "detail"):
         detail = decode_object_detail(bytes(encoded), QueueDetail)
         has_fixed_name = find_name_origin(name) is NameOrigin.CHOSEN and not is_own_queue(name)
         if has_fixed_name and detail.auto_delete and not detail.exclusive:
-            names.append(name)
+            sources[name] = detail.bound_to
     # The rows of deleted temporary queues may expire before the drops end.
-    return sorted(names)[:_MAX_DELETIONS] or routing.vanished
+    if not sources:
+        return
+    routes = Routes(load_definitions(broker).get(exchange.vhost))
+    bound = [
+        name
+        for name, own in sources.items()
+        if any(exchange.name in routes.find_upstream_exchanges(("exchange", source)) for source in own or ())
+    ]
+    routing.were_bound = bool(bound)
+    routing.vanished = sorted(bound or [name for name, own in sources.items() if own is None])[:_MAX_DELETIONS]
 
 
 def read_publishers(

@@ -172,7 +172,7 @@ def find_unroutable_messages(context: Context) -> Result:
                 # The last drops are counted just after a queue is back, so the cause lasts for one more inspection.
                 routing.down = down or (routing.down if episode.had_down_queues else [])
                 episode.had_down_queues = bool(down)
-                routing.vanished = drop_causes.find_vanished_queues(broker, exchange, routing, episode.since_ms)
+                drop_causes.read_vanished_queues(broker, exchange, routing, episode.since_ms)
                 episode.inspected_ms = now_ms
                 episode.inspected_rates = [*episode.inspected_rates[-1:], episode.per_minute / 60]
                 matters = not exchange.name or _choose_severity(broker, exchange, episode, deletion, now_ms)
@@ -288,8 +288,10 @@ def _explain(exchange: KnownObject, routing: Routing, deletion: Deletion) -> tup
             "Start the node, and republish the missed messages. A quorum queue stays available if one node fails.",
         )
     if routing.vanished:
+        doubt = "" if routing.were_bound else ", which may be unrelated"
+        names_text = quote_names(routing.vanished)
         return (
-            f"No queue is bound. The drops began when {quote_names(routing.vanished)} (auto-delete) disappeared.",
+            f"No queue is bound. The drops began when {names_text} (auto-delete) disappeared{doubt}.",
             "Restart the subscriber so that it declares its queue again. To keep its messages, disable auto-delete.",
         )
     if not exchange.name:
