@@ -96,3 +96,26 @@ def test_nothing_is_requested_without_the_plugins(shop, api):
     assert not shop.run(60)
     assert not api.mock_calls
     assert not shop.result.error
+
+
+@pytest.mark.parametrize(
+    ("release", "tag", "first", "is_reported"),
+    [
+        ((4, 0), "monitoring", [RUNNING], True),
+        ((4, 0), "monitoring", [], False),
+        ((4, 1), "monitoring", [replace(RUNNING, remaining=9)], False),
+        ((4, 0), "policymaker", [RUNNING], False),
+        ((4, 3), "monitoring", [RUNNING], False),
+    ],
+)
+def test_a_lasting_shovel_that_may_have_lost_its_status_is_reported(
+    shop, api, play, monkeypatch, release, tag, first, is_reported
+):
+    monkeypatch.setattr("brokers.detection.detectors.links.fetch.load_release", lambda _: release)
+    api.whoami.return_value.tag_set = {tag}
+    play(30, *first)
+    play(120, RUNNING)
+    play(120)
+    found = [(one.code, one.severity.value, one.queues) for one in shop.result.findings]
+    assert found == [("shovel_unlisted", "notice", (("shop", "loyalty"),))] * is_reported
+    assert not play(30, RUNNING)

@@ -63,7 +63,14 @@ def restart(shop):
     BrokerEvent.objects.create(broker=shop.broker, kind="node_restarted", at_ms=shop.clock.now_ms + 20_000)
 
 
+def unlist_shovel(shop, queue="loyalty"):
+    fields = {"vhost": "shop", "name": "in", "queues": (("shop", queue),), "since_ms": shop.clock.now_ms + 30_000}
+    finding = Finding(code="shovel_unlisted", kind="shovel", severity=Severity.NOTICE, title="", **fields)
+    store_findings(shop.broker, "links", finding)
+
+
 CAUSES = {
+    "“in” lost its status": unlist_shovel,
     "from “inner” to “loyalty” was deleted": unbind,
     "from “events” to “inner” was deleted": lambda shop: shop.bindings.remove(("events", "inner")),
     "exchange “inner”": lambda shop: shop.exchanges.remove("inner"),
@@ -84,6 +91,7 @@ LOOK_ALIKES = {
     "replacement": lambda shop: (unbind(shop), shop.rates.update({"loyalty.v2": 1})),
     "retired subscriber": lambda shop: (unbind(shop), setattr(shop, "consumers", 0)),
     "another queue's binding": lambda shop: shop.bindings.remove(("events", "audit")),
+    "another queue's shovel": lambda shop: unlist_shovel(shop, "audit"),
     "another user": lambda shop: change_access(shop, "user", "intern"),
     "another deploy": lambda shop: (deploy(shop, "billing.*"), deploy(shop, "", "billing 3")),
     "an earlier restart": lambda shop: (restart(shop), shop.run(120)),

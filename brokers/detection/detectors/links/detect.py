@@ -10,13 +10,14 @@ from typing import Final, NamedTuple
 import msgspec
 from django.urls import reverse
 
+from brokers.clock import DAY_MS, MINUTE_MS
 from brokers.detection.clients.reading import clean_name, load_definitions, quote_names
 from brokers.detection.detector import Context, Result
 from brokers.detection.detectors.links.fetch import LinkReader
 from brokers.detection.detectors.links.history import Fault, LinkHistory
 from brokers.detection.routes import Routes
 from brokers.health.nodes import has_resource_alarm
-from brokers.problems.faults import LINK_DOWN, ProblemIdentity
+from brokers.problems.faults import LINK_DOWN, SHOVEL_UNLISTED, ProblemIdentity
 from brokers.problems.finding import Finding
 from brokers.rabbitmq.errors import BrokerError
 from brokers.rabbitmq.links import Link, LinkKind, LinkState
@@ -27,6 +28,8 @@ from brokers.severity import Severity
 _DELETED_MS: Final = 50_000
 # A fault has already lasted for about two minutes when it is found.
 _DELAY_MS: Final = 40_000
+# A shovel that disappears sooner was probably moving messages once.
+_LASTING_MS: Final = 10 * MINUTE_MS
 _MAX_QUEUES: Final = 100
 _NOUNS: Final = {LinkKind.SHOVEL: "shovel", LinkKind.FEDERATION: "federation link"}
 _CHECK_URI: Final = "Check the URIs, credentials and permissions at both ends. RabbitMQ’s log has the full error."
@@ -36,6 +39,11 @@ _TEXTS: Final = {
     Fault.STARTING: ("down", "is defined, but hasn’t started", _CHECK_URI),
     Fault.FLAPPING: ("keeps restarting", "keeps disconnecting, which delays messages", _CHECK_URI),
     Fault.BLOCKED: ("blocked", "is blocked by its destination", "Clear the destination’s memory or disk alarm."),
+    Fault.UNLISTED: (
+        "no longer listed",
+        "can’t connect or was deleted, which this RabbitMQ version reports in the same way",
+        "If it wasn’t deleted, check RabbitMQ’s log. To check that itself, Warren needs the policymaker tag.",
+    ),
 }
 
 
@@ -62,9 +70,9 @@ def detect_broken_links(context: Context) -> Result:
         except BrokerError as error:
             result.error = error.detail
             continue
-        listed = _record_statuses(state, links or (), context.now_ms)
+        listed = _record_statuses(context, state, links or ())
         ending = "can no longer be checked" if links is None else "is no longer listed, and may have been deleted"
-        for key in _forget_deleted_links(context, state, kind, listed):
+        for key in _forget_deleted_links(context, state, kind, listed, reader):
             identity = ProblemIdentity(context.broker.pk, kind.value, key.vhost, key.name, LINK_DOWN)
             result.endings[identity] = f"The {_NOUNS[kind]} {ending}."
     result.findings = _build_findings(context, state)
@@ -73,7 +81,7 @@ def detect_broken_links(context: Context) -> Result:
     return result
 
 
-def _record_statuses(state: _State, links: Sequence[Link], now_ms: int) -> set[_Key]:
+def _record_statuses(context: Context, state: _State, links: Sequence[Link]) -> set[_Key]:
     """Add each link's status to its history, and return the links that still exist."""
     listed = set()
     # After a link has moved to another node, the old node can keep listing it as failed.
@@ -83,12 +91,14 @@ def _record_statuses(state: _State, links: Sequence[Link], now_ms: int) -> set[_
         if key in listed or "autodelete" in link.reason:
             continue
         listed.add(key)
-        history = state.links.setdefault(key, LinkHistory())
-        history.add_status(link, now_ms)
+        history = state.links.setdefault(key, LinkHistory(new_ms=context.now_ms if context.state else 0))
+        history.add_status(link, context.now_ms)
     return listed
 
 
-def _forget_deleted_links(context: Context, state: _State, kind: LinkKind, listed: set[_Key]) -> list[_Key]:
+def _forget_deleted_links(
+    context: Context, state: _State, kind: LinkKind, listed: set[_Key], reader: LinkReader
+) -> list[_Key]:
     """Forget the links that are no longer listed, and return those that had a fault."""
     # A node that is down can't report its links.
     if (context.snapshot.table(Kind.NODE).get_metric_values("running") == 0).any():
@@ -97,8 +107,16 @@ def _forget_deleted_links(context: Context, state: _State, kind: LinkKind, liste
     for key in [key for key in state.links if key.kind is kind and key not in listed]:
         history = state.links[key]
         history.unlisted_ms = history.unlisted_ms or context.now_ms
-        if context.now_ms - history.unlisted_ms >= _DELETED_MS and state.links.pop(key).fault:
+        absent_ms = context.now_ms - history.unlisted_ms
+        if absent_ms < _DELETED_MS:
+            continue
+        if history.fault not in {Fault.NONE, Fault.UNLISTED}:
             broken.append(key)
+        is_lasting_shovel = kind is LinkKind.SHOVEL and history.unlisted_ms - history.new_ms >= _LASTING_MS
+        if is_lasting_shovel and absent_ms < DAY_MS and reader.may_omit_failed_shovels():
+            history.fault = Fault.UNLISTED
+        else:
+            del state.links[key]
     return broken
 
 
@@ -129,12 +147,13 @@ def _build_finding(
     }
     own = sorted(name for vhost, name in queues if vhost == key.vhost)
     effect = f"This affects {quote_names(own)}." if own else ""
+    is_unlisted = first.fault is Fault.UNLISTED
     return Finding(
-        code=LINK_DOWN,
+        code=SHOVEL_UNLISTED if is_unlisted else LINK_DOWN,
         kind=key.kind.value,
         vhost=key.vhost,
         name=key.name,
-        severity=Severity.WARNING,
+        severity=Severity.NOTICE if is_unlisted else Severity.WARNING,
         title=f"{_NOUNS[key.kind].capitalize()} {title}",
         detail=" ".join(filter(None, (f"The {_NOUNS[key.kind]} {predicate}.", first.reason, effect))),
         advice=advice,

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Final, TypeVar
 
 from brokers.clock import MINUTE_MS
-from brokers.detection.clients.reading import get_api
+from brokers.detection.clients.reading import get_api, load_release
 from brokers.detection.detector import Context
 from brokers.health.details import decode_object_detail
 from brokers.rabbitmq.errors import ResponseError
@@ -39,6 +39,10 @@ class LinkReader:
             return None
         parameters = self._fetch_if_available(_PARAMETERS, self._fetch_parameters)
         return build_shovel_links(statuses, parameters or ())
+
+    def may_omit_failed_shovels(self) -> bool:
+        """RabbitMQ 3.13 to 4.1 drop the status of a shovel that can't connect, which leaves only its definition."""
+        return bool(self._refused_ms.get(_PARAMETERS)) and (3, 13) <= load_release(self._context.broker) < (4, 2)
 
     def fetch_federation_links(self) -> list[Link] | None:
         """Return None if the broker doesn't list federation links. Raises BrokerError."""

@@ -39,6 +39,8 @@ class Fault(StrEnum):
     STARTING = "starting"
     BLOCKED = "blocked"
     FLAPPING = "flapping"
+    # Either deleted or unable to connect.
+    UNLISTED = "unlisted"
 
 
 class LinkHistory(msgspec.Struct, omit_defaults=True):
@@ -47,6 +49,8 @@ class LinkHistory(msgspec.Struct, omit_defaults=True):
     # Since when the link has not been running, and since when it has not been listed.
     down_ms: int = 0
     unlisted_ms: int = 0
+    # When the link appeared or last had a message limit. It is 0 if the link was there from the start.
+    new_ms: int = 0
     # RabbitMQ's timestamp of the last start.
     started: str = ""
     restarts_ms: list[int] = []
@@ -56,10 +60,14 @@ class LinkHistory(msgspec.Struct, omit_defaults=True):
 
     @property
     def since_ms(self) -> int:
+        if self.fault is Fault.UNLISTED:
+            return self.unlisted_ms
         return self.restarts_ms[0] if self.fault is Fault.FLAPPING else self.down_ms
 
     def add_status(self, link: Link, now_ms: int) -> None:
         self.unlisted_ms = 0
+        if link.remaining is not None:
+            self.new_ms = now_ms
         self.endpoints = link.endpoints or self.endpoints
         if link.reason:
             self.reason = next((text for key, text in _REASONS.items() if re.search(key, link.reason.lower())), "")

@@ -15,14 +15,18 @@ from brokers.detection.detector import Context, Result
 from brokers.detection.detectors.stopped_traffic.publisher_causes import find_publisher_cause
 from brokers.detection.detectors.stopped_traffic.replacements import has_replacement
 from brokers.detection.detectors.stopped_traffic.retries import CounterHistory
-from brokers.detection.detectors.stopped_traffic.route_causes import find_changed_policy, find_removed_route
+from brokers.detection.detectors.stopped_traffic.route_causes import (
+    find_changed_policy,
+    find_removed_route,
+    find_unlisted_shovel,
+)
 from brokers.detection.detectors.stopped_traffic.runs import Runs
 from brokers.detection.detectors.stopped_traffic.stop import LEAD_MS, Cause, Stop, VhostEvents
 from brokers.detection.routes import Routes
 from brokers.health.details import get_queue_traits
 from brokers.health.nodes import has_resource_alarm
 from brokers.problems.current import get_current_findings
-from brokers.problems.faults import ACCESS_REFUSED, LINK_DOWN
+from brokers.problems.faults import ACCESS_REFUSED, LINK_DOWN, SHOVEL_UNLISTED
 from brokers.problems.finding import Finding
 from brokers.rabbitmq.errors import BrokerError, ResponseError
 from brokers.rabbitmq.management import NO_SUCH_ADDRESS
@@ -183,7 +187,9 @@ def _investigate_stops(
     published = context.snapshot.get_last_counter_values(Kind.QUEUE, "published")
     consumers = table.get_metric_values("consumers")
     ready = table.get_metric_values("ready")
-    others = [one for one in get_current_findings(context.broker.pk).findings if one.code in _SAME_FAULT]
+    findings = get_current_findings(context.broker.pk).findings
+    shovels = [one for one in findings if one.code == SHOVEL_UNLISTED]
+    others = [one for one in findings if one.code in _SAME_FAULT]
     reported = {queue for one in others if one.severity is not Severity.NOTICE for queue in one.queues}
     for row in rows:
         place = table.find_row(int(runs.slots[row]))
@@ -194,7 +200,7 @@ def _investigate_stops(
             continue
         began_ms, at_ms, gap_ms = (1000 * int(column[row]) for column in (runs.first_s, runs.last_s, runs.gap_s))
         stop = Stop(queue, began_ms, at_ms, gap_ms, runs.get_rate(row), get_events(queue.vhost))
-        cause = find_removed_route(stop) or find_changed_policy(stop)
+        cause = find_removed_route(stop) or find_changed_policy(stop) or find_unlisted_shovel(stop, shovels)
         if cause is None and not _ends_as_usual(runs, row):
             cause = find_publisher_cause(stop, state.failed_sign_ins, state.closed_channels)
         traits = get_queue_traits(queue)

@@ -1,16 +1,18 @@
-"""Finds the change of a binding, exchange or policy that cut a queue off."""
+"""Finds the change of a binding, exchange, policy or shovel that cut a queue off."""
 
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Iterable
 from typing import Final
 
 import numpy as np
 from django.urls import reverse
 
 from brokers.detection.clients.reading import quote_names
-from brokers.detection.detectors.stopped_traffic.stop import Cause, Stop
+from brokers.detection.detectors.stopped_traffic.stop import LEAD_MS, Cause, Stop
 from brokers.detection.routes import ALTERNATE, Place
+from brokers.problems.finding import Finding
 from brokers.series.current import get_metric_values_for_objects
 from brokers.series.metrics import Kind
 
@@ -95,4 +97,14 @@ def find_changed_policy(stop: Stop) -> Cause | None:
                     f"Restore {changed[0]} in the matching policy that has the highest priority.",
                     name if kind == "exchange" else "",
                 )
+    return None
+
+
+def find_unlisted_shovel(stop: Stop, shovels: Iterable[Finding]) -> Cause | None:
+    for one in shovels:
+        gone_ms = one.since_ms or 0
+        # Statuses are read every 30 seconds, and a shovel keeps its status until a connection attempt has failed.
+        if (stop.queue.vhost, stop.queue.name) in one.queues and stop.coincides_with(gone_ms - LEAD_MS, gone_ms):
+            shovel = f"The shovel {quote_names([one.name])}" if one.vhost == stop.queue.vhost else "A shovel"
+            return Cause(f"{shovel} lost its status at that time, so it can’t connect or was deleted.", one.advice)
     return None
