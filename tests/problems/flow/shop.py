@@ -41,6 +41,9 @@ class Shop:
         self.rates = {"events": 1.0, "loyalty": 1.0, "audit": 1.0}
         self.totals: Counter[str] = Counter()
         self.consumers = 1
+        self.ready = 0
+        # The publish counter of a protocol that RabbitMQ doesn't count.
+        self.uncounted: float | None = None
         self.has_alarm = False
         self.result = Result()
         self.endings: list[str] = []
@@ -79,7 +82,7 @@ class Shop:
         queue = QueueDetail(type="quorum", durable=True, last_clients=("worker",))
         node = NodeDetail(plugins=self.plugins)
         tables = {
-            Kind.QUEUE: self._build_table(QUEUES, queue, ready=0, consumers=self.consumers),
+            Kind.QUEUE: self._build_table(QUEUES, queue, ready=self.ready, consumers=self.consumers),
             Kind.EXCHANGE: self._build_table(EXCHANGES, {}),
             Kind.NODE: self._build_table(("rabbit@a",), node, running=1, memory_alarm=self.has_alarm),
             Kind.BROKER: self._build_table(("",), {}, channels_closed=self.totals["channels_closed"]),
@@ -94,4 +97,7 @@ class Shop:
         objects = [KnownObject(slot, "shop", name, encoded, 0, None) for slot, name in enumerate(names)]
         columns = {metric: np.full(len(names), float(value)) for metric, value in metrics.items()}
         columns["published"] = np.array([float(self.totals[name]) for name in names])
+        columns["delivered"] = columns["published"].copy()
+        if self.uncounted is not None:
+            columns["published"][:] = self.uncounted
         return LatestMetrics(np.arange(len(names), dtype=np.uint32), objects, columns)

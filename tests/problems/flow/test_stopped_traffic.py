@@ -13,11 +13,13 @@ from brokers.rabbitmq.management import Management
 from brokers.rabbitmq.structs import Policy
 from brokers.severity import Severity
 from brokers.timeline.annotations.models import Annotation
-from brokers.usage.models import UsageState
+from brokers.usage.models import CoveredPeriod, UsageState
 from brokers.usage.operations import UsageOperation
 from brokers.usage.store import ActivityBatch, ActivityKey, save_batch
 from tests.problems.flow.shop import Shop
 from tests.support.detectors import store_findings
+
+PERMISSIONS = {"configure": "", "write": "^events$", "read": ".*"}
 
 
 @pytest.fixture
@@ -25,17 +27,19 @@ def shop(db, clock, monkeypatch):
     shop = Shop(DETECTOR, clock)
 
     def list_attempts(*_):
-        return [AuthAttempts(protocol=name, auth_attempts_failed=shop.totals[name]) for name in ("amqp091", "http")]
+        return [
+            AuthAttempts(protocol=name, auth_attempts_failed=shop.totals[name]) for name in ("amqp091", "mqtt", "http")
+        ]
 
     monkeypatch.setattr(Management, "list_auth_attempts", list_attempts)
     shop.run(300)
     return shop
 
 
-def observe(shop, user, operation):
+def observe(shop, user, operation, **fields):
     UsageState.objects.get_or_create(broker=shop.broker)
     batch = ActivityBatch()
-    batch.add(ActivityKey(user, "shop", operation), shop.clock.now_ms)
+    batch.add(ActivityKey(user, "shop", operation, **fields), shop.clock.now_ms)
     save_batch(shop.broker.pk, batch)
 
 
@@ -54,9 +58,11 @@ def deploy(shop, queues="loy*", text="2.1", vhost="shop"):
     Annotation.objects.create(broker=shop.broker, vhost=vhost, kind="deploy", at_ms=at_ms, text=text, queues=queues)
 
 
-def change_access(shop, kind, user):
+def change_access(shop, kind, user, **fields):
     at_ms = shop.clock.now_ms
-    AccessChange.objects.create(broker=shop.broker, kind=kind, user=user, before={"a": 1}, since_ms=at_ms, at_ms=at_ms)
+    AccessChange.objects.create(
+        broker=shop.broker, kind=kind, user=user, before=PERMISSIONS, since_ms=at_ms, at_ms=at_ms, **fields
+    )
 
 
 def restart(shop):
@@ -76,7 +82,7 @@ CAUSES = {
     "exchange “inner”": lambda shop: shop.exchanges.remove("inner"),
     "exchange “events”": lambda shop: shop.exchanges.remove("events"),
     "Failed sign-ins": lambda shop: shop.rates.update(amqp091=0.1),
-    "losing its channel": lambda shop: shop.rates.update(channels_closed=0.2),
+    "channels are closing": lambda shop: shop.rates.update(channels_closed=0.2),
     "refused a publisher": lambda shop: observe(shop, "web", UsageOperation.REFUSED),
     "user was deleted": lambda shop: change_access(shop, "user", "web"),
     "permissions were changed": lambda shop: change_access(shop, "permissions", "web"),
@@ -97,6 +103,19 @@ LOOK_ALIKES = {
     "an earlier restart": lambda shop: (restart(shop), shop.run(120)),
     "earlier failed sign-ins": lambda shop: (shop.rates.update(amqp091=0.2), shop.run(90)),
     "failed HTTP sign-ins": lambda shop: shop.rates.update(http=1),
+    "failed sign-ins over another protocol": lambda shop: shop.rates.update(mqtt=1),
+    "wider permissions": lambda shop: change_access(shop, "permissions", "web", after=PERMISSIONS | {"write": ".*"}),
+    "read permission": lambda shop: change_access(shop, "permissions", "web", after=PERMISSIONS | {"read": ""}),
+    "another topic": lambda shop: change_access(shop, "topic_permissions", "web", exchange="x", after={"write": ""}),
+    "refused subscriber": lambda shop: observe(shop, "bi", UsageOperation.REFUSED, name="events", detail="queue.bind"),
+    "no listing since": lambda shop: (
+        change_access(shop, "permissions", "web"),
+        CoveredPeriod.objects.create(broker=shop.broker, source="polling", from_ms=0, to_ms=shop.clock.now_ms),
+    ),
+    "a later restart": lambda shop: [
+        BrokerEvent.objects.create(broker=shop.broker, kind=kind, at_ms=shop.clock.now_ms + 1000 * seconds)
+        for kind, seconds in (("unreachable", 0), ("back", 20), ("node_restarted", 150))
+    ],
     "alarm": lambda shop: (deploy(shop), setattr(shop, "has_alarm", True)),
     "periodic job": lambda shop: (stop(shop, 600), shop.rates.update(loyalty=1), shop.run(300), deploy(shop)),
 }
@@ -170,4 +189,45 @@ def test_a_refused_publisher_stands_out_from_other_clients_that_close_channels(s
     for closed in (27, 29, 27, 20, 21, 21):
         shop.totals["channels_closed"] += closed
         found = shop.run(30)
-    assert "losing its channel" in found["loyalty"]
+    assert "channels are closing" in found["loyalty"]
+
+
+def test_failed_sign_ins_do_not_hide_a_restart(shop):
+    restart(shop)
+    shop.rates["amqp091"] = 1
+    text = stop(shop)
+    assert text.index("node restarted") < text.index("may be unrelated")
+
+
+def test_failed_sign_ins_are_not_blamed_on_a_publisher_that_signed_in(shop):
+    shop.rates["amqp091"] = 1
+    stop(shop, 60)
+    observe(shop, "web", UsageOperation.SIGN_IN)
+    shop.run(60)
+    observe(shop, "web", UsageOperation.CONNECT)
+    assert not shop.run(210)
+
+
+def test_a_long_rollout_is_named(shop):
+    deploy(shop)
+    shop.run(600)
+    Annotation.objects.update(end_ms=shop.clock.now_ms)
+    assert "deploy" in stop(shop)
+
+
+@pytest.mark.parametrize("counter", [0, float("nan")])
+def test_a_stopped_mqtt_publisher_is_found_from_deliveries(shop, counter):
+    shop.uncounted = counter
+    shop.run(300)
+    observe(shop, "sensor", UsageOperation.CONNECT, name="MQTT")
+    shop.rates["mqtt"] = 1
+    assert stop(shop).endswith("may be unrelated. “sensor” disconnected at that time.")
+    shop.rates["loyalty"] = 1
+    assert not shop.run(90)
+
+
+def test_an_uncounted_backlog_is_not_a_stop(shop):
+    shop.uncounted = 0
+    shop.ready = 500
+    deploy(shop)
+    assert not stop(shop, 330)

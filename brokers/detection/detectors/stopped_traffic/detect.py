@@ -12,7 +12,8 @@ import numpy as np
 
 from brokers.detection.clients.reading import get_api, load_definitions
 from brokers.detection.detector import Context, Result
-from brokers.detection.detectors.stopped_traffic.publisher_causes import find_publisher_cause
+from brokers.detection.detectors.stopped_traffic.arrivals import count_arrivals, flag_measurable_queues
+from brokers.detection.detectors.stopped_traffic.publisher_causes import PROTOCOLS, find_publisher_cause
 from brokers.detection.detectors.stopped_traffic.replacements import has_replacement
 from brokers.detection.detectors.stopped_traffic.retries import CounterHistory
 from brokers.detection.detectors.stopped_traffic.route_causes import (
@@ -34,7 +35,6 @@ from brokers.rabbitmq.own_queues import is_own_queue
 from brokers.registry.models import BrokerObject
 from brokers.registry.slots import KnownObject
 from brokers.registry.temporary_queues import is_known_as_temporary
-from brokers.series.current import get_metric_values_for_objects
 from brokers.series.metrics import Kind
 from brokers.severity import Severity
 from brokers.text import formats
@@ -67,7 +67,8 @@ class _State(msgspec.Struct):
     # The last counter reading, and since when Warren has been polling while clients could publish.
     read_ms: int = 0
     watched_since_ms: int = 0
-    failed_sign_ins: CounterHistory = msgspec.field(default_factory=CounterHistory)
+    # By protocol.
+    sign_in_failures: dict[str, CounterHistory] = {}
     sign_ins_refused_ms: int = 0
     closed_channels: CounterHistory = msgspec.field(default_factory=CounterHistory)
     # By queue ID.
@@ -112,14 +113,14 @@ def _record_arrivals(context: Context, state: _State, runs: Runs) -> bool:
             state.watched_since_ms = max(state.watched_since_ms, after.at_ms)
     for before, after in pairwise(frame for frame in frames if frame.at_ms >= state.read_ms):
         table = after.table(Kind.QUEUE)
-        earlier = get_metric_values_for_objects(before.table(Kind.QUEUE), table.slots, "published")
-        counts = table.column("published") - earlier
+        counts = count_arrivals(before.table(Kind.QUEUE), table)
         rows = np.flatnonzero(counts >= 1)
         slots = table.slots[rows].astype(np.int64)
         runs.add_arrivals(slots, counts[rows].astype(np.int64), after.at_ms // 1000, state.watched_since_ms // 1000)
     state.read_ms = frames[-1].at_ms
+    latest = frames[-1].table(Kind.QUEUE)
     # During an alarm, nobody can publish. Without a node's counters, nothing is known.
-    if has_resource_alarm(snapshot) or np.isnan(frames[-1].table(Kind.QUEUE).column("published")).all():
+    if has_resource_alarm(snapshot) or all(np.isnan(latest.column(name)).all() for name in ("published", "delivered")):
         state.watched_since_ms = state.read_ms
     runs.forget_old_runs(snapshot.table(Kind.QUEUE).slots, state.read_ms // 1000)
     return True
@@ -133,20 +134,22 @@ def _record_retries(context: Context, state: _State) -> str:
     if 0 <= context.now_ms - state.sign_ins_refused_ms < _REFUSED_MS:
         return ""
     nodes = context.snapshot.table(Kind.NODE)
-    failures = {}
+    failures: dict[str, dict[str, int]] = {protocol: {} for protocol in PROTOCOLS}
     try:
         for row in np.flatnonzero(nodes.get_metric_values("running") == 1).tolist():
             name = nodes.objects[row].name
             attempts = get_api(context.broker).list_auth_attempts(name)
-            failures[name] = sum(one.auth_attempts_failed or 0 for one in attempts if one.protocol != "http")
+            for protocol, by_node in failures.items():
+                by_node[name] = sum(one.auth_attempts_failed or 0 for one in attempts if one.protocol == protocol)
     except BrokerError as error:
         # A hosted broker or a proxy may not offer the counters. The other causes don't need them.
         if isinstance(error, ResponseError) and error.status in {401, 403, *NO_SUCH_ADDRESS}:
-            state.sign_ins_refused_ms = 0 if state.failed_sign_ins.by_node else context.now_ms
-            state.failed_sign_ins.by_node = {}
+            state.sign_ins_refused_ms = 0 if state.sign_in_failures else context.now_ms
+            state.sign_in_failures = {}
             return ""
         return error.detail
-    state.failed_sign_ins.add_reading(failures, context.now_ms)
+    for protocol, by_node in failures.items():
+        state.sign_in_failures.setdefault(protocol, CounterHistory()).add_reading(by_node, context.now_ms)
     return ""
 
 
@@ -185,6 +188,7 @@ def _investigate_stops(
         return
     table = context.snapshot.table(Kind.QUEUE)
     published = context.snapshot.get_last_counter_values(Kind.QUEUE, "published")
+    is_measurable = flag_measurable_queues(context.snapshot)
     consumers = table.get_metric_values("consumers")
     ready = table.get_metric_values("ready")
     findings = get_current_findings(context.broker.pk).findings
@@ -193,16 +197,17 @@ def _investigate_stops(
     reported = {queue for one in others if one.severity is not Severity.NOTICE for queue in one.queues}
     for row in rows:
         place = table.find_row(int(runs.slots[row]))
-        if place is None or np.isnan(published[place]):
+        if place is None or not is_measurable[place]:
             continue
         queue = table.objects[place]
         if (queue.vhost, queue.name) in reported or not _expects_traffic(queue):
             continue
         began_ms, at_ms, gap_ms = (1000 * int(column[row]) for column in (runs.first_s, runs.last_s, runs.gap_s))
         stop = Stop(queue, began_ms, at_ms, gap_ms, runs.get_rate(row), get_events(queue.vhost))
+        stop.is_counted = bool(published[place] > 0)
         cause = find_removed_route(stop) or find_changed_policy(stop) or find_unlisted_shovel(stop, shovels)
         if cause is None and not _ends_as_usual(runs, row):
-            cause = find_publisher_cause(stop, state.failed_sign_ins, state.closed_channels)
+            cause = find_publisher_cause(stop, state.sign_in_failures, state.closed_channels)
         traits = get_queue_traits(queue)
         # A queue that was drained and whose subscribers have left is being retired.
         is_retired = consumers[place] == 0 and bool(traits.last_consumers) and (ready[place] == 0 or traits.stream)

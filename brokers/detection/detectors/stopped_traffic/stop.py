@@ -16,8 +16,8 @@ from brokers.detection.routes import Routes
 from brokers.registry.slots import KnownObject
 from brokers.timeline.annotations.models import Annotation
 from brokers.timeline.models import AffectedObject
-from brokers.usage.models import Observation
-from brokers.usage.operations import UsageOperation
+from brokers.usage.models import CoveredPeriod, Observation
+from brokers.usage.operations import UsageOperation, UsageSource
 
 # How long a change can take to reach a publisher, as in a rolling deploy.
 LEAD_MS: Final = 3 * MINUTE_MS
@@ -65,14 +65,21 @@ class VhostEvents:
     def deploys(self) -> list[Annotation]:
         scope = Q(broker=None) | Q(Q(vhost=None) | Q(vhost=self.vhost), broker=self.context.broker)
         kinds = (Annotation.Kind.DEPLOY, Annotation.Kind.ROLLBACK)
-        return list(Annotation.objects.filter(scope, kind__in=kinds, at_ms__gte=self.since_ms)[:_MAX_ROWS])
+        is_recent = Q(at_ms__gte=self.since_ms) | Q(end_ms__gte=self.since_ms)
+        return list(Annotation.objects.filter(scope, is_recent, kind__in=kinds)[:_MAX_ROWS])
+
+    @cached_property
+    def listed_ms(self) -> int:
+        """When the connections were last listed."""
+        periods = CoveredPeriod.objects.filter(broker=self.context.broker, source=UsageSource.POLLING)
+        return periods.order_by("-to_ms").values_list("to_ms", flat=True).first() or self.context.now_ms
 
     @cached_property
     def usage(self) -> dict[str, list[Observation]]:
         """The users' activity, by operation."""
         operations = (
             *(UsageOperation.PUBLISH, UsageOperation.UNKNOWN_PUBLISH, UsageOperation.SIGN_IN),
-            *(UsageOperation.FAILED_SIGN_IN, UsageOperation.REFUSED),
+            *(UsageOperation.FAILED_SIGN_IN, UsageOperation.REFUSED, UsageOperation.CONNECT),
         )
         found: dict[str, list[Observation]] = {operation: [] for operation in operations}
         rows = Observation.objects.filter(broker=self.context.broker, last_ms__gte=self.since_ms)
@@ -91,6 +98,8 @@ class Stop:
     # Messages per second during the run.
     rate: float
     events: VhostEvents
+    # Whether the queue has a publish counter.
+    is_counted: bool = True
 
     @cached_property
     def upstream(self) -> set[str]:
