@@ -82,7 +82,7 @@ class Shop:
         queue = QueueDetail(type="quorum", durable=True, last_clients=("worker",))
         node = NodeDetail(plugins=self.plugins)
         tables = {
-            Kind.QUEUE: self._build_table(QUEUES, queue, ready=self.ready, consumers=self.consumers),
+            Kind.QUEUE: self._build_table(QUEUES, queue, ready=self.ready, total=self.ready, consumers=self.consumers),
             Kind.EXCHANGE: self._build_table(EXCHANGES, {}),
             Kind.NODE: self._build_table(("rabbit@a",), node, running=1, memory_alarm=self.has_alarm),
             Kind.BROKER: self._build_table(("",), {}, channels_closed=self.totals["channels_closed"]),

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import numpy as np
 
+from brokers.clock import MINUTE_MS
 from brokers.lag.queue_trends import Flags, Floats
 from brokers.series.codec import Table
 from brokers.series.current import get_metric_values_for_objects
-from brokers.series.latest_snapshot import LatestSnapshot
+from brokers.series.latest_snapshot import TOTAL, LatestSnapshot
 from brokers.series.metrics import Kind
 
 
@@ -23,10 +24,10 @@ def count_arrivals(before: Table, after: Table) -> Floats:
         increase: Floats = after.column(name)[rows] - get_metric_values_for_objects(before, after.slots[rows], name)
         return increase
 
-    growth = get_increase("ready")
+    growth = get_increase(TOTAL)
     first_deliveries = get_increase("delivered") - np.nan_to_num(get_increase("redelivered"))
     # Depths and counters are sampled at different times, so a backlog that drains would seem to have arrivals.
-    is_fed = (growth > 0) | ((growth == 0) & (after.column("ready")[rows] == 0))
+    is_fed = (growth > 0) | (first_deliveries + growth >= after.column(TOTAL)[rows])
     counts[rows] = np.where(is_fed, first_deliveries + growth, np.nan)
     return counts
 
@@ -35,5 +36,6 @@ def flag_measurable_queues(snapshot: LatestSnapshot) -> Flags:
     """Return a mask of the queues in which an arrival would have been counted."""
     published = snapshot.get_last_counter_values(Kind.QUEUE, "published")
     delivered = snapshot.get_last_counter_values(Kind.QUEUE, "delivered")
-    is_empty = snapshot.table(Kind.QUEUE).get_metric_values("ready") == 0
+    _, depths = snapshot.get_recent_message_counts(Kind.QUEUE, MINUTE_MS)
+    is_empty = ~(depths > 0).any(axis=1)
     return np.where(~(published > 0) & (delivered > 0), is_empty, ~np.isnan(published))
