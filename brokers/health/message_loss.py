@@ -12,7 +12,6 @@ from numpy.typing import NDArray
 
 from brokers.health.details import get_queue_traits
 from brokers.health.queue_capacity import LengthLimit
-from brokers.registry.temporary_queues import is_known_as_temporary
 from brokers.series.current import get_metric_values_for_objects
 from brokers.series.latest_snapshot import TOTAL, LatestMetrics, LatestSnapshot
 from brokers.series.metrics import Kind
@@ -33,7 +32,7 @@ _BEAT_MS = 6_000
 def compute_loss_rates(snapshot: LatestSnapshot, before: Mapping[int, float] | None = None) -> dict[int, float]:
     """Return how many messages each full queue loses per second, keyed by its row in the snapshot.
 
-    Temporary queues and queues that dead-letter their overflow are skipped.
+    Queues that dead-letter their overflow are skipped.
     If a queue's loss can't be measured right now, its previous rate is taken from `before`. Without a previous rate,
     the queue is omitted.
     """
@@ -43,7 +42,7 @@ def compute_loss_rates(snapshot: LatestSnapshot, before: Mapping[int, float] | N
     for row in np.flatnonzero(ready > 0).tolist():
         queue = table.objects[row]
         limit = get_queue_traits(queue).loses_above
-        if limit is None or is_known_as_temporary(queue):
+        if limit is None:
             continue
         room = _compute_length_limit_tolerance(limit)
         if (limit.messages is not None and ready[row] >= limit.messages - room) or limit.is_byte_limit_reached(
@@ -57,6 +56,16 @@ def compute_loss_rates(snapshot: LatestSnapshot, before: Mapping[int, float] | N
     last = np.array([(before or {}).get(int(slot), 0.0) for slot in table.slots[rows]])
     rates = np.where(np.isnan(rates), last, rates)
     return {row: rate for row, rate in zip(rows, rates.tolist(), strict=True) if rate > 0}
+
+
+def flag_overflowing_queues(snapshot: LatestSnapshot) -> Flags:
+    """Return a mask of the full queues that are measurably losing messages."""
+    key = Kind.QUEUE, "overflowing"
+    if key not in snapshot.memo:
+        flags = np.zeros(len(snapshot.table(Kind.QUEUE).slots))
+        flags[list(compute_loss_rates(snapshot))] = 1
+        snapshot.memo[key] = flags
+    return snapshot.memo[key] > 0
 
 
 def _compute_length_limit_tolerance(limit: LengthLimit) -> float:

@@ -20,6 +20,7 @@ from brokers.health.steps import Step
 from brokers.lag.exits.failure_state import FailureState
 from brokers.lag.state import ConsumerState
 from brokers.periodic.parts import PartRun
+from brokers.registry.temporary_queues import is_known_as_temporary
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
 
@@ -79,10 +80,15 @@ class QueueChecks:
 
     def _check_message_loss(self) -> list[QueueGroup]:
         lost = compute_loss_rates(self._snapshot, self._lost_before)
-        by_vhost = group_rows_by_vhost(self._snapshot, (row for row in lost if row not in self._down))
+        by_vhost = group_rows_by_vhost(self._snapshot, sorted(self._select_lasting_queues(lost) - self._down))
         groups = [build_queue_group(self._snapshot, vhost, rows, lost=lost) for vhost, rows in by_vhost.items()]
         self.lost = lost
         return groups
+
+    def _select_lasting_queues(self, lost: Mapping[int, float]) -> set[int]:
+        """A temporary queue's loss is no problem, but alert rules still see it."""
+        objects = self._snapshot.table(Kind.QUEUE).objects
+        return {row for row in lost if not is_known_as_temporary(objects[row])}
 
     def _check_capacity(self) -> list[QueueGroup]:
         meant_to_fill = self._get_expectations().list_queues(Code.LOSING_MESSAGES)
@@ -110,7 +116,7 @@ class QueueChecks:
         explained = {
             row for row, found in self.failures.items() if found.state is not FailureState.FAILING or row not in stopped
         }
-        overflowing = {*self.lost, *self.filling}
+        overflowing = {*self._select_lasting_queues(self.lost), *self.filling}
         expected = self._select_queues_with_expected_faults(overflowing | explained)
         # An expected fault must not hide a dead consumer. A slow one is why the drops are expected.
         dead = stopped | set(states[ConsumerState.STALLED].tolist())

@@ -13,12 +13,17 @@ from functools import lru_cache
 import numpy as np
 
 from brokers.health.analysis import analyze_snapshot
+from brokers.health.expectations import list_queues_with_expected_drops
+from brokers.health.message_loss import flag_overflowing_queues
+from brokers.health.problem import Code
 from brokers.health.text.consumers import describe_consumer_state
 from brokers.lag.consumer_evidence import ConsumerStateMetrics
+from brokers.lag.exits.failure_state import FailureState
 from brokers.lag.state import ConsumerState
 from brokers.lag.uncounted import MissedTraffic
 from brokers.registry.details import DOWN, QueueDetail
-from dashboard.common.queues.arrays import Flags, Floats, QueueRows
+from brokers.registry.temporary_queues import is_known_as_temporary
+from dashboard.common.queues.arrays import BrokerQueues, Flags, Floats, QueueRows
 from dashboard.common.queues.state_names import STATE_BADGES, State
 
 # The states that describe how well consumers keep up. They are shown with supporting metrics.
@@ -42,6 +47,11 @@ _CONSUMER_STATES = {
     State.STALLED: ConsumerState.STALLED,
     State.STOPPED: ConsumerState.STOPPED,
 }
+_FAILURE_STATES = {
+    State.FAILING: FailureState.FAILING,
+    State.LOOP: FailureState.REDELIVERY_LOOP,
+    State.EXPIRING: FailureState.EXPIRING,
+}
 _FLOWS = ("publish_rate", "deliver_rate", "ack_rate")
 
 
@@ -51,17 +61,40 @@ def get_state_ranks(rows: QueueRows) -> Floats:
 
 
 def get_api_state_ranks(rows: QueueRows) -> Floats:
-    """Like `get_state_ranks`, but without "problem": programs wait for the states that it replaces, such as "idle"."""
+    """Like `get_state_ranks`, but a finding never hides a state that programs wait for.
+
+    There is no "problem". Unless the queue is full, "losing" replaces only the healthy states.
+    """
+    return rows.get_or_compute_numeric_column("api_state", _rank_api_states)
+
+
+def _rank_api_states(rows: QueueRows) -> Floats:
     ranks = get_state_ranks(rows)
+    is_losing = ranks == _RANKS[State.LOSING]
+    is_problem = ranks == _RANKS[State.PROBLEM]
+    if (is_losing | is_problem).any():
+        found = np.zeros(len(rows))
+        for state, failure in _FAILURE_STATES.items():
+            found[is_losing & (rows.get_metric("failure_state") == failure)] = _RANKS[state]
+        measured = compute_state_ranks(replace(_collect_state_inputs(rows), found=found))
+        ranks = np.where(is_problem | (is_losing & (measured > _RANKS[State.PROBLEM])), measured, ranks)
+    is_full = np.concatenate([np.zeros(0, np.bool_), *map(_flag_full_queues, rows.parts)])
+    return np.where(is_full, np.maximum(ranks, _RANKS[State.LOSING]), ranks)
 
-    def compute(_: QueueRows) -> Floats:
-        is_replaced = ranks == _RANKS[State.PROBLEM]
-        if not is_replaced.any():
-            return ranks
-        measured = compute_state_ranks(replace(_collect_state_inputs(rows), found=np.zeros(len(rows))))
-        return np.where(is_replaced, measured, ranks)
 
-    return rows.get_or_compute_numeric_column("api_state", compute)
+def _flag_full_queues(part: BrokerQueues) -> Flags:
+    """Return a mask of the queues that are full and losing messages. A temporary queue has no finding for that."""
+    slots = [
+        slot
+        for slot, findings in part.verdicts.findings.items()
+        if any(one.code == Code.LOSING_MESSAGES and not one.is_expected for one in findings)
+    ]
+    if part.fresh and part.snapshot:
+        full = [part.table.objects[row] for row in np.flatnonzero(flag_overflowing_queues(part.snapshot)).tolist()]
+        if temporary := [queue for queue in full if is_known_as_temporary(queue)]:
+            expected = list_queues_with_expected_drops(part.snapshot.broker_id)
+            slots += [queue.slot for queue in temporary if (queue.vhost, queue.name) not in expected]
+    return np.isin(part.table.slots[part.visible], slots)
 
 
 def flag_queues_in_state(rows: QueueRows, state: str) -> Flags:

@@ -6,8 +6,11 @@ import pytest
 from django.urls import reverse
 
 from brokers import clock
+from brokers.alerts.problems import compute_problem_flags
 from brokers.problems.finding import Finding
 from brokers.problems.models import DetectorRecord
+from brokers.registry.details import QueueDetail
+from brokers.series.latest_snapshot import get_latest_snapshot
 from brokers.series.metrics import Kind
 from brokers.severity import Severity
 from dashboard.accounts.models import Role
@@ -86,3 +89,34 @@ def test_a_queue_is_not_green_while_a_detector_fails():
     shop = Shop()
     DetectorRecord.objects.filter(detector="consumers").update(failed=True)
     assert shop.read_verdict() == ("ok", "Not checked", "unknown")
+
+
+@pytest.mark.parametrize(
+    ("metrics", "code", "state"),
+    [
+        ({"failure_state": 1}, "expired_loss", "expiring"),
+        ({"failure_state": 2}, "delivery_limit_loss", "redelivery_loop"),
+        ({"ready": 9, "consumers": 0, "consumer_state": 5}, "expired_loss", "stopped"),
+        ({"ready": 9, "consumers": 0, "consumer_state": 5}, "losing_messages", "losing"),
+    ],
+)
+def test_loss_keeps_the_unhealthy_api_states_of_earlier_releases(metrics, code, state):
+    shop = Shop(**metrics)
+    shop.report(code=code, is_loss=True, severity=Severity.CRITICAL)
+    url = f"/api/v1/brokers/{shop.broker.pk}/queues"
+    assert shop.client.get(f"{url}/shop/work").json()["state"] == state
+    assert [one["name"] for one in shop.client.get(f"{url}?state={state}").json()["items"]] == ["work"]
+
+
+def test_a_full_temporary_queue_is_losing_for_programs_and_rules_only():
+    broker = make_broker()
+    detail = QueueDetail(type="classic", auto_delete=True, arguments={"x-max-length": 100})
+    metrics = {"ready": 100, "unacked": 0, "consumers": 1, "delivered": 0, "redelivered": 0}
+    for second in (0, 30, 60):
+        queue = snapshot_queue("shop", "work", detail=detail, published=50 * second, **metrics)
+        append_snapshot(broker, {Kind.QUEUE: [queue]}, at_ms=clock.now_ms() + 1000 * (second - 60), cadence_ms=30_000)
+    detect_problems(broker)
+    snapshot = get_latest_snapshot(broker.pk)
+    assert compute_problem_flags(snapshot, Kind.QUEUE, "losing_messages", snapshot.table(Kind.QUEUE).slots) == [1]
+    item = signed_in(make_user(None, Role.VIEWER)).get(f"/api/v1/brokers/{broker.pk}/queues/shop/work").json()
+    assert (item["state"], item["has_problem"]) == ("losing", False)
