@@ -74,7 +74,7 @@ def explain_excess(row: Expectation, finding: Finding) -> str:
     if is_more_severe(row, finding):
         return f"{start}: the severity rose from {row.severity} to {finding.severity}."
     is_comparable = row.up_to is None or finding.level is None or finding.unit == row.unit
-    if not is_comparable or (row.may_be_intended and not finding.may_be_intended):
+    if not is_comparable or (row.may_be_intended and not recurs_by_default(finding)):
         return f"{start}: the fault has changed."
     if row.up_to is not None and finding.level is not None and finding.level > row.up_to:
         return f"{start}: it rose above {format_level(row.up_to, row.unit)}."
@@ -85,8 +85,10 @@ def can_recur(finding: Finding) -> bool:
     """Return whether a user may expect future occurrences too. An outage or an event never covers the next one."""
     if finding.is_event:
         return False
-    if recurs_by_default(finding) or finding.code == Code.NO_CONSUMER:
-        return True
+    return recurs_by_default(finding) or finding.code == Code.NO_CONSUMER or _is_gradual(finding)
+
+
+def _is_gradual(finding: Finding) -> bool:
     if finding.level is None:
         return False
     is_gradual = finding.code == Code.FALLING_BEHIND or finding.unit.startswith("%") or " per " in finding.unit
@@ -95,6 +97,18 @@ def can_recur(finding: Finding) -> bool:
 
 def recurs_by_default(finding: Finding) -> bool:
     return not finding.is_event and (finding.may_be_intended or finding.detected_severity is Severity.NOTICE)
+
+
+def can_be_declared(finding: Finding, *, has_upper_level: bool) -> bool:
+    """Return whether a team file may cover a finding, which nobody has seen.
+
+    Unless the fault could be by design, that requires an upper level that growing harm would exceed.
+    """
+    if recurs_by_default(finding):
+        return True
+    is_leak = finding.code.endswith("_leak") and finding.detected_severity is not Severity.CRITICAL
+    measures_harm = is_leak or finding.unit.startswith("messages") or _is_gradual(finding)
+    return has_upper_level and finding.level is not None and measures_harm
 
 
 def build_expectation(broker_id: int, finding: Finding, origin: Expectation.Origin, now_ms: int) -> Expectation:

@@ -12,13 +12,14 @@ from brokers.alerts.document import Line
 from brokers.alerts.models import NAME_LENGTH
 from brokers.units.quantities import parse_quantity
 
-# An entry covers every occurrence, so it would hide the next outage too.
+# `can_be_declared` decides what an entry covers. These two sets only reject entries that could never cover anything.
 _OUTAGES = frozenset(
     {
         "address_unreachable",
         "data_lost",
         "disk_alarm",
         "late",
+        "link_down",
         "memory_alarm",
         "never_reached",
         "node_down",
@@ -27,7 +28,24 @@ _OUTAGES = frozenset(
         "probe_failed",
         "publishers_blocked",
         "queue_down",
+        "queues_unreadable",
+        "stuck_consumer",
+        "traffic_stopped",
         "unreachable",
+    }
+)
+_NEVER_BY_DESIGN = frozenset(
+    {
+        "connection_leak",
+        "consumer_leak",
+        "deleted_with_messages",
+        "delivery_limit_loss",
+        "failing",
+        "falling_behind",
+        "purged",
+        "queue_leak",
+        "redelivery_loop",
+        "stalled",
     }
 )
 
@@ -72,7 +90,10 @@ class ExpectedDocument(BaseModel):
     up_to: Annotated[
         int | float | Literal["any"] | None,
         BeforeValidator(_parse_upper_level),
-        Field(description="The problem reopens above this level. Defaults to about twice the first level."),
+        Field(
+            description="The problem reopens above this level. Defaults to about twice the first level. "
+            "Without a number, the entry covers only faults that could be by design."
+        ),
     ] = None
     severity: Annotated[
         Literal["warning", "critical"] | None,
@@ -84,7 +105,13 @@ class ExpectedDocument(BaseModel):
     def _check_fields(self) -> Self:
         if not (self.broker or self.vhost or self.name):
             raise ValueError("Enter a broker, vhost or name. To match every object, use the name *.")
+        if self.problem in _NEVER_BY_DESIGN and not self.has_upper_level:
+            raise ValueError(f"{self.problem} requires a number in up_to, above which the problem notifies.")
         return self
+
+    @property
+    def has_upper_level(self) -> bool:
+        return self.up_to not in {None, "any"}
 
     @property
     def key(self) -> tuple[str, str, str]:

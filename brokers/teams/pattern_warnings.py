@@ -7,7 +7,7 @@ from difflib import get_close_matches
 
 from brokers.health.models import Expectation
 from brokers.health.problem import Code
-from brokers.problems.faults import BACKLOG
+from brokers.problems.faults import BACKLOG, DELETED_WITH_MESSAGES, LOSS_CODES, PURGED
 from brokers.problems.models import Occurrence, Source
 from brokers.registry.models import Broker
 from brokers.registry.pattern_check import PatternCheck
@@ -29,7 +29,7 @@ def list_expectation_warnings(patterns: Sequence[ExpectedDocument]) -> list[str]
         return []
     # Detectors don't register their codes, so an unknown code may still be valid.
     detected = Occurrence.objects.filter(broker__in=Broker.objects.all(), ended_ms=None).exclude(source=Source.ALERT)
-    known = {code.value for code in Code} | {"unroutable"}
+    known = {code.value for code in Code} | {"unroutable", PURGED, DELETED_WITH_MESSAGES, *LOSS_CODES.values()}
     known |= set(detected.values_list("code", flat=True).distinct()) - {BACKLOG}
     known |= set(Expectation.objects.values_list("code", flat=True).distinct())
     warnings = []

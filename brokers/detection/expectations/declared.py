@@ -13,7 +13,7 @@ from brokers.health.expectations import load_expectations
 from brokers.health.models import Expectation, NewestOnly, Target
 from brokers.health.problem import Code
 from brokers.problems.current import get_current_findings
-from brokers.problems.expectations import Origin, build_expectation
+from brokers.problems.expectations import Origin, build_expectation, can_be_declared
 from brokers.problems.finding import Finding
 from brokers.problems.levels import suggest_upper_level
 from brokers.registry.models import Broker
@@ -79,15 +79,23 @@ def _iter_team_expectations(
             continue
         row = stored.get(target)
         finding = current.get(target)
-        if row and row.level is None and finding and finding.level is not None:
+        if finding and not patterns.may_cover(*match, finding):
+            # Such a row reopens its problem, and keeps the level for when the fault looks intended again.
+            if row and row.may_be_intended and _fits(*match, row):
+                yield row
+        elif row and row.level is None and finding and finding.level is not None:
             # The level was unknown at first.
             measured = build_expectation(broker.pk, finding, Origin.TEAM, row.at_ms)
             measured.severity = row.severity
             yield _declare(*match, measured)
-        elif row and all(getattr(row, name) == value for name, value in _get_declared_values(*match, row).items()):
+        elif row and _fits(*match, row):
             yield row
         elif finding:
             yield _declare(*match, build_expectation(broker.pk, finding, Origin.TEAM, now_ms))
+
+
+def _fits(team: Team, pattern: ExpectedDocument, row: Expectation) -> bool:
+    return all(getattr(row, name) == value for name, value in _get_declared_values(team, pattern, row).items())
 
 
 def _declare(team: Team, pattern: ExpectedDocument, row: Expectation) -> Expectation:
@@ -104,7 +112,7 @@ def _get_declared_values(team: Team, pattern: ExpectedDocument, row: Expectation
         "up_to": None if up_to == "any" else up_to,
         "severity": pattern.severity or row.severity,
         "recurring": True,
-        "may_be_intended": False,
+        "may_be_intended": not pattern.has_upper_level,
     }
 
 
@@ -126,8 +134,17 @@ class _TeamPatterns:
         """Return the most specific pattern for a fault. A team can't expect faults of another team's objects."""
         kind, vhost, name, code = target
         for team, pattern in self._by_code.get(code, ()):
-            if fnmatchcase(name, pattern.name or "*") and fnmatchcase(vhost, pattern.vhost or "*"):
-                owner = self._owners.get_object_ownership(self._broker, kind, vhost, name).team
-                if owner is None or owner.pk == team.pk:
-                    return team, pattern
+            is_match = fnmatchcase(name, pattern.name or "*") and fnmatchcase(vhost, pattern.vhost or "*")
+            if is_match and not self._has_other_owner(team, kind, vhost, name):
+                return team, pattern
         return None
+
+    def may_cover(self, team: Team, pattern: ExpectedDocument, finding: Finding) -> bool:
+        # The deletion of several queues is reported on their vhost.
+        if finding.is_event and any(self._has_other_owner(team, "queue", *queue) for queue in finding.queues):
+            return False
+        return can_be_declared(finding, has_upper_level=pattern.has_upper_level)
+
+    def _has_other_owner(self, team: Team, kind: str, vhost: str, name: str) -> bool:
+        owner = self._owners.get_object_ownership(self._broker, kind, vhost, name).team
+        return owner is not None and owner.pk != team.pk

@@ -39,6 +39,7 @@ class Shop(Cluster):
         self.consumers = 1
         self.ready = 0.0
         self.max_length = 0
+        self.last_clients = ()
 
     def add_to_warren_now(self) -> None:
         assign_object_ids(self.broker, Kind.VHOST.value, [ObjectName("", "/")], self.clock.now_ms + 30_000)
@@ -69,7 +70,10 @@ class Shop(Cluster):
             "/",
             "work",
             detail=QueueDetail(
-                type="classic", durable=True, arguments={"x-max-length": self.max_length} if self.max_length else {}
+                type="classic",
+                durable=True,
+                last_clients=self.last_clients,
+                arguments={"x-max-length": self.max_length} if self.max_length else {},
             ),
             ready=self.ready,
             unacked=0,

@@ -6,6 +6,7 @@ from io import StringIO
 
 import pytest
 from django.core.management import call_command
+from msgspec.structs import replace
 
 from brokers.alerts.rules_file import RulesFileError
 from brokers.health.models import Expectation
@@ -26,6 +27,7 @@ from tests.support.detectors import store_findings
 from tests.support.pages import Page, signed_in
 
 MARK = "Mark as expected"
+ODD = Finding(code="odd", kind="vhost", vhost="/", name="/", severity=Severity.WARNING, title="Odd")
 
 
 @pytest.fixture
@@ -146,6 +148,9 @@ def test_a_teams_pattern_covers_later_faults_up_to_their_level(shop, apply_file)
     [
         ("{problem: No consumers, name: a}", "Enter a problem code"),
         ("{problem: node_down, name: '*'}", "expected only once"),
+        ("{problem: link_down, name: '*', up_to: 1}", "expected only once"),
+        ("{problem: deleted_with_messages, name: '*'}", "requires a number"),
+        ("{problem: purged, name: '*', up_to: any}", "requires a number"),
         ("{problem: unroutable}", "Enter a broker, vhost or name"),
         ("{problem: unroutable, name: a, up_to: 4/s}", "own unit"),
         ("{problem: unroutable, name: a, up_to: .nan}", "own unit"),
@@ -170,9 +175,7 @@ def test_upper_level_fits_the_unit(level, unit, upper):
 @pytest.mark.parametrize(("terms", "up_to"), [("", 40), (", up_to: any", None), (", up_to: 70", 70)])
 def test_a_teams_upper_level_survives_an_unknown_level_and_an_absence(shop, apply_file, clock, terms, up_to):
     def report(level):
-        finding = Finding(
-            code="odd", kind="vhost", vhost="/", name="/", severity=Severity.WARNING, title="Odd", level=level
-        )
+        finding = replace(ODD, level=level, may_be_intended=True)
         store_findings(shop.broker, "timeouts", finding)
         shop.wait(30)
         return Expectation.objects.get()
@@ -199,3 +202,39 @@ def test_undo_clears_the_ending_of_a_problem_that_an_alert_kept_open(shop, path)
     Page.open(shop.client, "/expected").press("Undo")
     shop.wait(30)
     assert Occurrence.objects.get(ended_ms=None).ending == ""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("terms", ["", ", up_to: any"])
+@pytest.mark.parametrize("was_unused", [False, True])
+def test_a_wildcard_does_not_hide_a_consumer_that_left(shop, apply_file, terms, was_unused):
+    apply_file(f"- name: A\n  expected: [{{problem: no_consumer, name: '*'{terms}}}]")
+    shop.ready = 100
+    if was_unused:
+        shop.consumers = 0
+        assert shop.wait(180) == []
+    shop.consumers = 1
+    shop.last_clients = ("worker",)
+    shop.wait(30)
+    shop.consumers = 0
+    assert shop.wait(180) == ["Warning"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("fields", "sent"),
+    [
+        ({"unit": "messages waiting", "level": 90}, []),
+        ({"unit": "messages lost", "level": 90, "is_event": True}, []),
+        ({"unit": "messages lost", "level": 110, "is_event": True}, ["Warning"]),
+        ({"unit": "messages lost", "level": 90, "is_event": True, "queues": (("/", "work"),)}, ["Warning"]),
+        ({"unit": "stopped consumers", "level": 1}, ["Warning"]),
+        ({"unit": "% of the limit", "level": 100, "severity": Severity.CRITICAL}, ["Critical"]),
+        ({}, ["Warning"]),
+    ],
+)
+def test_a_teams_number_covers_only_its_own_measured_harm(shop, apply_file, clock, fields, sent):
+    shop.wait(30)
+    apply_file("- {name: A, expected: [{problem: odd, name: '*', up_to: 100}]}\n- {name: B, queues: [work]}")
+    store_findings(shop.broker, "timeouts", replace(ODD, since_ms=clock.now_ms, **fields))
+    assert shop.wait(180) == sent
