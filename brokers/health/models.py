@@ -47,7 +47,7 @@ class Expectation(models.Model):
     at_ms = models.BigIntegerField()
     # If false, the expectation ends when the fault does.
     recurring = models.BooleanField(default=False)
-    # The problem reopens above this level. Null allows any level.
+    # The problem reopens above this level. Null allows any level. The default is 0 while `level` is unknown.
     up_to = models.FloatField(null=True)
 
     # The finding, as it was at `at_ms`.
@@ -76,6 +76,15 @@ class Expectation(models.Model):
     @property
     def target(self) -> Target:
         return self.kind, self.vhost, self.name, self.code
+
+    @property
+    def awaits_level(self) -> bool:
+        """Whether the fault's first level will set `up_to`."""
+        return self.level is None and self.up_to == 0 and self.origin != self.Origin.TEAM
+
+    @property
+    def known_up_to(self) -> float | None:
+        return None if self.awaits_level else self.up_to
 
 
 class NewestOnly(models.Model):

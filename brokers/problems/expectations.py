@@ -121,7 +121,7 @@ def build_expectation(broker_id: int, finding: Finding, origin: Expectation.Orig
         origin=origin,
         at_ms=now_ms,
         recurring=recurs_by_default(finding),
-        up_to=suggest_upper_level(finding.level, finding.unit),
+        up_to=0.0 if finding.level is None else suggest_upper_level(finding.level, finding.unit),
         code=str(finding.code),
         title=finding.title,
         severity=finding.detected_severity.value,

@@ -61,6 +61,7 @@ def _iter_newest_only_expectations(broker: Broker, rows: Mapping[Target, Expecta
                 row.who = mark.who
                 row.reason = "The queue keeps only its newest messages."
                 row.recurring = True
+                row.up_to = None
             yield row
 
 

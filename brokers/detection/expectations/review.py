@@ -130,8 +130,7 @@ def _record_absence(row: Expectation, now_ms: int) -> Changes:
 def _compare(row: Expectation, finding: Finding, now_ms: int) -> Changes:
     if row.origin == Origin.REJECTED:
         return {}
-    if row.level is None and finding.level is not None and row.origin not in {Origin.TEAM, Origin.NEWEST_ONLY}:
-        # The level was unknown at first.
+    if row.awaits_level and finding.level is not None:
         return {"level": finding.level, "unit": finding.unit, "up_to": suggest_upper_level(finding.level, finding.unit)}
     reason = explain_excess(row, finding)
     crossed_ms = now_ms if row.crossed_ms is None else row.crossed_ms

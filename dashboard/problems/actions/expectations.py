@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
+from typing import Literal
 
 from django.db import transaction
 
@@ -15,7 +16,7 @@ from brokers.incidents.problem import Problem
 from brokers.problems.current import get_current_findings, invalidate_current_findings
 from brokers.problems.expectations import Origin, build_expectation, can_recur
 from brokers.problems.finding import Finding
-from brokers.problems.levels import WAITING, format_level, suggest_upper_level
+from brokers.problems.levels import WAITING, format_level
 from brokers.registry.models import Broker
 from brokers.severity import Severity
 from brokers.teams.models import QueueProfile
@@ -40,7 +41,7 @@ class Terms:
 
     reason: str
     recurring: bool
-    up_to: float | None
+    up_to: float | Literal["default"] | None = "default"
 
 
 def get_finding(problem: Problem) -> Finding:
@@ -58,7 +59,8 @@ def mark_as_expected(actor: Actor, broker: Broker, finding: Finding, terms: Term
     row.who = actor.who[:150]
     row.reason = terms.reason
     row.recurring = terms.recurring
-    row.up_to = terms.up_to
+    if terms.up_to != "default":
+        row.up_to = terms.up_to
     with _audit(actor, "problem.expect", broker, row):
         _validate(finding, terms)
         replace_expectation(row)
@@ -69,7 +71,7 @@ def mark_as_expected(actor: Actor, broker: Broker, finding: Finding, terms: Term
 def _validate(finding: Finding, terms: Terms) -> None:
     if terms.recurring and not can_recur(finding):
         raise InvalidExpectationError("recurring", "An outage or a one-time event can be expected only once.")
-    if terms.up_to is None:
+    if terms.up_to is None or terms.up_to == "default":
         return
     if finding.level is None:
         raise InvalidExpectationError("up_to", "This problem has no level.")
@@ -138,13 +140,12 @@ def mark_as_unused(actor: Actor, broker: Broker, queue: VisibleQueue, reason: st
         level=ready if ready > 0 else 0.0,
         unit=WAITING,
     )
-    up_to = suggest_upper_level(finding.level, finding.unit)
-    mark_as_expected(actor, broker, finding, Terms(reason=reason, recurring=True, up_to=up_to))
+    mark_as_expected(actor, broker, finding, Terms(reason=reason, recurring=True))
 
 
 def _audit(actor: Actor, action: str, broker: Broker, row: Expectation) -> AbstractContextManager[AuditedAction]:
     # Viewers may see the subject, but not the names of a broker's users.
     subject = row.title if is_for_operators(row) else row.name or row.title
-    terms = {name: getattr(row, name) for name in ("code", "reason", "level", "up_to", "unit", "recurring")}
-    intent = {"problem": row.title, **terms}
+    terms = {name: getattr(row, name) for name in ("code", "reason", "level", "unit", "recurring")}
+    intent = {"problem": row.title, "up_to": row.known_up_to, **terms}
     return act(actor, action, needs=Role.OPERATOR, broker=broker, vhost=row.vhost, subject=subject, intent=intent)

@@ -11,7 +11,6 @@ from pydantic import Field
 
 from brokers import clock
 from brokers.problems.expectations import Origin, recurs_by_default
-from brokers.problems.levels import suggest_upper_level
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
 from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.accounts.guards import get_broker_or_404
@@ -97,7 +96,7 @@ def expect_problem(request: HttpRequest, broker_id: int, key: str, body: NewExpe
     terms = acting.Terms(
         reason=body.reason,
         recurring=recurs_by_default(finding) if body.recurring is None else body.recurring,
-        up_to=body.up_to if "up_to" in body.model_fields_set else suggest_upper_level(finding.level, finding.unit),
+        up_to=body.up_to if "up_to" in body.model_fields_set else "default",
     )
     try:
         row = acting.mark_as_expected(get_api_actor(request), broker, finding, terms)
@@ -132,7 +131,7 @@ def _serialize(listed: ExpectationRow) -> ExpectationItem:
         title=row.title,
         severity=row.severity,
         level=row.level,
-        up_to=row.up_to,
+        up_to=row.known_up_to,
         unit=row.unit,
         recurring=row.recurring,
         reason=row.reason,

@@ -63,7 +63,7 @@ class ExpectationRow:
         period = "This time only"
         if row.recurring:
             period = "Unused queue" if row.code == Code.NO_CONSUMER and row.origin == Origin.USER else "Every time"
-        if row.up_to is None:
+        if row.up_to is None or row.awaits_level:
             return period
         return f"{period}, up to {format_level(row.up_to, '%' if row.unit.startswith('%') else '')}"
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from http import HTTPStatus
 
 from django.contrib import messages
@@ -17,7 +18,7 @@ from brokers import clock
 from brokers.incidents.problem import Problem
 from brokers.nul_characters import replace_nul_characters
 from brokers.problems.finding import Finding
-from brokers.problems.levels import format_level, suggest_upper_level
+from brokers.problems.levels import format_level
 from brokers.registry.models import Broker
 from brokers.teams.models import QueueProfile
 from brokers.text.queue_links import build_queue_url
@@ -98,21 +99,20 @@ def _save_expectation(actor: Actor, broker: Broker, finding: Finding, form: Expe
     if data["when"] == PATTERN:
         _save_work_pattern(actor, broker, finding.vhost, finding.name, form)
         return
-    upper_levels = {finding: data.get("up_to")}
-    if data["similar"]:
-        similar = queries.list_similar_questions(broker.pk, finding)
-        upper_levels |= {other: suggest_upper_level(other.level, other.unit) for other in similar}
-    for one, up_to in upper_levels.items():
-        terms = acting.Terms(reason=data["reason"], recurring=data["when"] == ALWAYS, up_to=up_to)
-        acting.mark_as_expected(actor, broker, one, terms)
+    terms = acting.Terms(reason=data["reason"], recurring=data["when"] == ALWAYS)
+    similar = queries.list_similar_questions(broker.pk, finding) if data["similar"] else []
+    # The fault may have had no level when the form was opened.
+    up_to = data.get("up_to", terms.up_to) if "up_to" in form.data else terms.up_to
+    acting.mark_as_expected(actor, broker, finding, replace(terms, up_to=up_to))
+    for other in similar:
+        acting.mark_as_expected(actor, broker, other, terms)
 
 
 def _mark_selected_members(request: HttpRequest, members: Sequence[Problem], reason: str) -> None:
     selected = set(request.POST.getlist("member"))
     for member in members:
         if (finding := member.finding) and member.fault.key in selected:
-            up_to = suggest_upper_level(finding.level, finding.unit)
-            terms = acting.Terms(reason=reason, recurring=False, up_to=up_to)
+            terms = acting.Terms(reason=reason, recurring=False)
             acting.mark_as_expected(get_request_actor(request), member.broker, finding, terms)
 
 

@@ -238,3 +238,16 @@ def test_a_teams_number_covers_only_its_own_measured_harm(shop, apply_file, cloc
     apply_file("- {name: A, expected: [{problem: odd, name: '*', up_to: 100}]}\n- {name: B, queues: [work]}")
     store_findings(shop.broker, "timeouts", replace(ODD, since_ms=clock.now_ms, **fields))
     assert shop.wait(180) == sent
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("body", "up_to"), [({}, 40), ({"up_to": None}, None)])
+def test_the_first_level_sets_only_a_default_upper_level(shop, body, up_to):
+    shop.wait(30)
+    store_findings(shop.broker, "timeouts", ODD)
+    assert shop.api.call("POST", shop.open_dialog().path, body).json()["up_to"] is None
+    for level in (20, 5000):
+        store_findings(shop.broker, "timeouts", replace(ODD, level=level))
+        shop.wait(30)
+    assert [one["up_to"] for one in shop.api.get("/expectations")["items"]] == [up_to]
+    assert bool(shop.list_problems()) == (up_to is not None)
