@@ -56,6 +56,7 @@ OVERVIEW = Section(
     own_tabs=True,
     manual="overview.html",
 )
+EXPECTED = Page("Expected", "expected", "broker_expected", manual="expected.html")
 SILENCES = Page("Silences", "alert_silences", "broker_alert_silences", ("alerts_silence",))
 PROBLEMS = Section(
     "Problems",
@@ -64,7 +65,7 @@ PROBLEMS = Section(
     (
         OPEN_PROBLEMS,
         RECOMMENDATIONS,
-        Page("Expected", "expected", "broker_expected"),
+        EXPECTED,
         SILENCES,
         Page("History", "alert_history", "broker_alert_history"),
     ),

@@ -38,6 +38,7 @@ from dashboard.common.scope import (
 )
 from dashboard.messages.lists.message_count import get_cached_dead_letter_count
 from dashboard.messages.queries.replays.visible_replays import describe_active_replays
+from dashboard.problems.queries.expectations import count_entries
 from dashboard.problems.queries.open_problems import ProblemCount, get_problem_count
 from dashboard.shell import menu
 from dashboard.shell.menu import Section
@@ -192,6 +193,9 @@ class Navigation:
             return formats.format_count(self._problem_count.total)
         if page is RECOMMENDATIONS:
             return formats.format_count(self._problem_count.recommendations)
+        if page is menu.EXPECTED:
+            brokers = {broker_id: self._rows[broker_id] for broker_id in self._broker_ids}
+            return formats.format_count(count_entries(self.rights, brokers, self.scope.vhost))
         if page is menu.SILENCES:
             ids = {self._rows[broker_id].name: broker_id for broker_id in self._broker_ids}
             return formats.format_count(count_silences(self.rights, ids, self.scope.vhost, self._now_ms))

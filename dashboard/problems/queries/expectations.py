@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
-from django.db.models import QuerySet
+from django.db.models import Count, QuerySet
 from django.http import Http404
 from django.urls import reverse
 
@@ -24,6 +24,7 @@ from brokers.problems.levels import format_level
 from brokers.registry.models import Broker
 from brokers.teams.expected import ExpectedDocument
 from brokers.teams.models import QueueProfile, Team
+from brokers.teams.ownership import load_owners
 from dashboard.accounts.rights import Rights, Role
 from dashboard.problems.queries.open_problems import list_open_problems
 from dashboard.teams.queries.directory import VisibleTeams
@@ -89,6 +90,10 @@ def _can_see(rights: Rights, row: Expectation) -> bool:
     return rights.has_role(Role.OPERATOR if is_for_operators(row) else Role.VIEWER, row.broker_id, row.vhost or None)
 
 
+def _is_in_scope(rights: Rights, row: Expectation, vhost: str) -> bool:
+    return (not vhost or row.vhost in {"", vhost}) and _can_see(rights, row)
+
+
 def get_expectation_or_404(rights: Rights, broker_id: int, expectation_id: int) -> Expectation:
     row = Expectation.objects.filter(broker_id=broker_id, pk=expectation_id).exclude(origin=Origin.REJECTED).first()
     if row is None or not _can_see(rights, row):
@@ -107,17 +112,22 @@ def list_expectations(rights: Rights, brokers: Mapping[int, Broker], vhost: str)
     for broker in brokers.values():
         findings = {finding.target: finding for finding in get_current_findings(broker.pk).findings}
         for target, row in load_expectations(broker.pk).rows.items():
-            if row.origin in _LISTED and (not vhost or row.vhost in {"", vhost}) and _can_see(rights, row):
+            if row.origin in _LISTED and _is_in_scope(rights, row, vhost):
                 may_undo = row.origin != Origin.TEAM and rights.has_role(Role.OPERATOR, broker.pk, row.vhost or None)
                 found.append(ExpectationRow(row, broker, findings.get(target), may_undo))
     return sorted(found, key=lambda one: (not one.is_exceeded, -one.expectation.at_ms, one.expectation.pk))
 
 
+def _select_work_patterns(brokers: Mapping[int, Broker], vhost: str) -> QuerySet[QueueProfile]:
+    profiles = QueueProfile.objects.filter(broker_id__in=brokers).exclude(work_pattern="")
+    return profiles.filter(vhost=vhost) if vhost else profiles
+
+
 def list_work_patterns(rights: Rights, brokers: Mapping[int, Broker], vhost: str) -> list[WorkPatternRow]:
-    profiles = QueueProfile.objects.filter(broker_id__in=brokers).exclude(work_pattern="").select_related("broker")
+    profiles = _select_work_patterns(brokers, vhost).select_related("broker")
     found = []
     for profile in profiles.order_by("broker__name", "vhost", "name"):
-        if vhost in {"", profile.vhost} and rights.has_role(Role.VIEWER, profile.broker_id, profile.vhost):
+        if rights.can_see_vhost(profile.broker_id, profile.vhost):
             query = {"vhost": profile.vhost, "name": profile.name}
             url = reverse("pages:queue_expect", args=[profile.broker_id], query=query)
             may_edit = rights.has_role(Role.OPERATOR, profile.broker_id, profile.vhost)
@@ -129,6 +139,8 @@ def list_work_patterns(rights: Rights, brokers: Mapping[int, Broker], vhost: str
 def list_team_patterns(
     rights: Rights, brokers: Mapping[int, Broker], vhost: str
 ) -> list[tuple[Team, ExpectedDocument]]:
+    if not any(team.expected for team in load_owners().teams.values()):
+        return []
     directory = VisibleTeams(rights)
     return [
         (team, pattern)
@@ -137,6 +149,18 @@ def list_team_patterns(
         if any(fnmatchcase(broker.name, pattern.broker or "*") for broker in brokers.values())
         and (not vhost or fnmatchcase(vhost, pattern.vhost or "*"))
     ]
+
+
+def count_entries(rights: Rights, brokers: Mapping[int, Broker], vhost: str) -> int:
+    """Return the number of rows on the Expected tab, without loading them."""
+    marks = Expectation.objects.filter(broker_id__in=brokers, origin__in=_LISTED)
+    groups = marks.values_list("broker_id", "vhost", "code").annotate(count=Count("pk"))
+    total = len(list_team_patterns(rights, brokers, vhost))
+    for broker_id, own_vhost, code, count in groups:
+        if _is_in_scope(rights, Expectation(broker_id=broker_id, vhost=own_vhost, code=code), vhost):
+            total += count
+    profiles = _select_work_patterns(brokers, vhost).values_list("broker_id", "vhost")
+    return total + sum(rights.can_see_vhost(*place) for place in profiles)
 
 
 def list_similar_questions(broker_id: int, finding: Finding) -> list[Finding]:

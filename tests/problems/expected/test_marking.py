@@ -251,3 +251,18 @@ def test_the_first_level_sets_only_a_default_upper_level(shop, body, up_to):
         shop.wait(30)
     assert [one["up_to"] for one in shop.api.get("/expectations")["items"]] == [up_to]
     assert bool(shop.list_problems()) == (up_to is not None)
+
+
+@pytest.mark.slow
+def test_the_tab_counts_the_rows_that_the_user_can_see(shop, path, apply_file):
+    Page.open(shop.client, f"/brokers/{shop.broker.pk}/queue/expect", vhost="/", name="work").press(
+        "Save", work_pattern="batch"
+    )
+    shop.api.call("POST", path, {})
+    apply_file("- {name: A, expected: [{problem: unroutable, vhost: /}]}")
+    stranger = signed_in(make_user("sam", (Role.OPERATOR, shop.broker, "other")))
+    counts = [
+        {tab.label: tab.count for tab in client.get("/problems").context["nav"].tabs}["Expected"]
+        for client in (shop.client, stranger)
+    ]
+    assert counts == ["3", "0"]
