@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
 from brokers.health.expectations import Expectations
-from brokers.health.models import Expectation
+from brokers.health.models import Expectation, Target
 from brokers.health.problem import Code
 from brokers.problems.finding import Finding, Verdict
 from brokers.problems.levels import format_level, suggest_upper_level
@@ -47,6 +47,18 @@ def _apply(row: Expectation, finding: Finding) -> Finding:
         since_ms=finding.since_ms or finding.first_evidence_ms,
         verdict=verdict,
     )
+
+
+def find_redundant_questions(findings: Sequence[Finding]) -> set[Target]:
+    """Return the questions that a queue's drops already cover: a TTL cache expires messages because it has no consumer.
+
+    They aren't listed, but still become problems if they get worse.
+    """
+    unconsumed = {one.target for one in findings if one.is_question and one.code == Code.NO_CONSUMER}
+    if not unconsumed:
+        return set()
+    drops = (one for one in findings if one.code in {Code.EXPIRING, Code.LOSING_MESSAGES})
+    return unconsumed & {(one.kind, one.vhost, one.name, Code.NO_CONSUMER) for one in drops}
 
 
 def describe_ending(verdict: Verdict) -> str:

@@ -17,7 +17,7 @@ from brokers.health.text.work import WORK_LABELS
 from brokers.incidents.problem import Problem
 from brokers.libraries.work_patterns import WorkPattern
 from brokers.problems.current import get_current_findings
-from brokers.problems.expectations import Origin, describe_author
+from brokers.problems.expectations import Origin, describe_author, find_redundant_questions
 from brokers.problems.faults import FINDING_PREFIX
 from brokers.problems.finding import Finding
 from brokers.problems.levels import format_level
@@ -167,10 +167,13 @@ def list_similar_questions(broker_id: int, finding: Finding) -> list[Finding]:
     """Return the other open questions about the same fault in a question's vhost."""
     if not finding.is_question:
         return []
+    findings = get_current_findings(broker_id).findings
+    redundant = find_redundant_questions(findings)
     return [
         other
-        for other in get_current_findings(broker_id).findings
+        for other in findings
         if other.is_question
+        and other.target not in redundant
         and other.code == finding.code
         and other.vhost == finding.vhost
         and other.name != finding.name

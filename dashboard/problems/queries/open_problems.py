@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import heapq
 import time
-from collections.abc import Hashable, Iterable
+from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import islice
@@ -25,6 +25,7 @@ from brokers.incidents.sources import (
     iter_stored_problems,
 )
 from brokers.large_tables import match_unindexed
+from brokers.problems.expectations import find_redundant_questions
 from brokers.problems.faults import KEY_LENGTH, ProblemIdentity
 from brokers.problems.models import Occurrence
 from brokers.registry.models import Broker
@@ -268,6 +269,8 @@ def _load_open_problems(
         for facts in in_scope
     ]
     problems = list(heapq.merge(*(one.problems for one in loaded), key=get_problem_sort_key))
+    for one in loaded:
+        _suppress_redundant_questions(one.problems)
     return OpenProblems(
         facts=tuple(replace(facts, failed_parts=one.failed) for facts, one in zip(in_scope, loaded, strict=True)),
         brokers={facts.id: found[facts.id] for facts in in_scope},
@@ -275,6 +278,13 @@ def _load_open_problems(
         active=tuple(problem for problem in problems if problem.active),
         inactive=tuple(problem for problem in problems if not problem.active),
     )
+
+
+def _suppress_redundant_questions(problems: Sequence[Problem]) -> None:
+    redundant = find_redundant_questions([one.finding for one in problems if one.finding])
+    for one in problems if redundant else ():
+        if one.finding and one.finding.target in redundant and one.is_recommendation:
+            one.status = ProblemStatus.SUPPRESSED
 
 
 def _might_contain_vhost(facts: VisibleBrokerState, vhost: str) -> bool:

@@ -82,3 +82,20 @@ def test_similar_questions_are_answered_together_at_their_own_levels(shop):
     Page.open(shop.client, "/recommendations").follow("This is expected…").press("Mark as expected", similar="on")
     assert shop.list_questions() == []
     assert sorted(one["up_to"] for one in shop.api.get("/expectations")["items"]) == [2 * level for level in levels]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("code", ["expiring", "losing_messages"])
+def test_a_cache_is_one_question_and_still_reports_growth(shop, code):
+    shop.ready = 60
+    shop.consumers = 0
+    shop.wait(30)
+    drops = Finding(
+        code=code, kind="queue", vhost="/", name="work", severity=Severity.CRITICAL, title="Drops", may_be_intended=True
+    )
+    store_findings(shop.broker, "timeouts", drops)
+    assert [one["code"] for one in shop.list_questions()] == [code]
+    Page.open(shop.client, "/recommendations").follow("This is expected…").press("Mark as expected")
+    assert shop.wait(150) == shop.list_questions() == []
+    shop.ready = 5000
+    assert shop.wait(120) == ["Warning"]
