@@ -12,8 +12,8 @@ from brokers.alerts.document import Line
 from brokers.alerts.models import NAME_LENGTH
 from brokers.units.quantities import parse_quantity
 
-# `can_be_declared` decides what an entry covers. These two sets only reject entries that could never cover anything.
-_OUTAGES = frozenset(
+# An entry covers every occurrence, so it would hide the next outage too.
+OUTAGES = frozenset(
     {
         "address_unreachable",
         "data_lost",
@@ -34,6 +34,7 @@ _OUTAGES = frozenset(
         "unreachable",
     }
 )
+# Without an upper level, an entry would never cover these. See `can_be_declared`.
 _NEVER_BY_DESIGN = frozenset(
     {
         "connection_leak",
@@ -55,7 +56,7 @@ def _validate_problem_code(code: str) -> str:
         raise ValueError(
             "Enter a problem code in lowercase, such as no_consumer. The dialog “This is expected” shows the code."
         )
-    if code in _OUTAGES:
+    if code in OUTAGES:
         raise ValueError("An outage can be expected only once. Mark it on its page, or use a silence for maintenance.")
     return code
 

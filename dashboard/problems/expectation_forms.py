@@ -11,6 +11,7 @@ from brokers.libraries.work_patterns import WorkPattern
 from brokers.problems.expectations import can_recur, recurs_by_default
 from brokers.problems.finding import Finding
 from brokers.problems.levels import suggest_upper_level
+from brokers.severity import Severity
 from brokers.teams.document import check_work_interval, normalize_work_interval
 from dashboard.core.forms import fields
 from dashboard.core.forms.base import Form
@@ -61,7 +62,9 @@ class ExpectForm(WorkPatternForm):
             "when": ALWAYS if recurs_by_default(finding) else ONCE,
             "work_pattern": WorkPattern.BATCH if finding.code == Code.NO_CONSUMER else WorkPattern.LONG_JOBS,
         }
-        if (up_to := suggest_upper_level(finding.level, finding.unit)) is not None:
+        up_to = suggest_upper_level(finding.level, finding.unit)
+        is_at_maximum = finding.unit.startswith("%") and finding.level == 100
+        if up_to is not None and not is_at_maximum:
             label = f"Reopen above ({finding.unit})" if finding.unit else "Reopen above"
             unit = "%" if finding.unit.startswith("%") else ""
             self.fields["up_to"] = fields.Number(label, "Leave blank to allow any level.", implied_unit=unit)
@@ -79,7 +82,7 @@ class ExpectForm(WorkPatternForm):
 
 def _list_options(finding: Finding) -> list[tuple[str, str, str]]:
     """Return the value, label and explanation of each way to expect a finding."""
-    options = [(ONCE, "This time only", "The next occurrence is a new problem, and notifies.")]
+    options = [(ONCE, "This time only", _explain_once(finding))]
     if finding.code == Code.NO_CONSUMER and can_recur(finding):
         options.append((ALWAYS, "The queue is unused", "This ends when the queue is consumed again."))
     elif can_recur(finding):
@@ -87,3 +90,15 @@ def _list_options(finding: Finding) -> list[tuple[str, str, str]]:
     if has_work_pattern(finding):
         options.append((PATTERN, "This is the queue’s work pattern", "For example, batches or long jobs."))
     return options
+
+
+def _explain_once(finding: Finding) -> str:
+    if can_recur(finding):
+        return "The next occurrence is a new problem, and notifies."
+    if finding.is_event:
+        return "This was a one-time event. The next one notifies."
+    if finding.code.endswith(("_limit", "_leak")) and finding.detected_severity is Severity.CRITICAL:
+        return (
+            "Clients are being refused. That is an outage, so it can’t be expected every time. The next one notifies."
+        )
+    return "This problem can’t be expected every time, because that could hide an outage. The next one notifies."

@@ -64,8 +64,10 @@ class ExpectationRow:
         period = "This time only"
         if row.recurring:
             period = "Unused queue" if row.code == Code.NO_CONSUMER and row.origin == Origin.USER else "Every time"
-        if row.up_to is None or row.awaits_level:
+        if row.awaits_level:
             return period
+        if row.up_to is None:
+            return f"{period}, at any level"
         return f"{period}, up to {format_level(row.up_to, '%' if row.unit.startswith('%') else '')}"
 
 

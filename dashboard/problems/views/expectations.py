@@ -17,9 +17,11 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 from brokers import clock
 from brokers.incidents.problem import Problem
 from brokers.nul_characters import replace_nul_characters
+from brokers.problems.expectations import can_be_declared
 from brokers.problems.finding import Finding
 from brokers.problems.levels import format_level
 from brokers.registry.models import Broker
+from brokers.teams.expected import OUTAGES
 from brokers.teams.models import QueueProfile
 from brokers.text.queue_links import build_queue_url
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
@@ -89,6 +91,9 @@ def expect(request: HttpRequest, broker_id: int, key: str) -> HttpResponse:
         "facts": facts,
         "similar_count": len(queries.list_similar_questions(broker_id, finding)),
         "members": members[:_MEMBERS_SHOWN],
+        "selected": request.POST.getlist("member"),
+        "fits_team_file": can_be_declared(finding, has_upper_level=True) and finding.code not in OUTAGES,
+        "needs_upper_level": not can_be_declared(finding, has_upper_level=False),
         "back": back,
     }
     return render(request, "expectations/expect.html", context, status=_get_status(form))

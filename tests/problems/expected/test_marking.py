@@ -114,7 +114,9 @@ def test_only_the_selected_members_of_an_incident_are_marked(db):
     node, *queues = [one for one in api.get("/problems")["items"] if one["incident"]]
     path = f"/brokers/{node['broker_id']}/problems/{node['key']}/expect"
     assert api.status(path, "POST", {"recurring": True}) == 422
-    Page.open(signed_in(user), path).press(MARK, member=[one["key"] for one in queues[1:]])
+    refused = Page.open(signed_in(user), path).press(MARK, member=[one["key"] for one in queues[1:]], seen="other")
+    assert refused.status == 422
+    refused.press(MARK)
     assert [one["name"] for one in api.get("/problems")["items"]] == [queues[0]["name"], "unrelated"]
 
 
@@ -266,3 +268,15 @@ def test_the_tab_counts_the_rows_that_the_user_can_see(shop, path, apply_file):
         for client in (shop.client, stranger)
     ]
     assert counts == ["3", "0"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_refusing", [False, True])
+def test_a_reached_limit_is_an_outage_only_if_it_refuses_clients(shop, is_refusing):
+    shop.wait(30)
+    limit = replace(ODD, code="connection_limit", level=100, unit="% of the limit", may_be_intended=not is_refusing)
+    store_findings(shop.broker, "timeouts", replace(limit, severity=Severity.CRITICAL) if is_refusing else limit)
+    text = shop.open_dialog().text
+    assert ("That is an outage" in text) == is_refusing
+    assert ("Every time" in text) == ("team files" in text) == (not is_refusing)
+    assert "Reopen above" not in text
