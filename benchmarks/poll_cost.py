@@ -74,8 +74,8 @@ class _Period:
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_against_argument(parser)
     parser.add_argument("--queues", type=int, default=10_000)
-    parser.add_argument("--seconds", type=int, default=120, help="the length of the first and the last period")
-    parser.add_argument("--settle", type=int, default=170, help="seconds for the backlogs to become problems")
+    # The routine checks run every 5 minutes, so a shorter period can include them for one version only.
+    parser.add_argument("--seconds", type=int, default=310, help="the length of each period")
 
 
 def run(options: argparse.Namespace) -> None:
@@ -111,7 +111,7 @@ def _measure_periods(
         lift_budgets([version.server for version in versions], options.seconds // 2)
         periods = {"healthy": _measure_period(versions, vhosts, options.seconds)}
         fill_queues(broker, vhosts, options.queues)
-        periods["problems opening"] = _measure_period(versions, vhosts, options.settle)
+        periods["problems opening"] = _measure_period(versions, vhosts, options.seconds)
         periods["many problems"] = _measure_period(versions, vhosts, options.seconds)
         return periods
 
