@@ -40,6 +40,10 @@ class Scheduler(beat.Scheduler):
         """Wake up on time. By default, Celery wakes up 10 ms early and busy-waits until the task is due."""
         return n + drift
 
+    def schedules_equal(self, *_schedules: object, **_named: object) -> bool:
+        """The schedule never changes. By default, Celery compares all of its entries before and after each task."""
+        return True
+
     def setup_schedule(self) -> None:
         super().setup_schedule()
         self._start_schedule(self.app.now())

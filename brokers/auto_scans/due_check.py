@@ -16,4 +16,7 @@ def find_due_rules(now_ms: int) -> QuerySet[AutoScanRule]:
 
 
 def list_due_broker_ids(now_ms: int) -> list[int]:
+    # Beat calls this every second, and building the joins costs several times as much as this query.
+    if not AutoScanRule.objects.exists():
+        return []
     return sorted(set(find_due_rules(now_ms).values_list("broker_id", flat=True)))

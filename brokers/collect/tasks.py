@@ -47,8 +47,8 @@ def dispatch() -> int:
     sent = 0
     for broker_id in list_broker_ids_due_for_poll(moment, PollType.METRICS):
         sent += _claim_and_enqueue_poll(broker_id, moment, PollType.METRICS)
-    readings = count_refreshes_that_can_start(moment)
-    if readings:
+    # Most calls are for a single poll, which is no longer due.
+    if is_anything_due(moment) and (readings := count_refreshes_that_can_start(moment)):
         for broker_id in list_broker_ids_due_for_poll(moment, PollType.DEFINITIONS)[:readings]:
             sent += _claim_and_enqueue_poll(broker_id, moment, PollType.DEFINITIONS)
     return sent

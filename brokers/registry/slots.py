@@ -68,6 +68,7 @@ class ObjectIndex:
     by_slot: dict[str, dict[int, KnownObject]] = field(default_factory=dict)
     by_name: dict[str, dict[ObjectName, int]] = field(default_factory=dict)
     gone: dict[str, set[int]] = field(default_factory=dict)
+    _details: dict[str, frozenset[bytes]] = field(default_factory=dict, init=False, repr=False, compare=False)
 
     def refresh(self) -> bool:
         """Load the objects that changed since the last call, and return whether there were any."""
@@ -97,7 +98,16 @@ class ObjectIndex:
             highest = max(highest, revision)
             changed = True
         self.revision = highest
+        if changed:
+            self._details = {}
         return changed
+
+    def get_distinct_details(self, kind: str) -> frozenset[bytes]:
+        """Return the encoded details of one kind of object, which can include those of deleted objects."""
+        details = self._details
+        if kind not in details:
+            details[kind] = frozenset(one.detail for one in self.by_slot.get(kind, {}).values())
+        return details[kind]
 
     def count(self, kind: str) -> int:
         """Return the number of objects of a kind, excluding deleted ones."""

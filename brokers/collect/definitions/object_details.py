@@ -119,11 +119,22 @@ def find_temporary_queues(declared: BrokerDefinitions) -> set[ObjectName]:
     policies = {(entry.vhost, entry.name): entry for entry in declared.policies or ()}
     operators = _group_by_vhost(declared.operator_policies)
     version = _get_broker_version(declared)
-    return {
-        ObjectName(queue.vhost, queue.name)
-        for queue in declared.queues or ()
-        if is_temporary_queue(queue.name, _build_queue_detail(queue, policies, operators.get(queue.vhost, ()), version))
-    }
+    expiring = {one.vhost for one in (*policies.values(), *(declared.operator_policies or ())) if "expires" in one.keys}
+    temporary = set()
+    for queue in declared.queues or ():
+        # Applying policies is slow, and matters only if one sets an expiry.
+        if queue.vhost in expiring or "expires" in (queue.effective_policy or ()):
+            detail = _build_queue_detail(queue, policies, operators.get(queue.vhost, ()), version)
+        else:
+            detail = QueueDetail(
+                durable=queue.durable,
+                auto_delete=queue.auto_delete,
+                exclusive=queue.exclusive,
+                arguments=queue.declared_arguments,
+            )
+        if is_temporary_queue(queue.name, detail):
+            temporary.add(ObjectName(queue.vhost, queue.name))
+    return temporary
 
 
 def _encode_node_detail(node: Node, declared: BrokerDefinitions) -> bytes:

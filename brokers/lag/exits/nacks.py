@@ -49,7 +49,7 @@ def add_nack_rates(directory: ObjectIndex, snapshot: Snapshot) -> Snapshot:
 def _load_rates(directory: ObjectIndex, snapshot: Snapshot) -> Floats | None:
     """Return the nack rate of each of the snapshot's vhosts, or None if there is no recent poll to estimate it from."""
     slots = snapshot.table(Kind.VHOST).slots
-    details = {one.detail for kind in (Kind.QUEUE, Kind.VHOST) for one in directory.by_slot.get(kind, {}).values()}
+    details = directory.get_distinct_details(Kind.QUEUE) | directory.get_distinct_details(Kind.VHOST)
     # Most brokers have no such queue, so their polls don't need the rates of all queues.
     if not any(map(_MAY_REJECT.search, details)):
         return np.zeros(len(slots))
