@@ -6,7 +6,6 @@ filters the result by each user's permissions.
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
@@ -37,15 +36,7 @@ NAN = float("nan")
 
 @dataclass(frozen=True, slots=True)
 class VhostHealth:
-    """A vhost's metrics and its counts of unhealthy queues.
-
-    Rates are per second, and NaN means unknown. A queue is counted in at most one of these fields:
-
-    - `down`: the number of queues that are down.
-    - `losing`: the number of full queues that are losing messages.
-    - `unconsumed`: the number of queues with a backlog and no consumers.
-    - `trouble`: the worst consumer problem among all other queues, as (consumer state, number of queues).
-    """
+    """A vhost's metrics. Rates are per second, and NaN means unknown."""
 
     slot: int
     name: str
@@ -60,10 +51,6 @@ class VhostHealth:
     confirm_gap: float = NAN
     return_rate: float = NAN
     drop_rate: float = NAN
-    unconsumed: int = 0
-    losing: int = 0
-    down: int = 0
-    trouble: tuple[ConsumerState, int] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,7 +127,7 @@ def _run_steps(snapshot: LatestSnapshot, lost_before: Mapping[int, float]) -> He
     nodes = run.call(Step.NODE_SUMMARY, lambda: _build_node_summaries(snapshot.table(Kind.NODE)), default=None)
     summaries = run.call(
         Step.VHOST_SUMMARY,
-        lambda: tuple(_build_vhost_health(snapshot, row, troubles) for row in range(len(vhosts))),
+        lambda: tuple(_build_vhost_health(snapshot, row) for row in range(len(vhosts))),
         default=None,
     )
     slots = snapshot.table(Kind.QUEUE).slots
@@ -219,31 +206,11 @@ _VHOST_FIGURES = (
 )
 
 
-_OTHERS = frozenset({ConsumerState.STALLED, ConsumerState.STARVED, ConsumerState.FALLING_BEHIND})
-
-
-def _build_vhost_health(snapshot: LatestSnapshot, row: int, troubles: Sequence[QueueGroup]) -> VhostHealth:
+def _build_vhost_health(snapshot: LatestSnapshot, row: int) -> VhostHealth:
     vhost = snapshot.table(Kind.VHOST).objects[row]
     detail = decode_object_detail(vhost.detail, VhostDetail)
     figures = {name: float(get_metric_column(snapshot, Kind.VHOST, name)[row]) for name in _VHOST_FIGURES}
-    own = [group for group in troubles if group.vhost == vhost.name]
-    running = [group for group in own if not group.broken]
-    others = Counter[ConsumerState]()
-    for group in running:
-        if group.state in _OTHERS and not group.is_losing_messages:
-            others[group.state] += group.queues
-    return VhostHealth(
-        vhost.slot,
-        vhost.name,
-        detail.readable,
-        **figures,
-        unconsumed=sum(
-            group.queues for group in running if group.state is ConsumerState.STOPPED and not group.is_losing_messages
-        ),
-        down=sum(group.queues for group in own if group.broken),
-        losing=sum(group.queues for group in running if group.is_losing_messages),
-        trouble=max(others.items(), default=None),
-    )
+    return VhostHealth(vhost.slot, vhost.name, detail.readable, **figures)
 
 
 def is_reported_as_stuck(snapshot: LatestSnapshot, slot: int, consumer: str) -> bool:

@@ -91,7 +91,7 @@ def test_unrestricted_viewer_sees_all_broker_data() -> None:
     [facts] = list_broker_states(load_rights(make_user("v", (Role.VIEWER, broker))), now())
     assert (facts.condition, facts.version, facts.get_metric_total("ready")) == (Condition.LIVE, "4.3.6", 75)
     assert facts.get_metric_total("publish_rate") == pytest.approx(20)
-    assert [vhost.name for vhost in facts.vhosts if vhost.unconsumed] == ["mine", "theirs"]
+    assert [vhost.name for vhost in facts.vhosts] == ["mine", "theirs"]
     assert [(group.vhost, group.messages) for group in facts.dead_letters] == [("theirs", 10)]
 
 
@@ -105,12 +105,10 @@ def test_retry_queues_need_no_consumers() -> None:
     ]
     vhosts = [SnapshotObject("", name, {"queues": 1, "ready": 5}, VhostDetail()) for name in ("v", "w")]
     append_snapshot(broker, {Kind.VHOST: vhosts, Kind.QUEUE: queues}, at_ms=now())
-    [facts] = list_broker_states(load_rights(make_user("v", Role.VIEWER)), now())
     detect_problems(broker)
     assert [(one.vhost, one.name, one.messages) for one in get_current_findings(broker.pk).findings] == [
         ("w", "orders", 7)
     ]
-    assert {vhost.name: vhost.unconsumed for vhost in facts.vhosts} == {"v": 0, "w": 1}
 
 
 def make_broker_with_full_queue(at_ms: int, arguments: Mapping[str, object] | None = None, **fields: Any) -> Broker:
@@ -222,7 +220,7 @@ def test_restricted_user_gets_totals_of_their_vhosts() -> None:
     assert facts.get_metric_total("publish_rate") == pytest.approx(10)
     assert np.isnan(facts.get_metric_total("connections"))
     assert (facts.nodes, facts.erlang, facts.username, facts.dead_letters) == ((), "", "", ())
-    assert [vhost.name for vhost in facts.vhosts if vhost.unconsumed] == ["mine"]
+    assert [vhost.name for vhost in facts.vhosts] == ["mine"]
     assert facts.get_sparkline("ready")[1][-1] == 5
     assert np.isnan(facts.get_sparkline("connections")[1]).all()
 
