@@ -6,7 +6,7 @@ filters the result by each user's permissions.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
@@ -14,43 +14,21 @@ from brokers import clock
 from brokers.by_broker import BrokerCache
 from brokers.health.dead_letter_sources import trace_dead_letter_growth
 from brokers.health.dead_letters import DeadLetters, summarize_dead_letters
-from brokers.health.details import decode_object_detail, get_queue_traits
+from brokers.health.details import get_queue_traits
 from brokers.health.failures import QueueFailure
-from brokers.health.nodes import FIGURES, NodeHealth, build_node_name_shortener
+from brokers.health.nodes import NodeHealth
 from brokers.health.outcomes import load_exit_history
 from brokers.health.queue_checks import QueueChecks
 from brokers.health.queues import (
     QueueGroup,
 )
 from brokers.health.steps import Step
+from brokers.health.summary import NAN, VhostHealth, _build_node_summaries, _build_vhost_health
 from brokers.lag.exits.failure_state import FailureState
 from brokers.lag.state import ConsumerState
-from brokers.metrics.current_values import get_metric_column
 from brokers.periodic.parts import PartRun
-from brokers.registry.details import NodeDetail, VhostDetail
-from brokers.series.latest_snapshot import LatestMetrics, LatestSnapshot
+from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
-
-NAN = float("nan")
-
-
-@dataclass(frozen=True, slots=True)
-class VhostHealth:
-    """A vhost's metrics. Rates are per second, and NaN means unknown."""
-
-    slot: int
-    name: str
-    readable: bool | None = None
-    queues: float = NAN
-    ready: float = NAN
-    unacked: float = NAN
-    publish_rate: float = NAN
-    ack_rate: float = NAN
-    deliver_rate: float = NAN
-    confirm_rate: float = NAN
-    confirm_gap: float = NAN
-    return_rate: float = NAN
-    drop_rate: float = NAN
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,38 +157,6 @@ def get_cached_dead_letter_totals(broker_id: int) -> tuple[int, tuple[DeadLetter
     if cached is None or Step.DEAD_LETTERS in cached.analysis.failed:
         return 0, ()
     return cached.snapshot.at_ms, cached.analysis.dead_letters
-
-
-def _build_node_summaries(table: LatestMetrics) -> tuple[NodeHealth, ...]:
-    short = build_node_name_shortener(node.name for node in table.objects)
-    return tuple(_build_node_summary(table, row, short) for row in range(len(table.objects)))
-
-
-def _build_node_summary(table: LatestMetrics, row: int, short: Callable[[str], str]) -> NodeHealth:
-    node = table.objects[row]
-    detail = decode_object_detail(node.detail, NodeDetail)
-    return NodeHealth(
-        slot=node.slot,
-        name=node.name,
-        partitions=detail.partitions,
-        rabbitmq_version=detail.rabbitmq_version or "",
-        erlang_version=detail.erlang_version or "",
-        short=short(node.name),
-        **{name: float(table.get_metric_values(name)[row]) for name in FIGURES},
-    )
-
-
-_VHOST_FIGURES = (
-    *("queues", "ready", "unacked", "publish_rate", "ack_rate", "deliver_rate"),
-    *("confirm_rate", "confirm_gap", "return_rate", "drop_rate"),
-)
-
-
-def _build_vhost_health(snapshot: LatestSnapshot, row: int) -> VhostHealth:
-    vhost = snapshot.table(Kind.VHOST).objects[row]
-    detail = decode_object_detail(vhost.detail, VhostDetail)
-    figures = {name: float(get_metric_column(snapshot, Kind.VHOST, name)[row]) for name in _VHOST_FIGURES}
-    return VhostHealth(vhost.slot, vhost.name, detail.readable, **figures)
 
 
 def is_reported_as_stuck(snapshot: LatestSnapshot, slot: int, consumer: str) -> bool:

@@ -14,8 +14,8 @@ from pydantic import Field, create_model
 from pydantic.fields import FieldInfo
 
 from brokers.collect.state import Condition
-from brokers.health.analysis import VhostHealth
 from brokers.health.nodes import NodeHealth
+from brokers.health.summary import VhostHealth
 from brokers.metrics.current_values import PACE, get_metric_value
 from brokers.metrics.registry import get_metric_definition, list_metric_names
 from brokers.registry.credentials import SECRETS

@@ -13,8 +13,8 @@ from numpy.typing import NDArray
 
 from brokers.collect.pacing.reasons import redact_cluster_details
 from brokers.collect.state import BrokerState
-from brokers.health.analysis import NAN
 from brokers.health.broker_facts import BrokerFacts, load_broker_facts
+from brokers.health.summary import NAN
 from brokers.rabbitmq.errors import build_grant_command
 from brokers.rabbitmq.hosting import Grant, GrantMethod
 from brokers.registry.models import Broker

@@ -7,7 +7,7 @@ import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from brokers.health.analysis import VhostHealth
+from brokers.health.summary import VhostHealth
 from brokers.incidents.problem import Problem
 from brokers.series.metrics import Kind
 from brokers.severity import Severity, get_severity_rank
