@@ -12,10 +12,10 @@ from brokers.collect.fetching.capability_cache import (
     describe_prometheus_problems,
 )
 from brokers.collect.state import BrokerState, Condition, get_broker_state, is_data_expired
-from brokers.health.analysis import VhostHealth, analyze_snapshot
 from brokers.health.dead_letters import DeadLetters
 from brokers.health.duplicate_clusters import Cluster
 from brokers.health.nodes import NodeHealth
+from brokers.health.summary import VhostHealth, summarize_snapshot
 from brokers.periodic.parts import PartRun
 from brokers.rabbitmq.identity import Identity
 from brokers.registry.models import Broker
@@ -57,8 +57,6 @@ class BrokerFacts:
     vhosts: tuple[VhostHealth, ...] = ()
     dead_letters: tuple[DeadLetters, ...] = ()
     totals: Mapping[str, float] = field(default_factory=dict)
-    # Messages lost per second by full queues, keyed by slot.
-    lost: Mapping[int, float] = field(default_factory=dict)
     # The cluster's identity, used to detect a cluster that was added twice. None if unknown.
     cluster: Cluster | None = None
     # The reason why each unavailable metric is missing, keyed by metric name.
@@ -146,23 +144,22 @@ def _add_snapshot(bare: F, broker: Broker, now_ms: int) -> F:
     snapshot = get_latest_snapshot(broker.id)
     if snapshot is None:
         return bare
-    analysed = analyze_snapshot(snapshot)
+    summary = summarize_snapshot(snapshot)
     capabilities = _decode_capabilities(broker)
     return replace(
         bare,
         at_ms=snapshot.at_ms,
         outdated=bare.condition is Condition.LATE and is_data_expired(broker, snapshot.at_ms, now_ms),
         # Fall back to the version of the node that responded.
-        version=_format_versions(node.rabbitmq_version for node in analysed.nodes)
+        version=_format_versions(node.rabbitmq_version for node in summary.nodes)
         or (capabilities.version if capabilities else ""),
-        erlang=_format_versions(node.erlang_version for node in analysed.nodes),
-        nodes=analysed.nodes,
-        vhosts=analysed.vhosts,
-        dead_letters=analysed.dead_letters,
-        totals=analysed.totals,
-        lost=analysed.lost,
-        cluster=_identify_cluster(capabilities, snapshot.at_ms, analysed.nodes),
-        failed_parts=analysed.failed,
+        erlang=_format_versions(node.erlang_version for node in summary.nodes),
+        nodes=summary.nodes,
+        vhosts=summary.vhosts,
+        dead_letters=summary.dead_letters,
+        totals=summary.totals,
+        cluster=_identify_cluster(capabilities, snapshot.at_ms, summary.nodes),
+        failed_parts=summary.failed,
         snapshot=snapshot,
     )
 

@@ -31,6 +31,18 @@ def estimate_seconds_until_full(limit: LengthLimit, ready: float, size: float, g
     return 60 * (capacity - ready) / growth_per_minute if growth_per_minute > 0 and ready < capacity else math.inf
 
 
+def forecast_seconds_until_full(snapshot: LatestSnapshot, row: int) -> float:
+    """Return infinity if the queue isn't approaching a limit at which it loses messages."""
+    table = snapshot.table(Kind.QUEUE)
+    limit = get_queue_traits(table.objects[row]).loses_above
+    if limit is None:
+        return math.inf
+    ready = float(table.get_metric_values("ready")[row])
+    size = float(table.get_metric_values("message_bytes")[row])
+    growth = float(get_metric_column(snapshot, Kind.QUEUE, "growth")[row])
+    return estimate_seconds_until_full(limit, ready, size, growth)
+
+
 def find_nearly_full_queues(snapshot: LatestSnapshot, intended: Collection[tuple[str, str]] = ()) -> dict[int, float]:
     """Find the queues that will be full and start losing messages within `HORIZON_S` seconds.
 
@@ -38,14 +50,13 @@ def find_nearly_full_queues(snapshot: LatestSnapshot, intended: Collection[tuple
     their overflow are skipped. So are temporary queues and those in `intended`, which drop messages on purpose.
     """
     table = snapshot.table(Kind.QUEUE)
-    ready, size = table.get_metric_values("ready"), table.get_metric_values("message_bytes")
+    ready = table.get_metric_values("ready")
     filling = {}
     for row in np.flatnonzero(ready > 0).tolist():
         queue = table.objects[row]
         limit = get_queue_traits(queue).loses_above
         if limit is not None and (queue.vhost, queue.name) not in intended and not is_known_as_temporary(queue):
-            growth = get_metric_column(snapshot, Kind.QUEUE, "growth")[row]
-            seconds = estimate_seconds_until_full(limit, float(ready[row]), float(size[row]), float(growth))
+            seconds = forecast_seconds_until_full(snapshot, row)
             if seconds <= HORIZON_S:
                 filling[row] = seconds
     return filling

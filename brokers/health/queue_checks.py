@@ -13,7 +13,6 @@ from brokers.health.expectations import load_expectations
 from brokers.health.failures import QueueFailure, find_failing_queues
 from brokers.health.filling import find_nearly_full_queues
 from brokers.health.message_loss import compute_loss_rates
-from brokers.health.own_reads import find_queues_being_read_by_warren
 from brokers.health.problem import Code
 from brokers.health.queues import QueueGroup, build_queue_group, group_rows_by_vhost
 from brokers.health.steps import Step
@@ -31,13 +30,13 @@ class QueueChecks:
     Each check sets its attribute last, so that a check that fails hides no queue from the later ones.
     """
 
-    def __init__(self, snapshot: LatestSnapshot, lost_before: Mapping[int, float]) -> None:
+    def __init__(self, snapshot: LatestSnapshot, lost_before: Mapping[int, float], held: frozenset[int]) -> None:
         self._snapshot = snapshot
         self._lost_before = lost_before
         self._get_expectations = cache(lambda: load_expectations(snapshot.broker_id))
         self._down: set[int] = set()
         self._stalled: set[int] = set()
-        self.held: frozenset[int] = frozenset()
+        self._held: set[int] = set(np.searchsorted(snapshot.table(Kind.QUEUE).slots, sorted(held)).tolist())
         self.lost: dict[int, float] = {}
         self.filling: dict[int, float] = {}
         self.failures: dict[int, QueueFailure] = {}
@@ -52,9 +51,6 @@ class QueueChecks:
 
         A queue that Warren itself is reading is not reported for consumer problems.
         """
-        self.held = run.call(
-            Step.OWN_READS, lambda: find_queues_being_read_by_warren(self._snapshot), default=self.held
-        )
         checks = {
             Step.QUEUE_DOWN: self._check_availability,
             Step.MESSAGE_LOSS: self._check_message_loss,
@@ -120,7 +116,7 @@ class QueueChecks:
         expected = self._select_queues_with_expected_faults(overflowing | explained)
         # An expected fault must not hide a dead consumer. A slow one is why the drops are expected.
         dead = stopped | set(states[ConsumerState.STALLED].tolist())
-        reported = {*self._down, *self.held, *(explained - expected), *(overflowing - (expected & dead))}
+        reported = {*self._down, *self._held, *(explained - expected), *(overflowing - (expected & dead))}
         groups = []
         for state, rows in states.items():
             by_vhost = group_rows_by_vhost(self._snapshot, (row for row in rows.tolist() if row not in reported))
@@ -137,7 +133,7 @@ class QueueChecks:
 
     def _check_stuck_consumers(self) -> list[QueueGroup]:
         found = queues.find_stuck_consumers_per_queue(self._snapshot)
-        stuck = {row: len(names) for row, names in found.items() if row not in self.held}
+        stuck = {row: len(names) for row, names in found.items() if row not in self._held}
         by_vhost = group_rows_by_vhost(self._snapshot, sorted(stuck.keys() - self._down - self._stalled))
         groups = [
             queues.group_queues_with_stuck_consumers(self._snapshot, vhost, rows) for vhost, rows in by_vhost.items()

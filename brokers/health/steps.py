@@ -10,6 +10,7 @@ class Step(StrEnum):
 
     NODE_SUMMARY = "Node summary"
     VHOST_SUMMARY = "Vhost summary"
+    DEAD_LETTER_SUMMARY = "Dead-letter summary"
     OWN_READS = "Peek and scan check"
     QUEUE_DOWN = "Queue availability check"
     MESSAGE_LOSS = "Message loss check"

@@ -17,8 +17,6 @@ from brokers.health.steps import Step
 from brokers.health.text.failures import describe_queue_failure
 from brokers.lag.exits.failure_state import FailureState
 from brokers.problems.finding import Finding
-from brokers.series.latest_snapshot import LatestSnapshot
-from brokers.series.metrics import Kind
 from brokers.severity import Severity
 
 _build_template = partial(Finding, kind="queue", severity=Severity.WARNING, weight=25)
@@ -54,11 +52,12 @@ def _detect(context: Context) -> Result:
         # The `discards` detector reports the failures that destroy their messages.
         slots = [slot for slot, failure in failures.items() if failure.state is state and not failure.loss]
         for slot, finding in build_queue_findings(context.snapshot, slots, template).items():
-            findings.append(_add_measurements(finding, failures[slot]))
+            detail = describe_queue_failure(context.snapshot, slot, failures[slot])
+            findings.append(_add_measurements(finding, failures[slot], detail))
     return Result(findings)
 
 
-def _add_measurements(finding: Finding, failure: QueueFailure) -> Finding:
+def _add_measurements(finding: Finding, failure: QueueFailure, detail: str) -> Finding:
     seen = failure.outcomes
     minutes = max(seen.span_s, 1) / 60
     if failure.state is FailureState.FAILING:
@@ -73,15 +72,11 @@ def _add_measurements(finding: Finding, failure: QueueFailure) -> Finding:
         level = seen.requeued / minutes
     return msgspec.structs.replace(
         finding,
+        detail=detail,
         severity=Severity.CRITICAL if failure.is_critical else Severity.WARNING,
         messages=round(messages) if messages > 0 else None,
         level=float(level) if level > 0 else None,
     )
 
 
-def _describe(finding: Finding, snapshot: LatestSnapshot, row: int) -> tuple[str, str]:
-    slot = snapshot.table(Kind.QUEUE).objects[row].slot
-    return finding.title, describe_queue_failure(snapshot, slot)
-
-
-DETECTOR = Detector(name="failing", label=Step.FAILING.value, detect=_detect, describe=_describe)
+DETECTOR = Detector(name="failing", label=Step.FAILING.value, detect=_detect)

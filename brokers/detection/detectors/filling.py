@@ -10,8 +10,7 @@ from brokers.detection.analyzed import (
     require_analysis,
 )
 from brokers.detection.detector import Context, Detector, Result
-from brokers.health.analysis import analyze_snapshot
-from brokers.health.filling import CRITICAL_S
+from brokers.health.filling import CRITICAL_S, HORIZON_S, forecast_seconds_until_full
 from brokers.health.problem import Code
 from brokers.health.queues import TROUBLES, QueueGroup, group_nearly_full_queues
 from brokers.health.steps import Step
@@ -59,9 +58,8 @@ def _detect(context: Context) -> Result:
 
 
 def _describe(finding: Finding, snapshot: LatestSnapshot, row: int) -> tuple[str, str]:
-    slot = snapshot.table(Kind.QUEUE).objects[row].slot
-    full_in_s = analyze_snapshot(snapshot).filling.get(slot)
-    if full_in_s is None:
+    full_in_s = forecast_seconds_until_full(snapshot, row)
+    if full_in_s > HORIZON_S:
         return finding.title, ""
     return _describe_nearly_full_queue(group_nearly_full_queues(snapshot, finding.vhost, [row], {row: full_in_s}))
 

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from brokers.detection.detector import Context, Detector, Result
-from brokers.health.analysis import analyze_snapshot
 from brokers.health.broker_facts import find_unreachable_address
 from brokers.health.problem import Code
+from brokers.health.summary import summarize_snapshot
 from brokers.problems.finding import OUTAGE_DELAY_MS, Finding
 from brokers.rabbitmq.endpoint import format_host_port
 from brokers.severity import Severity
 
 
 def _detect(context: Context) -> Result:
-    away = find_unreachable_address(context.broker, analyze_snapshot(context.snapshot).nodes)
+    away = find_unreachable_address(context.broker, summarize_snapshot(context.snapshot).nodes)
     if away is None:
         return Result()
     fallback = f" Warren is using {away.instead} at {format_host_port(away.url)} as a fallback." if away.url else ""

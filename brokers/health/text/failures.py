@@ -5,8 +5,8 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
-from brokers.health.analysis import analyze_snapshot
 from brokers.health.details import describe_application, get_queue_traits
+from brokers.health.failures import QueueFailure
 from brokers.health.outcomes import Outcomes
 from brokers.lag.exits.failure_state import FailureState
 from brokers.lag.state import ConsumerState
@@ -16,14 +16,9 @@ from brokers.text import formats
 from brokers.text.wording import format_quantity, format_truncated_list
 
 
-def describe_queue_failure(snapshot: LatestSnapshot | None, slot: int) -> str:
-    """Return the evidence of a queue's failure state, or an empty string if it has none."""
-    if snapshot is None:
-        return ""
+def describe_queue_failure(snapshot: LatestSnapshot, slot: int, failure: QueueFailure) -> str:
     table = snapshot.table(Kind.QUEUE)
-    failure, row = analyze_snapshot(snapshot).failures.get(slot), table.find_row(slot)
-    if failure is None or row is None:
-        return ""
+    row = int(table.slots.searchsorted(slot))
     seen, ready = failure.outcomes, table.get_value(slot, "ready")
     if math.isnan(seen.span_s):
         details = ["The latest message counts are unknown."]

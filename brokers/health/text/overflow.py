@@ -8,8 +8,8 @@ from brokers.text.wording import format_quantity
 from brokers.units.plurals import pluralize
 
 
-def describe_full_queue(limit: LengthLimit | None, lost: float = 0.0) -> str:
-    """Describe what a full queue is doing with its messages, and how many it is losing.
+def describe_full_queue(limit: LengthLimit | None) -> str:
+    """Describe what a full queue is doing with its messages.
 
     `limit` is the length limit that the queue has reached. If it is None, return an empty string.
     """
@@ -21,11 +21,10 @@ def describe_full_queue(limit: LengthLimit | None, lost: float = 0.0) -> str:
         does = "dead-lettering its oldest messages"
     else:
         does = "dropping its oldest messages"
-    loses = f" The queue is full and is discarding {format_loss_rate(lost)}." if lost > 0 else ""
     most = (
         formats.format_size(limit.size or 0) if limit.messages is None else format_quantity(limit.messages, "message")
     )
-    return f"The queue is full ({most}) and is {does}.{loses}"
+    return f"The queue is full ({most}) and is {does}."
 
 
 def advise_on_full_queue(*, refuses: bool, is_stalled: bool) -> str:

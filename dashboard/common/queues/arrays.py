@@ -17,7 +17,6 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.by_broker import BrokerCache
-from brokers.health.analysis import analyze_snapshot
 from brokers.metrics.current_values import get_metric_column
 from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.registry.details import QueueDetail
@@ -262,11 +261,6 @@ class BrokerQueues:
     def has_complete_data(self) -> bool:
         """Whether the data is current and every node responded to the last poll."""
         return self.fresh and self.snapshot is not None and self.snapshot.complete
-
-    @property
-    def message_loss_rates(self) -> Mapping[int, float]:
-        """The rate at which each full queue loses messages, keyed by queue ID."""
-        return analyze_snapshot(self.snapshot).lost if self.fresh and self.snapshot is not None else {}
 
     def arrange_by_row(self, by_slot: Mapping[int, float]) -> Floats:
         """Return the value of each visible queue, or NaN if it has none."""

@@ -12,10 +12,10 @@ from functools import lru_cache
 
 import numpy as np
 
-from brokers.health.analysis import analyze_snapshot
 from brokers.health.expectations import list_queues_with_expected_drops
 from brokers.health.message_loss import flag_overflowing_queues
 from brokers.health.problem import Code
+from brokers.health.summary import summarize_snapshot
 from brokers.health.text.consumers import describe_consumer_state
 from brokers.lag.consumer_evidence import ConsumerStateMetrics
 from brokers.lag.exits.failure_state import FailureState
@@ -276,7 +276,7 @@ def _get_consumer_states(rows: QueueRows) -> Floats:
     A queue can look stalled while Warren itself is holding its messages, so such a queue gets NaN (unknown).
     """
     flags = [
-        np.isin(part.table.slots[part.visible], list(analyze_snapshot(part.snapshot).held) if part.snapshot else [])
+        np.isin(part.table.slots[part.visible], list(summarize_snapshot(part.snapshot).held) if part.snapshot else [])
         for part in rows.parts
     ]
     named = rows.get_metric("consumer_state")

@@ -10,8 +10,9 @@ from typing import Final, NamedTuple
 from brokers.by_broker import BrokerCache
 from brokers.detection.detector import Schedule
 from brokers.detection.registry import list_detectors
-from brokers.health.analysis import HealthAnalysis, analyze_snapshot
 from brokers.health.broker_facts import BrokerFacts
+from brokers.health.details import get_queue_traits
+from brokers.health.filling import HORIZON_S, forecast_seconds_until_full
 from brokers.health.problem import Code
 from brokers.incidents.broker_problems import is_detection_late
 from brokers.incidents.wording import describe_finding
@@ -112,27 +113,29 @@ def _judge_queues(snapshot: LatestSnapshot, current: CurrentFindings) -> Verdict
         if (own := [one for one in found if one.detected_severity in {Severity.CRITICAL, Severity.WARNING}])
     }
     queues = snapshot.table(Kind.QUEUE).objects if faults else ()
-    findings = {queue.slot: faults[key] for queue in queues if (key := (queue.vhost, queue.name)) in faults}
-    analysis = analyze_snapshot(snapshot)
-    by_slot = {
-        slot: _judge_queue(tuple(_summarize(one, analysis, slot) for one in own), analysis.stuck.get(slot, 0))
-        for slot, own in findings.items()
-    }
+    findings = {}
+    by_slot = {}
+    for row, queue in enumerate(queues):
+        if listed := faults.get((queue.vhost, queue.name)):
+            findings[queue.slot] = listed
+            summaries = tuple(_summarize(one, snapshot, row) for one in listed)
+            by_slot[queue.slot] = _judge_queue(summaries, len(get_queue_traits(queue).stuck))
     return Verdicts(by_slot, findings)
 
 
-def _summarize(finding: Finding, analysis: HealthAnalysis, slot: int) -> _Summary:
+def _summarize(finding: Finding, snapshot: LatestSnapshot, row: int) -> _Summary:
     state = _STATES.get(finding.code, State.PROBLEM)
     title = finding.title
     if state is State.PROBLEM and finding.is_loss and not finding.is_event:
         # The API has always reported a failing queue as failing, even if it loses what fails.
-        is_failing = slot in analysis.failures and analysis.failures[slot].state is FailureState.FAILING
+        is_failing = snapshot.table(Kind.QUEUE).get_metric_values("failure_state")[row] == FailureState.FAILING
         state = State.FAILING if is_failing else State.LOSING
         title = STATE_BADGES[State.LOSING].word
     elif state is not State.PROBLEM:
         title = STATE_BADGES[state].word
-    elif finding.code == Code.FILLING and slot in analysis.filling and finding.verdict is None:
-        title = f"Full in {max(1, round(analysis.filling[slot] / 60))} min"
+    elif finding.code == Code.FILLING and finding.verdict is None:
+        seconds = forecast_seconds_until_full(snapshot, row)
+        title = f"Full in {max(1, round(seconds / 60))} min" if seconds <= HORIZON_S else title
     if finding.verdict and finding.is_loss:
         title = "Drops messages"
     return _Summary(finding.code, title, finding.severity, state, finding.is_expected, finding.is_question)

@@ -7,7 +7,7 @@ from collections import defaultdict
 from dataclasses import dataclass
 from functools import cached_property
 
-from brokers.health.analysis import analyze_snapshot
+from brokers.health.summary import summarize_snapshot
 from brokers.metrics.current_values import get_metric_column, get_metric_value
 from brokers.nul_characters import remove_nul_characters
 from brokers.registry.details import DOWN, QueueDetail
@@ -73,7 +73,7 @@ class VisibleQueue:
     @property
     def is_stalled_by_warren(self) -> bool:
         """Whether the queue looks stalled merely because Warren itself is holding its messages."""
-        return self.facts.snapshot is not None and self.slot in analyze_snapshot(self.facts.snapshot).held
+        return self.facts.snapshot is not None and self.slot in summarize_snapshot(self.facts.snapshot).held
 
     @cached_property
     def verdicts(self) -> Verdicts:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from brokers.collect.definitions.dead_letter_overrides import set_override
-from brokers.health.analysis import clear_analysis_cache
+from brokers.health.summary import clear_summary_cache
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import Actor, act
 from dashboard.accounts.rights import Role
@@ -32,6 +32,6 @@ def override_dead_letter_queue_detection(
         intent={"is_dead_letter_queue": override},
     ) as done:
         set_override(broker, vhost, name, override)
-        clear_analysis_cache(broker.pk)
+        clear_summary_cache(broker.pk)
         done.detail = _RESULTS[override]
     return done.detail

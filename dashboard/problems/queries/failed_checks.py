@@ -8,6 +8,7 @@ from brokers import clock
 from brokers.alerts.apps import EVALUATION, RULE_PART
 from brokers.detection.detector import Schedule
 from brokers.detection.registry import get_detectors
+from brokers.health.steps import Step
 from brokers.periodic.models import FAILURE_EXPIRES_MS, TaskStatus
 from dashboard.common.metrics.facts import VisibleBrokerState
 
@@ -15,7 +16,11 @@ from dashboard.common.metrics.facts import VisibleBrokerState
 def find_failed_checks(all_facts: Sequence[VisibleBrokerState]) -> dict[int, list[str]]:
     """Return the labels of the failed checks by broker ID, for the brokers that have any."""
     labels = {facts.id: set(facts.failed_parts) for facts in all_facts}
-    in_background = {EVALUATION, *(one.label for one in get_detectors().values() if one.schedule is not Schedule.POLL)}
+    in_background = {
+        EVALUATION,
+        *Step,
+        *(one.label for one in get_detectors().values() if one.schedule is not Schedule.POLL),
+    }
     since_ms = clock.now_ms() - FAILURE_EXPIRES_MS
     failing = TaskStatus.objects.filter(broker_id__in=labels, failures__gt=0, failed_ms__gt=since_ms)
     for broker_id, name in failing.values_list("broker_id", "name"):

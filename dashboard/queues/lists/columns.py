@@ -45,9 +45,7 @@ def _list_state_inputs(lines: Sequence[QueueRowData]) -> list[Hashable]:
     rows, chosen = lines[0].rows, np.array([line.row for line in lines])
     metrics = np.array([rows.get_metric(name)[chosen] for name in (*_EVIDENCE, "consumer_state", "message_bytes")]).T
     return [
-        None
-        if line.state in FOUND_STATES or line.queue.slot in line.part.message_loss_rates
-        else (own.tobytes(), line.state, line.badges, line.queue.detail)
+        None if line.state in FOUND_STATES else (own.tobytes(), line.state, line.badges, line.queue.detail)
         for line, own in zip(lines, metrics, strict=True)
     ]
 
@@ -75,10 +73,7 @@ def _render_state_cell(line: QueueRowData) -> Cell:
 def _explain_consumer_state(line: QueueRowData) -> str:
     """Explain which metrics led to the queue's consumer state."""
     signs = ConsumerStateMetrics(*map(line.get_metric, _EVIDENCE))
-    lost = line.part.message_loss_rates.get(line.queue.slot, 0.0)
-    no_more = describe_full_queue(
-        find_reached_length_limit(line.detail, signs.ready, line.get_metric("message_bytes"), loses=lost > 0), lost
-    )
+    no_more = describe_full_queue(find_reached_length_limit(line.detail, signs.ready, line.get_metric("message_bytes")))
     return explain_consumer_state(line.get_metric("consumer_state"), signs, line.detail, no_more)
 
 

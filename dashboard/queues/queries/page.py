@@ -217,11 +217,8 @@ def _build_recent_time_window(end_ms: int, span_ms: int, step_ms: int) -> Window
 
 
 def _describe_overflow(queue: VisibleQueue, figures: CurrentMetrics) -> str:
-    lost = queue.facts.lost.get(queue.slot, 0.0)
     now = figures.now
-    return describe_full_queue(
-        find_reached_length_limit(queue.detail, now["ready"], now["message_bytes"], loses=lost > 0), lost
-    )
+    return describe_full_queue(find_reached_length_limit(queue.detail, now["ready"], now["message_bytes"]))
 
 
 def _format_state_start_time(queue: VisibleQueue, figures: CurrentMetrics, zone: dt.tzinfo, now_ms: int) -> str:

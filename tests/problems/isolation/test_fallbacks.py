@@ -10,7 +10,7 @@ from brokers.alerts.channels.webhook import template
 from brokers.alerts.delivery import attempt_delivery
 from brokers.alerts.message import DETAILS_UNAVAILABLE, AlertedObject, Message
 from brokers.alerts.models import Alert, Rule
-from brokers.health import analysis, queues
+from brokers.health import analysis, queues, summary
 from brokers.series.latest_snapshot import get_latest_snapshot
 from dashboard.accounts.models import Role
 from tests.alerts.receivers import mail_receiver
@@ -87,7 +87,7 @@ def test_rules_that_crash_do_not_stop_a_later_rule(clock, monkeypatch):
 
 def test_incomplete_analysis_is_repeated_without_a_new_poll(clock, monkeypatch):
     snapshot = get_latest_snapshot(store_poll(queue_without_consumers("/", "orders")).pk)
-    analysis.clear_analysis_cache(snapshot.broker_id)
+    summary.clear_summary_cache(snapshot.broker_id)
     with monkeypatch.context() as patch:
         patch.setattr(queues, "group_queues_by_consumer_problem", crash)
         assert analysis.analyze_snapshot(snapshot).queues == ()
@@ -97,8 +97,8 @@ def test_incomplete_analysis_is_repeated_without_a_new_poll(clock, monkeypatch):
 
 def test_dead_letter_count_is_unknown_while_its_check_fails(monkeypatch):
     snapshot = get_latest_snapshot(store_poll(queue_without_consumers("/", "orders")).pk)
-    analysis.clear_analysis_cache(snapshot.broker_id)
-    monkeypatch.setattr(analysis, "summarize_dead_letters", crash)
+    summary.clear_summary_cache(snapshot.broker_id)
+    monkeypatch.setattr(summary, "summarize_dead_letters", crash)
     assert math.isnan(sum(group.messages for group in analysis.analyze_snapshot(snapshot).dead_letters))
 
 

@@ -123,7 +123,7 @@ FULL = {"x-max-length": 100}
         (
             QueueDetail(type="classic", arguments=FULL),
             100,
-            "is dropping its oldest messages. The queue is full and is discarding 9",
+            "is dropping its oldest messages.",
         ),
         (QueueDetail(type="classic", arguments=FULL), 99, ""),
         (QueueDetail(type="classic", arguments={"x-max-length-bytes": 2_000}), 9, "full (2.0 KiB) and is dropping"),
@@ -157,7 +157,7 @@ FULL = {"x-max-length": 100}
     ],
 )
 def test_description_of_a_full_queue_matches_its_overflow_mode(detail: QueueDetail, ready: float, says: str) -> None:
-    found = describe_full_queue(find_reached_length_limit(detail, ready, 2_000), 9.0)
+    found = describe_full_queue(find_reached_length_limit(detail, ready, 2_000))
     assert says in found
     assert bool(found) == bool(says)
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from unittest import mock
+
 import pytest
 from django.urls import reverse
 
 from brokers import clock
 from brokers.alerts.problems import compute_problem_flags
+from brokers.health.summary import clear_summary_cache
 from brokers.problems.finding import Finding
 from brokers.problems.models import DetectorRecord
 from brokers.registry.details import QueueDetail
@@ -120,3 +123,14 @@ def test_a_full_temporary_queue_is_losing_for_programs_and_rules_only():
     assert compute_problem_flags(snapshot, Kind.QUEUE, "losing_messages", snapshot.table(Kind.QUEUE).slots) == [1]
     item = signed_in(make_user(None, Role.VIEWER)).get(f"/api/v1/brokers/{broker.pk}/queues/shop/work").json()
     assert (item["state"], item["has_problem"]) == ("losing", False)
+
+
+@pytest.mark.gate
+def test_pages_read_findings_without_checking_queues_again():
+    shop = Shop(ready=9, consumers=0, consumer_state=5)
+    clear_summary_cache(shop.broker.pk)
+    with mock.patch("brokers.health.analysis.QueueChecks") as checks:
+        assert shop.read_verdict() == ("stopped", "No consumers", "warning")
+        for path in ("/", "/problems", "/api/v1/problems"):
+            assert "No consumers" in shop.client.get(path, follow=True).text
+    checks.assert_not_called()
