@@ -5,6 +5,7 @@ from __future__ import annotations
 import pika
 import pytest
 
+from brokers.collect.models import PollState
 from brokers.content.models import MaskingRule
 from brokers.jobs.models import Job
 from brokers.messages.replay.spec import Target
@@ -73,6 +74,9 @@ def test_exception_requires_peeking_and_follows_the_masking_rules(shop, failing,
     text = admin.get(row.url).text
     assert "CardError" in text
     assert "northpay" not in text
+    assert "Replay 2…" in text
+    PollState.objects.update(failures=5)
+    assert "Replay 2…" not in Page.open(admin, row.url).text
 
 
 def test_overview_reports_that_replayed_messages_failed_again(shop, failing):

@@ -43,7 +43,7 @@ def _build_dead_letter_links(rights: Rights, row: ProblemRow) -> dict[str, str]:
     failures = [one for one in row.failures if one.scan == scan][:_MAX_REPLAYED_GROUPS]
     actions = get_allowed_actions(rights, scan, Selection(groups=tuple(one.key for one in failures)))
     links = {}
-    if actions.can_replay:
+    if actions.can_replay and not row.is_broker_down:
         count = formats.format_count(sum(one.count for one in failures))
         links[f"Replay {count}…"] = f"{reverse('pages:replay_selection', args=[scan.broker_id])}?{actions.query}"
     return links | {"Open dead letters": get_scan_url(scan)}

@@ -42,6 +42,7 @@ class ProblemRow:
     silence: Silence | None = None
     # Why the problem's alert is muted as recurring.
     muted: str = ""
+    is_broker_down: bool = False
     may_operate: bool = False
     may_end_silence: bool = False
     # What ended the problem, if it didn't recover.
@@ -176,4 +177,4 @@ class ProblemRow:
         start = self.since_ms, self.since_before
         text = self.title, self.command, self.runbook, self.exception, self.ending
         members = tuple((member.key, member.title) for member in self.members)
-        return self.key, text, state, place, start, self.is_recovering, members
+        return self.key, text, state, place, start, self.is_recovering, self.is_broker_down, members

@@ -13,6 +13,7 @@ from brokers.alerts.models import Alert, Silence
 from brokers.alerts.recurring import WITHIN_MS, RecurringAlertDetector, can_mute_as_recurring
 from brokers.alerts.templates import GENERIC_NOTES
 from brokers.clock import DAY_MS
+from brokers.collect.state import Condition
 from brokers.detection.detectors.consumers import CONSUMER_STATES
 from brokers.incidents.acknowledgments import Acknowledgment
 from brokers.incidents.problem import Problem, ProblemStatus
@@ -105,6 +106,8 @@ def _build_row(
     fault = problem.fault
     finding = problem.finding
     title, detail = describe_problem(facts, problem, occurrence)
+    if finding and finding.detector and not finding.is_event and not facts.has_fresh_data:
+        detail = f"No current data. At the last check: {detail}" if detail else "No current data."
     notes = [alert.rule.note.strip() for alert in filter(None, (problem.alert, *problem.alerts))]
     if problem.detection:  # it has more specific advice
         notes = [note for note in notes if note not in GENERIC_NOTES]
@@ -125,6 +128,7 @@ def _build_row(
     links = finding.links if finding and may_fix else ()
     if fault.is_failure_group and (source := finding or occurrence):
         links = source.links if rights.has_permission(Permission.PEEK, fault.broker_id, fault.vhost) else ()
+    is_broker_down = facts.condition is Condition.UNREACHABLE and not facts.no_room
     return ProblemRow(
         problem=problem,
         key=f"{fault.key}-{occurrence.pk}" if occurrence and occurrence.ended_ms else fault.key,
@@ -136,7 +140,9 @@ def _build_row(
         command=finding.command if finding else "",
         runbook=runbook,
         note=next((note for note in notes if note and not _is_url(note)), ""),
-        links=tuple((label, url) for label, url in links),
+        # A label with an ellipsis is an action on the broker.
+        links=tuple((label, url) for label, url in links if not (is_broker_down and label.endswith("…"))),
+        is_broker_down=is_broker_down,
         since_ms=problem.since_ms,
         since_before=problem.since_before,
         ended_ms=(occurrence.ended_ms or occurrence.missing_ms or now_ms) if occurrence and is_resolved else None,

@@ -6,11 +6,15 @@ import msgspec
 import pytest
 
 from brokers import clock
+from brokers.alerts.links import get_problem_url
+from brokers.collect.models import PollState
 from brokers.detection.detectors.limits.state import DETECTOR_NAME, LimitKey, Resource, Scope, State, Totals, Usage
+from brokers.problems.finding import Finding
 from brokers.problems.models import DetectorRecord
 from brokers.series.metrics import Kind
 from dashboard.accounts.models import Role
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user
+from tests.support.detectors import store_findings
 from tests.support.pages import Page, signed_in
 
 pytestmark = pytest.mark.django_db
@@ -45,3 +49,23 @@ def test_a_member_of_one_vhost_sees_only_its_limits(limited):
     assert (limit["name"], limit["setting"], limit["used"], limit["limit"]) == ("shop", "max-connections", 19, 20)
     assert "19 of 20" in Page.open(client, f"/brokers/{limited.pk}", vhost="shop").text
     assert "max-queues" not in client.get(f"/brokers/{limited.pk}?vhost=billing").text
+
+
+def test_a_full_limit_without_a_problem_is_not_highlighted(limited):
+    html = signed_in(make_user(None, Role.VIEWER)).get(f"/brokers/{limited.pk}/cluster").text
+    assert "100 of 100" in html
+    assert "bar-v--critical" not in html
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("is_down", [False, True])
+def test_nothing_looks_current_while_the_broker_is_down(limited, is_down):
+    place = {"kind": "vhost", "vhost": "shop", "name": "shop"}
+    finding = Finding(**place, code="queue_limit", severity="warning", title="Full", links=(("Repair…", "/"),))
+    store_findings(limited, DETECTOR_NAME, finding)
+    PollState.objects.update(failures=5 * is_down)
+    client = signed_in(make_user(None, Role.OPERATOR))
+    text = Page.open(client, get_problem_url(finding.get_identity(limited.pk))).text
+    assert ("No current data." in text) == is_down
+    assert ("Repair…" in text) != is_down
+    assert ("19 of 20" in Page.open(client, f"/brokers/{limited.pk}/cluster").text) != is_down
