@@ -80,7 +80,10 @@ class ProblemsPage:
             cells=self.cells,
             at_ms=at_ms,
             shape=hash_static_content(
-                [row.static_content_key for row in self.rows + self.members], counts, self.system
+                [row.static_content_key for row in self.rows + self.members],
+                counts,
+                self.system,
+                bool(self.problems.facts),
             ),
         )
 

@@ -73,6 +73,9 @@ def build_quiet_cell(problems: OpenProblems, broker_id: int, vhost: str | None =
     own = (one for one in problems.inactive if one.fault.broker_id == broker_id and vhost in {None, one.fault.vhost})
     if silenced := format_silenced_count(own):
         return Cell(text=silenced, state="silenced")
+    vhosts = (one for facts in problems.facts if facts.id == broker_id for one in facts.vhosts)
+    if vhost is None and any(one.readable is False for one in vhosts):
+        return Cell(text="Partly checked", state="unknown")
     return Cell(text="No problems", state="ok")
 
 
