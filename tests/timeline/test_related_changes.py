@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import pytest
 
+from brokers.access.models import AccessChange
 from brokers.clock import now_ms
 from brokers.collect.models import BrokerEvent
 from brokers.incidents.problem import Problem
 from brokers.problems.faults import ProblemIdentity
 from brokers.timeline.annotations.models import Annotation
 from brokers.timeline.models import AffectedObject, ObservedChange
-from dashboard.timeline.queries import list_related_changes
+from dashboard.timeline.queries import TimelineTarget, list_related_changes, read_timeline, select_linked_changes
 from tests.problems.notifications.scene import build_finding
 from tests.support.builders import make_broker
 from tests.timeline.test_reading import ADMIN, MINUTE, make_audit_entry, make_observed_change
@@ -51,3 +52,29 @@ def test_events_of_other_objects_are_left_out() -> None:
         shovel = build_finding("link_down", "Shovel down", kind="shovel", vhost=vhost, queues=(("shop", "orders"),))
         problem = Problem(shovel.get_identity(broker.pk), broker, finding=shovel)
         assert len(list_related_changes(ADMIN, problem, start)) == count
+
+
+def test_a_limit_is_linked_to_its_own_change_and_to_deploys() -> None:
+    broker = make_broker("main")
+    start = now_ms()
+    for action, name in (("vhost.set", "shop"), ("queue.declare", "orders")):
+        make_observed_change(broker, action, name, start - 1000)
+    Annotation.objects.create(at_ms=start - MINUTE, kind="deploy", text="v2", queues="ord*", broker=broker)
+    for vhost in ("shop", "other"):
+        AccessChange.objects.create(
+            broker=broker,
+            kind="vhost_limits",
+            vhost=vhost,
+            after={"max-queues": 5},
+            since_ms=start - 9,
+            at_ms=start - 5,
+        )
+    finding = build_finding(
+        "queue_limit", "Full", kind="vhost", vhost="shop", name="shop", queues=(("shop", "orders"),)
+    )
+    problem = Problem(finding.get_identity(broker.pk), broker, finding=finding)
+    limit, deploy = list_related_changes(ADMIN, problem, start)
+    assert "max-queues" in limit.detail
+    assert deploy.title == "Deploy: v2"
+    of_vhost = read_timeline(ADMIN, TimelineTarget(broker.pk, "shop"), limit=20).events
+    assert [event.position for event in select_linked_changes(problem, of_vhost)] == [limit.position]

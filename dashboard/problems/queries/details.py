@@ -23,9 +23,17 @@ from dashboard.problems.queries.chart import build_problem_chart, compute_chart_
 from dashboard.problems.queries.next_steps import list_next_steps
 from dashboard.problems.queries.notified import describe_notifications
 from dashboard.problems.queries.row import ProblemRow
-from dashboard.timeline.queries import Category, Event, TimelineTarget, list_related_changes, read_timeline
+from dashboard.timeline.queries import (
+    Category,
+    Event,
+    TimelineTarget,
+    list_related_changes,
+    read_timeline,
+    select_linked_changes,
+)
 
 _CHANGES = frozenset({Category.CONFIGURATION, Category.MESSAGES, Category.NOTES})
+_SETTINGS = frozenset({Category.CONFIGURATION, Category.ACCESS})
 _MOST_FLAGS = 20
 _MOST_SINCE = 4
 # Consumers reconnect for some time after a deploy.
@@ -81,6 +89,7 @@ def build_problem_details(rights: Rights, row: ProblemRow, now_ms: int) -> Probl
     changes = read_timeline(
         rights, target, limit=_MOST_FLAGS, categories=_CHANGES, since_ms=window[0], until_ms=window[1]
     ).events
+    changes = select_linked_changes(problem, changes)
     is_checked, alerts = problem.source not in {Source.HEALTH, Source.ALERT}, _load_alerts(rights, row)
     has_chart = not is_checked and (problem.fault.vhost or rights.can_see_whole_broker(problem.broker.pk))
     own_alerts = [alert for alert in alerts if get_problem_identity_for_alert(alert) == problem.fault]
@@ -108,7 +117,7 @@ def _rank_changes(events: Sequence[Event]) -> tuple[Event, ...]:
     """Put the latest deliberate change first, unless it is much older than a restart or a change of consumers."""
     newest_ms = max((event.at_ms for event in events), default=0)
     recent = [event for event in events if newest_ms - event.at_ms <= _ROLLOUT_MS]
-    deliberate = [one for one in recent if one.action == "note.deploy" or one.category is Category.CONFIGURATION]
+    deliberate = [one for one in recent if one.action == "note.deploy" or one.category in _SETTINGS]
     first = max(deliberate, key=lambda event: event.position, default=None)
     return tuple(sorted(events, key=lambda event: event is not first))
 

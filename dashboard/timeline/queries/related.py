@@ -5,6 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from django.db.models import Q
+
+from brokers.access.models import AccessChange
+from brokers.access.records import RecordKind
 from brokers.alerts.causes import SLACK_MS
 from brokers.incidents.problem import Problem
 from brokers.series.metrics import Kind
@@ -18,6 +22,7 @@ from dashboard.timeline.queries.selection import TimelineTarget
 
 # Anyone may read a channel, so it gets only the changes that a viewer can see.
 _VIEWER = Rights(scopes=frozenset({Scope(Role.VIEWER)}))
+_WITH_TIMELINE = frozenset({Kind.QUEUE, Kind.EXCHANGE, *POLICY_KINDS})
 _MOST_EVENTS = 8
 _MOST_QUEUES = 5
 # How many of a vhost's or broker's events are checked for a link.
@@ -40,10 +45,12 @@ def list_related_changes(rights: Rights, problem: Problem, start_ms: int) -> tup
     """Return the changes in the hour before `start_ms` that are linked to the problem's object, newest first."""
     targets = _list_targets(problem)
     found = list(_iter_node_events(rights, problem, start_ms))
+    # The queues of a limit or leak only identify the application.
+    categories = frozenset({Category.NOTES}) if _is_about_limits(problem) else OF_OBJECTS
     for target in targets:
-        events = list_changes_in_preceding_hour(rights, target, start_ms, categories=OF_OBJECTS)
+        events = list_changes_in_preceding_hour(rights, target, start_ms, categories=categories)
         found += [_narrow_to_targets(event, targets) for event in events]
-    if problem.fault.kind not in {Kind.QUEUE, Kind.EXCHANGE, *POLICY_KINDS}:
+    if problem.fault.kind not in _WITH_TIMELINE:
         found += _iter_other_events(rights, problem, start_ms)
     distinct = {event.position: event for event in found}
     nearest = sorted(distinct.values(), key=lambda event: (event.is_frequent, -event.at_ms))[:_MOST_EVENTS]
@@ -52,6 +59,16 @@ def list_related_changes(rights: Rights, problem: Problem, start_ms: int) -> tup
 
 def list_changes_for_notification(problem: Problem, start_ms: int) -> tuple[Event, ...]:
     return list_related_changes(_VIEWER, problem, start_ms)
+
+
+def select_linked_changes(problem: Problem, events: Sequence[Event]) -> tuple[Event, ...]:
+    """Filter the timeline of a problem's object, which is that of its vhost or broker if the object has none."""
+    return tuple(event for event in events if problem.fault.kind in _WITH_TIMELINE or _is_linked(event, problem))
+
+
+def _is_about_limits(problem: Problem) -> bool:
+    resource, _, fault = problem.fault.code.partition("_")
+    return resource in {"connection", "channel", "queue", "consumer"} and fault in {"limit", "leak"}
 
 
 def _list_targets(problem: Problem) -> list[TimelineTarget]:
@@ -82,8 +99,10 @@ def _iter_node_events(rights: Rights, problem: Problem, start_ms: int) -> Iterat
 def _iter_other_events(rights: Rights, problem: Problem, start_ms: int) -> Iterator[Event]:
     """Yield the events of an object without its own timeline, such as a node, a user or a shovel."""
     fault = problem.fault
-    place = TimelineTarget(fault.broker_id, fault.vhost)
     for category in (Category.NOTES, Category.ACCESS, Category.CONFIGURATION):
+        # A plan that sets a vhost's limits belongs to the whole broker.
+        is_wide = category is Category.ACCESS and _is_about_limits(problem)
+        place = TimelineTarget(fault.broker_id, "" if is_wide else fault.vhost)
         events = list_changes_in_preceding_hour(rights, place, start_ms, _MOST_CANDIDATES, categories={category})
         yield from (event for event in events if _is_linked(event, problem))
 
@@ -91,14 +110,31 @@ def _iter_other_events(rights: Rights, problem: Problem, start_ms: int) -> Itera
 def _is_linked(event: Event, problem: Problem) -> bool:
     fault = problem.fault
     area = event.action.partition(".")[0]
+    if fault.vhost and event.vhost not in {"", fault.vhost}:
+        return False
     if event.category is Category.NOTES:
         # A note's detail is its queue pattern.
         return not event.detail and event.vhost in {"", fault.vhost}
-    if area in {"vhost", "vhost_limit"}:
-        return event.vhost == fault.vhost
+    if area == "vhost":
+        # Creating or describing a vhost breaks nothing.
+        return event.vhost == fault.vhost and event.action in {"vhost.delete", "vhost.start"}
+    if area == "vhost_limit":
+        return event.vhost == fault.vhost and _is_about_limits(problem)
+    if area == "access" and _is_about_limits(problem):
+        return _has_changed_limits(event, problem)
     if area in {"queue", "exchange", "binding", *POLICY_KINDS}:
         return False
     return bool(fault.name) and event.summary == fault.name
+
+
+def _has_changed_limits(event: Event, problem: Problem) -> bool:
+    fault = problem.fault
+    own = Q(kind=RecordKind.VHOST_LIMITS, vhost=fault.vhost) | Q(kind=RecordKind.USER_LIMITS, user=fault.name)
+    changes = AccessChange.objects.filter(own, broker_id=fault.broker_id)
+    if event.position.source == "access":
+        return changes.filter(at_ms=event.at_ms, vhost=event.vhost).exists()
+    plan = event.summary.removeprefix("plan ")
+    return plan.isdecimal() and changes.filter(plan_id=int(plan)).exists()
 
 
 def _narrow_to_targets(event: Event, targets: Sequence[TimelineTarget]) -> Event:
