@@ -52,6 +52,17 @@ def test_refusals_at_a_limit_are_an_outage(limit):
     assert finding.queues == (("shop", "reply.0"),)
 
 
+def test_a_limit_that_has_room_again_is_no_longer_critical():
+    found = simulate(lambda minute: Shop(20 if minute < 3 else 17, refused=4 * min(minute, 3), limits=TWENTY), 9)
+    assert found[4][0].severity == "critical"
+    assert (found[9][0].severity, found[9][0].title) == ("warning", "Near the connection limit")
+
+
+def test_a_leak_is_dated_from_when_its_growth_began():
+    found = simulate(lambda minute: Shop(queues=5 + max(0, minute - 10) * 3), 20)
+    assert abs(found[20][0].since_ms - START_MS - 600_000) <= 60_000
+
+
 def test_a_steady_pool_near_its_limit_may_be_intended():
     [finding] = simulate(lambda _: Shop(19, limits=TWENTY), 3)[3]
     assert (finding.may_be_intended, finding.since_ms, finding.level) == (True, START_MS, 95)

@@ -57,7 +57,10 @@ def build_findings(
     for parts in groups.values():
         parts.sort(key=lambda part: part.finding.get_identity(broker_id) not in known)
         joined = _join_parts(parts)
-        found.setdefault(joined.get_identity(broker_id), joined)
+        identity = joined.get_identity(broker_id)
+        # The clients of two users can have the same name.
+        if identity not in found or joined.severity is Severity.CRITICAL:
+            found[identity] = joined
         for part in parts[1:]:
             endings[part.finding.get_identity(broker_id)] = f"Now part of the problem “{joined.title}”."
     return list(found.values()), {one: text for one, text in endings.items() if one in known and one not in found}

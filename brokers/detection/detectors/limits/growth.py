@@ -38,7 +38,8 @@ def add_reading(history: list[Reading], reading: Reading, unchanged_ms: int) -> 
     if history and history[-1].value == reading.value:
         return history
     if history and (gap_ms := reading.at_ms - unchanged_ms) <= _LONGEST_GAP_MS:
-        before, steps = history[-1].value, round(gap_ms / MINUTE_MS)
+        before = history[-1].value
+        steps = round(gap_ms / MINUTE_MS)
         history = history + [
             Reading(unchanged_ms + step * gap_ms // steps, before + step * (reading.value - before) // steps)
             for step in range(1, steps)
@@ -66,5 +67,8 @@ def find_steady_growth(history: list[Reading], now_ms: int) -> Reading | None:
         # A large client's ordinary daily swing can exceed the absolute minimum.
         is_large = growth >= max(least, values[0] / 10)
         if is_large and all(after - before >= growth / _PARTS / 2 for before, after in pairwise(values)):
-            return Reading(max(times[0], now_ms - period_ms), values[0])
+            # The count may have been flat for most of the first part.
+            first_rise_ms = times[bisect_right(times, max(times[0], now_ms - period_ms))]
+            step_ms = max(MINUTE_MS, period_ms // 20)
+            return Reading(max(times[0], now_ms - period_ms, first_rise_ms - step_ms), values[0])
     return None

@@ -16,6 +16,8 @@ _FULL_NODE_MS: Final = 50_000
 # A limit this low is meant to be used in full.
 _EXACT_LIMIT: Final = 4
 _COLLAPSES_KEPT_MS: Final = 10 * MINUTE_MS
+# Usage can touch the limit between checks, so refusals end only after this long below it.
+_RELIEVED_MS: Final = 5 * MINUTE_MS
 
 
 def record_collapses(state: State, usages: Mapping[LimitKey, Usage], now_ms: int) -> None:
@@ -55,6 +57,11 @@ def _update_pressure(state: State, key: LimitKey, pressure: Pressure, now_ms: in
         pressure.since_ms = now_ms
     pressure.usage = usage
     pressure.collapses_ms = [at_ms for at_ms in pressure.collapses_ms if now_ms - at_ms < _COLLAPSES_KEPT_MS]
+    if usage.is_reached:
+        pressure.last_reached_ms = now_ms
+    elif not pressure.collapses_ms and now_ms - pressure.last_reached_ms >= _RELIEVED_MS:
+        pressure.reached_ms = None
+        pressure.is_refusing = False
     if len(pressure.collapses_ms) > 1:
         pressure.is_refusing = True
         pressure.is_reported = True

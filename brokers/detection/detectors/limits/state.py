@@ -109,6 +109,7 @@ class Pressure(msgspec.Struct):
     usage: Usage
     since_ms: int
     reached_ms: int | None = None
+    last_reached_ms: int = 0
     # The limit has been reached while clients were failing.
     is_refusing: bool = False
     is_reported: bool = False

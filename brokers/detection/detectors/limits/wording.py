@@ -96,7 +96,7 @@ def _describe_usage(key: LimitKey, pressure: Pressure) -> str:
     usage = pressure.usage
     if not usage.limit:
         return f"The {key.scope}’s {key.setting} limit is 0, so all new {key.resource} are refused."
-    if pressure.collapses_ms:
+    if pressure.collapses_ms and pressure.is_refusing:
         return (
             f"The {key.scope} keeps reaching its limit of {usage.limit:,} {key.resource} ({key.setting}). "
             "Each time, RabbitMQ closes the connection."
