@@ -194,14 +194,19 @@ def build_queue_group(
 
 
 def _get_depth_an_hour_ago(snapshot: LatestSnapshot, slots: NDArray[np.uint32]) -> tuple[float | None, float]:
-    """Return the total number of ready messages that the queues held about an hour ago, or None if unknown.
+    """Return the queues' ready messages about an hour ago, or None if unknown, and that reading's age in seconds.
 
-    If there is less than an hour of history, the oldest snapshot is used. The second return value is the snapshot's age
-    in seconds.
+    If a single queue's backlog began later, the last reading before it is used.
     """
-    if not snapshot.spark_frames:
+    frames = snapshot.spark_frames
+    if not frames or (snapshot.at_ms - frames[0].at_ms) / 1000 < _PAST_S:
         return None, 0.0
-    first = snapshot.spark_frames[0]
-    span_s = (snapshot.at_ms - first.at_ms) / 1000
-    ready = get_metric_values_for_objects(first.table(Kind.QUEUE), slots, "ready")
-    return (float(np.nansum(ready)) if span_s >= _PAST_S and not np.isnan(ready).all() else None), span_s
+    ready = get_metric_values_for_objects(frames[0].table(Kind.QUEUE), slots, "ready")
+    if np.isnan(ready).all():
+        return None, 0.0
+    start = frames[0]
+    for frame in reversed(frames) if len(slots) == 1 else ():
+        if get_metric_values_for_objects(frame.table(Kind.QUEUE), slots, "ready")[0] == ready[0]:
+            start = frame
+            break
+    return float(np.nansum(ready)), max(60, (snapshot.at_ms - start.at_ms) / 1000)

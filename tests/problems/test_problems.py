@@ -242,3 +242,13 @@ def test_queue_that_is_down_is_critical() -> None:
     assert [(row.severity, row.title, row.object) for row in list_problem_rows()] == [
         ("critical", "Queue down", "orders")
     ]
+
+
+def test_a_backlogs_growth_is_measured_from_when_it_began(clock) -> None:
+    broker = make_broker()
+    for ready in (0, 0, 0, 0, 0, 0, 40, 85):
+        clock.advance(60)
+        queue = snapshot_queue("/", "work", ready=ready, unacked=0, consumers=0)
+        append_snapshot(broker, {Kind.QUEUE: [queue]}, at_ms=clock.now_ms, cadence_ms=60_000)
+    [row] = list_problem_rows()
+    assert "(+85 in the last 2 min)" in row.detail
