@@ -130,7 +130,7 @@ def list_row_badges(rows: QueueRows, chosen: Indices) -> list[tuple[Badge, ...]]
         _flag_lagging_queues(rows),
         rows.get_metric("growth") <= -1,
         _get_consumer_presence(rows),
-        _get_alert_weights(rows),
+        get_alert_weights(rows),
         np.array([part.verdicts.is_unchecked for part in rows.parts])[rows.part],
     )
     inputs = np.array([column[chosen] for column in columns]).T
@@ -176,7 +176,7 @@ def compute_urgency_sort_keys(rows: QueueRows) -> Floats:
     concern = np.fmax.reduce(
         [
             rows.build_verdict_column(_weigh_verdict),
-            _get_alert_weights(rows),
+            get_alert_weights(rows),
             _flag_lagging_queues(rows) * (rank == get_state_rank(State.OK)),
         ]
     )
@@ -223,7 +223,7 @@ def _flag_lagging_queues(rows: QueueRows) -> Floats:
     )
 
 
-def _get_alert_weights(rows: QueueRows) -> Floats:
+def get_alert_weights(rows: QueueRows) -> Floats:
     """Return the severity of each queue's worst firing alert, or NaN if it has none."""
 
     def build_column(_: QueueRows) -> Floats:

@@ -50,18 +50,10 @@ def update_pressures(state: State, now_ms: int) -> None:
 def _update_pressure(state: State, key: LimitKey, pressure: Pressure, now_ms: int) -> bool:
     """Return whether the limit is still under pressure."""
     usage = state.usages[key]
-    if usage.limit > pressure.usage.limit:
-        pressure.collapses_ms = []
-        pressure.is_refusing = False
+    _forget_old_refusals(pressure, usage, now_ms)
     if not pressure.is_reported and not pressure.usage.is_near:
         pressure.since_ms = now_ms
     pressure.usage = usage
-    pressure.collapses_ms = [at_ms for at_ms in pressure.collapses_ms if now_ms - at_ms < _COLLAPSES_KEPT_MS]
-    if usage.is_reached:
-        pressure.last_reached_ms = now_ms
-    elif not pressure.collapses_ms and now_ms - pressure.last_reached_ms >= _RELIEVED_MS:
-        pressure.reached_ms = None
-        pressure.is_refusing = False
     if len(pressure.collapses_ms) > 1:
         pressure.is_refusing = True
         pressure.is_reported = True
@@ -82,3 +74,15 @@ def _update_pressure(state: State, key: LimitKey, pressure: Pressure, now_ms: in
     is_sustained = now_ms - pressure.since_ms >= _SUSTAINED_MS and not 0 < usage.limit <= _EXACT_LIMIT
     pressure.is_reported = pressure.is_reported or pressure.is_refusing or is_sustained
     return True
+
+
+def _forget_old_refusals(pressure: Pressure, usage: Usage, now_ms: int) -> None:
+    if usage.limit > pressure.usage.limit:
+        pressure.collapses_ms = []
+        pressure.is_refusing = False
+    pressure.collapses_ms = [at_ms for at_ms in pressure.collapses_ms if now_ms - at_ms < _COLLAPSES_KEPT_MS]
+    if usage.is_reached:
+        pressure.last_reached_ms = now_ms
+    elif not pressure.collapses_ms and now_ms - pressure.last_reached_ms >= _RELIEVED_MS:
+        pressure.reached_ms = None
+        pressure.is_refusing = False
