@@ -11,6 +11,7 @@ from dashboard.integrations.cli.output import Json, print_json, print_table, pri
 from dashboard.integrations.cli.values import UNKNOWN, format_metric, warn_if_broker_data_is_stale
 
 _HEADERS: Final = ("VHOST", "QUEUE", "TYPE", "STATE", "READY", "UNACKED", "CONSUMERS", "LAG")
+_QUIET_STATES: Final = frozenset({"ok", "idle", "new", "waiting", "holding"})
 
 
 def run(client: Client, options: Namespace) -> int:
@@ -41,4 +42,6 @@ def _format_row(queue: Json) -> tuple[str, ...]:
     counts = (format_metric(queue, name) for name in ("ready", "unacked", "consumers"))
     source = queue["figures"].get("lag_source")
     lag = format_metric(queue, "time_lag", lambda seconds: format_lag_with_accuracy(seconds, source))
-    return queue["vhost"], queue["name"], queue["type"] or UNKNOWN, queue["state"], *counts, lag
+    # Older servers lack `has_problem`.
+    state = "problem" if queue.get("has_problem") and queue["state"] in _QUIET_STATES else queue["state"]
+    return queue["vhost"], queue["name"], queue["type"] or UNKNOWN, state, *counts, lag

@@ -17,7 +17,7 @@ from dashboard.common.lists.columns import StaticCell, Tag
 from dashboard.common.metrics import cell_builders
 from dashboard.common.metrics.metric_cells import build_drain_time_cell, build_growth_cell, build_lag_cell
 from dashboard.common.queues.arrays import list_feature_abbreviations
-from dashboard.common.queues.badges import DELETED, compute_urgency_sort_keys
+from dashboard.common.queues.badges import DELETED, compute_urgency_sort_keys, get_alert_weights
 from dashboard.common.queues.owners import get_owner_column
 from dashboard.common.queues.queue_line import (
     QueueColumn,
@@ -48,6 +48,11 @@ def _list_state_inputs(lines: Sequence[QueueRowData]) -> list[Hashable]:
         None if line.state in FOUND_STATES else (own.tobytes(), line.state, line.badges, line.queue.detail)
         for line, own in zip(lines, metrics, strict=True)
     ]
+
+
+def _has_problem(line: QueueRowData) -> bool:
+    is_detected = line.part.verdicts.get(line.queue.slot).state is not None
+    return is_detected or bool(get_alert_weights(line.rows)[line.row] > 0)
 
 
 def _render_sparkline_cells(lines: Sequence[QueueRowData]) -> list[Cell]:
@@ -298,8 +303,8 @@ _ALL: tuple[QueueColumn, ...] = (
     ),
     QueueColumn(
         key="has_problem",
-        says="Whether Warren has detected a problem on the queue, whatever its `state`.",
-        value=lambda line: line.part.verdicts.get(line.queue.slot).state is not None,
+        says="Whether the queue has a detected problem or a firing alert, whatever its `state`.",
+        value=_has_problem,
         kind=bool,
     ),
 )

@@ -17,6 +17,9 @@ from brokers.series.latest_snapshot import get_latest_snapshot
 from brokers.series.metrics import Kind
 from brokers.severity import Severity
 from dashboard.accounts.models import Role
+from dashboard.integrations.cli.queues import _format_row
+from tests.alerts.rows import make_rule
+from tests.problems.support import fire_alert
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.detectors import detect_problems, store_findings
 from tests.support.pages import Page, signed_in
@@ -134,3 +137,15 @@ def test_pages_read_findings_without_checking_queues_again():
         for path in ("/", "/problems", "/api/v1/problems"):
             assert "No consumers" in shop.client.get(path, follow=True).text
     checks.assert_not_called()
+
+
+@pytest.mark.parametrize("is_alert", [False, True])
+def test_the_command_line_does_not_call_a_queue_with_a_problem_ok(is_alert):
+    shop = Shop()
+    if is_alert:
+        fire_alert(make_rule("Backlog", measure="ready"), shop.broker, "shop", "work")
+    else:
+        shop.report()
+    [item] = shop.client.get(f"/api/v1/brokers/{shop.broker.pk}/queues").json()["items"]
+    assert item["state"] == "ok"
+    assert _format_row(item)[3] == "problem"
