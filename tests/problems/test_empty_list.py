@@ -28,7 +28,7 @@ def test_an_unreadable_vhost_is_not_called_healthy():
         assert "Some vhosts aren’t checked." in text
         assert "No problems" not in text
     cluster = Page.open(client, f"/brokers/{broker.pk}/cluster").text
-    assert "Partly checked" in cluster
+    assert "Partly checked" in Page.open(client, "/").text
     assert "No access" in cluster
     member = signed_in(make_user(None, (Role.VIEWER, broker, "open")))
     assert "No problems." in Page.open(member, "/problems").text

@@ -73,6 +73,7 @@ def problem_list_page(
         "recommendations": recommendations,
         "title": "Recommendations" if recommendations else "Problems",
         "other_tab_url": other_tab_url,
+        "rights": rights,
         "needs_channel": rights.is_global_admin and not Channel.objects.filter(enabled=True).exists(),
     }
     return render(request, "problems/page.html", context)
