@@ -8,6 +8,7 @@ from functools import cached_property
 from brokers.alerts.models import Channel, Rule
 from brokers.health.analysis import analyze_snapshot
 from brokers.health.problem import Code
+from brokers.health.summary import summarize_snapshot
 from brokers.incidents.grouping import Dependencies
 from brokers.incidents.problem import Problem
 from brokers.notifications.evidence import Evidence
@@ -68,7 +69,7 @@ class Audience:
         if fault.kind != Kind.QUEUE:
             teams = self._list_owners(problem, self.list_affected_queues(problem))
             return teams if any(teams) else [problem.team]
-        if not fault.is_failure_group and (sources := self._dead_letter_sources.get((fault.vhost, fault.name))):
+        if not fault.is_failure_group and (sources := self._list_dead_letter_sources(fault.vhost, fault.name)):
             teams = [team or problem.team for team in self._list_owners(problem, sources)]
             return [*teams, problem.team] if problem.team else teams
         return [problem.team]
@@ -90,6 +91,12 @@ class Audience:
     @cached_property
     def _problem_router(self) -> ProblemRouter:
         return ProblemRouter(self._channels, self.owners.teams.values())
+
+    def _list_dead_letter_sources(self, vhost: str, name: str) -> list[tuple[str, str]]:
+        snapshot = self.dependencies.snapshot
+        if snapshot is None or (vhost, name) not in summarize_snapshot(snapshot).growing_dead_letter_queues:
+            return []
+        return self._dead_letter_sources.get((vhost, name), [])
 
     @cached_property
     def _dead_letter_sources(self) -> dict[tuple[str, str], list[tuple[str, str]]]:

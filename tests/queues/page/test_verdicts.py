@@ -18,8 +18,8 @@ from brokers.series.metrics import Kind
 from brokers.severity import Severity
 from dashboard.accounts.models import Role
 from dashboard.integrations.cli.queues import _format_row
-from tests.alerts.rows import make_rule
-from tests.problems.support import fire_alert
+from tests.alerts.rows import make_rule, make_webhook
+from tests.problems.support import fire_alert, list_problem_rows
 from tests.support.builders import append_snapshot, make_broker, make_user, snapshot_queue
 from tests.support.detectors import detect_problems, store_findings
 from tests.support.pages import Page, signed_in
@@ -131,10 +131,12 @@ def test_a_full_temporary_queue_is_losing_for_programs_and_rules_only():
 @pytest.mark.gate
 def test_pages_read_findings_without_checking_queues_again():
     shop = Shop(ready=9, consumers=0, consumer_state=5)
+    make_webhook("ops", fallback=True)
+    [row] = list_problem_rows()
     clear_summary_cache(shop.broker.pk)
     with mock.patch("brokers.health.analysis.QueueChecks") as checks:
         assert shop.read_verdict() == ("stopped", "No consumers", "warning")
-        for path in ("/", "/problems", "/api/v1/problems"):
+        for path in ("/", "/problems", "/api/v1/problems", row.url):
             assert "No consumers" in shop.client.get(path, follow=True).text
     checks.assert_not_called()
 
