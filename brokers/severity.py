@@ -1,7 +1,8 @@
-"""The severity of findings, permission issues and the warnings of a plan."""
+"""The severity of findings, alerts, broker events, permission issues and the warnings of a plan."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from enum import StrEnum
 
 
@@ -16,8 +17,11 @@ class Severity(StrEnum):
 
 # The highest severity has the lowest rank.
 RANKS: dict[str, int] = {severity.value: rank for rank, severity in enumerate(Severity)}
+# The value and label of each severity that a rule or a channel can have.
+ALERT_SEVERITIES: dict[str, str] = {
+    severity.value: severity.capitalize() for severity in (Severity.NOTICE, Severity.WARNING, Severity.CRITICAL)
+}
 
 
-def get_severity_rank(severity: Severity) -> int:
-    """Return a sort key that puts the highest severity first."""
-    return RANKS[severity]
+def get_highest_severity(severities: Iterable[str]) -> str:
+    return str(min(severities, key=RANKS.__getitem__))

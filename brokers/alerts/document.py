@@ -12,19 +12,22 @@ from pydantic import (
     BeforeValidator,
     ConfigDict,
     Field,
+    GetPydanticSchema,
     ModelWrapValidatorHandler,
     PlainSerializer,
     PrivateAttr,
     ValidationInfo,
     model_validator,
 )
+from pydantic_core import core_schema
 
 from brokers.alerts.compiled_rule import STALENESS, is_alertable_metric
-from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, NAME_LENGTH, AlertSeverity, Rule
+from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, NAME_LENGTH, Rule
 from brokers.alerts.problems import PROBLEMS
 from brokers.lag.state import ConsumerState
 from brokers.metrics.registry import get_metric_definition, list_metric_names
 from brokers.series.metrics import Kind
+from brokers.severity import ALERT_SEVERITIES, Severity
 from brokers.units.durations import format_rule_duration, parse_duration_seconds
 from brokers.units.numbers import format_number
 from brokers.units.quantities import find_decimal_warning, parse_decimal_quantity
@@ -141,6 +144,15 @@ EscalateAfter = Annotated[
 ]
 
 
+# Neither accepts nor documents "unknown".
+RuleSeverity = Annotated[
+    Severity,
+    GetPydanticSchema(
+        lambda *_: core_schema.enum_schema(Severity, list(map(Severity, ALERT_SEVERITIES)), sub_type="str")
+    ),
+]
+
+
 class RuleDocument(BaseModel):
     """An alert rule: a metric, a condition and notification settings."""
 
@@ -174,7 +186,7 @@ class RuleDocument(BaseModel):
         Duration, Field(alias="for", description="How long the condition must hold, like 90s, 5m or 2h.")
     ] = 0
     clear: Annotated[Threshold, Field(description="The value at which the alert resolves.")] = None
-    severity: Annotated[AlertSeverity, BeforeValidator(_normalize_case)] = AlertSeverity.WARNING
+    severity: Annotated[RuleSeverity, BeforeValidator(_normalize_case)] = Severity.WARNING
     notify: Annotated[ChannelNames, Field(description="Channel names. Empty means the fallback channels.")] = []
     notify_owners: Annotated[bool, Field(description="Also notify the team that owns each object.")] = False
     escalate_to: EscalateTo = []
@@ -297,7 +309,7 @@ class RuleDocument(BaseModel):
     def _get_notification_options_error(self) -> str:
         if self.notify_owners and self.kind in {Kind.NODE, Kind.BROKER}:
             return f"'notify_owners' does not apply to {self.kind}s, because teams don't own them."
-        if self.escalate_to and self.severity is not AlertSeverity.CRITICAL:
+        if self.escalate_to and self.severity is not Severity.CRITICAL:
             return "Only critical alerts escalate. Set the severity to critical, or remove 'escalate_to'."
         return ""
 
@@ -311,7 +323,7 @@ def document_to_rule(document: RuleDocument, rule: Rule | None = None) -> Rule:
     row = rule or Rule()
     for name in RuleDocument.model_fields:
         value = getattr(document, name)
-        setattr(row, _NAMES.get(name, name), str(value) if isinstance(value, Kind | AlertSeverity) else value)
+        setattr(row, _NAMES.get(name, name), str(value) if isinstance(value, Kind | Severity) else value)
     return row
 
 
@@ -326,7 +338,7 @@ def rule_to_document(rule: Rule) -> RuleDocument:
     return RuleDocument.model_construct(**fields)
 
 
-_READ: Mapping[str, Callable[[Any], object]] = {"kind": Kind, "severity": AlertSeverity, "is_": _sort_states}
+_READ: Mapping[str, Callable[[Any], object]] = {"kind": Kind, "severity": Severity, "is_": _sort_states}
 
 
 def _convert_stored_value(name: str, value: object) -> object:

@@ -7,11 +7,12 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from brokers.alerts.document import RuleDocument, dump_rule_document, rule_to_document
-from brokers.alerts.models import AlertSeverity, Rule
+from brokers.alerts.models import Rule
 from brokers.alerts.prometheus.result import IMPORTED, Conversion
 from brokers.alerts.prometheus.sources import find_rules
 from brokers.alerts.rules_file import RulesFileError, decode_file, read_rules
 from brokers.series.metrics import Kind
+from brokers.severity import Severity
 
 # A Prometheus rule can't set these fields, so importing it again keeps what was chosen in Warren.
 _KEPT: Final = ("notify", "escalate_after", "mute_recurring", "enabled")
@@ -91,7 +92,7 @@ def _reconcile(item: Conversion, stored: Mapping[str, Rule]) -> Conversion:
 def _keep_settings(new: RuleDocument, old: RuleDocument) -> RuleDocument:
     still_applies = {
         "broker": not new.broker,
-        "escalate_to": new.severity is AlertSeverity.CRITICAL,
+        "escalate_to": new.severity is Severity.CRITICAL,
         "notify_owners": new.kind not in {Kind.NODE, Kind.BROKER},
         "clear": all(getattr(new, name) == getattr(old, name) for name in ("measure", "above", "below")),
     }

@@ -13,18 +13,11 @@ from django.db.models import Q
 
 from brokers.problems.faults import parse_failure_group_id
 from brokers.registry.models import Broker
+from brokers.severity import ALERT_SEVERITIES, Severity
 
 # AMQP names have at most 255 bytes, but a vhost created over HTTP can be longer (see brokers.registry.slots).
 NAME_LENGTH = 1020
 DEFAULT_ESCALATE_AFTER_MS = 900_000
-
-
-class AlertSeverity(models.TextChoices):
-    """An alert's severity."""
-
-    NOTICE = "notice", "Notice"
-    WARNING = "warning", "Warning"
-    CRITICAL = "critical", "Critical"
 
 
 class Rule(models.Model):
@@ -50,7 +43,7 @@ class Rule(models.Model):
     for_ms = models.BigIntegerField(default=0)
     # The value at which the alert resolves. If null, it resolves once the condition no longer holds.
     clear = models.FloatField(null=True, blank=True)
-    severity = models.CharField(max_length=10, choices=AlertSeverity.choices, default=AlertSeverity.WARNING)
+    severity = models.CharField(max_length=10, choices=ALERT_SEVERITIES, default=Severity.WARNING.value)
     note = models.TextField(blank=True, default="")
     # Channel names.
     notify = models.JSONField(default=list, blank=True)
@@ -99,7 +92,7 @@ class Alert(models.Model):
     slot = models.PositiveIntegerField()
     vhost = models.CharField(max_length=NAME_LENGTH, blank=True, default="")
     object = models.CharField(max_length=NAME_LENGTH, blank=True, default="")
-    severity = models.CharField(max_length=10, choices=AlertSeverity.choices)
+    severity = models.CharField(max_length=10, choices=ALERT_SEVERITIES)
     state = models.CharField(max_length=10, choices=AlertPhase.choices)
     began_ms = models.BigIntegerField()
     fired_ms = models.BigIntegerField(null=True)
@@ -222,7 +215,7 @@ class Channel(models.Model):
     # Notifications about failure groups include the masked exception.
     message_text = models.BooleanField(default=False, db_default=False)
     # The minimum severity to send.
-    least = models.CharField(max_length=10, choices=AlertSeverity.choices, default=AlertSeverity.NOTICE)
+    least = models.CharField(max_length=10, choices=ALERT_SEVERITIES, default=Severity.NOTICE.value)
     changed_ms = models.BigIntegerField()
     changed_by = models.CharField(max_length=150, blank=True, default="")
     # The result of the last delivery. `failing_since_ms` is set from the first failure until the next success.
@@ -324,7 +317,7 @@ class Recipient(models.Model):
     escalation = models.BooleanField(default=False)
     # These five don't change once sent, because receivers identify an alert by its title and severity.
     title = models.TextField()
-    severity = models.CharField(max_length=10, choices=AlertSeverity.choices)
+    severity = models.CharField(max_length=10, choices=ALERT_SEVERITIES)
     level = models.PositiveSmallIntegerField(default=0)
     # The team that the channel belongs to, or 0. Not a foreign key: a deleted team still gets the resolution.
     team_id = models.BigIntegerField(default=0)

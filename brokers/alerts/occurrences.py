@@ -8,7 +8,7 @@ from brokers.alerts.models import Alert, Rule
 from brokers.problems.faults import ProblemIdentity, get_problem_code_for_alert_rule
 from brokers.problems.models import Occurrence, Source
 from brokers.registry.slots import BATCH
-from brokers.severity import Severity, get_severity_rank
+from brokers.severity import RANKS
 
 # If tracking has stopped, an old acknowledgment may belong to a problem that is resolved. It must not mute new alerts.
 _CONFIRMED_MS = 300_000
@@ -45,7 +45,7 @@ def link_alerts_to_problems(broker_id: int, fired: Sequence[Alert]) -> None:
     rules = Rule.objects.in_bulk({alert.rule_id for alert in fired})
     for alert in fired:
         alert.rule = rules[alert.rule_id]
-    worst_first = sorted(fired, key=lambda alert: get_severity_rank(Severity(alert.severity)))
+    worst_first = sorted(fired, key=lambda alert: RANKS[alert.severity])
     occurrences = [
         Occurrence.from_identity(
             get_problem_identity_for_alert(alert),
@@ -66,9 +66,7 @@ def _copy_acknowledgments_to_alerts(broker_id: int, fired: Sequence[Alert]) -> N
     acknowledged = {row.problem_identity: row for row in rows.exclude(acknowledged_ms=None)}
     for alert in fired:
         row = acknowledged.get(get_problem_identity_for_alert(alert))
-        if row is None or get_severity_rank(Severity(alert.severity)) < get_severity_rank(
-            Severity(row.acknowledged_severity)
-        ):
+        if row is None or RANKS[alert.severity] < RANKS[row.acknowledged_severity]:
             continue
         # After a "resolved" notification, the same alert is news again.
         earlier = Alert.objects.filter(broker_id=broker_id, object=alert.object, rule=alert.rule, slot=alert.slot)

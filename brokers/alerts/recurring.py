@@ -11,9 +11,10 @@ from collections import defaultdict
 from dataclasses import dataclass
 
 from brokers.alerts.causes import OF_A_QUEUE
-from brokers.alerts.models import Alert, AlertPhase, AlertSeverity
+from brokers.alerts.models import Alert, AlertPhase
 from brokers.clock import DAY_MS
 from brokers.series.metrics import Kind
+from brokers.severity import Severity
 
 # An alert is recurring after it has resolved by itself this many times within this period.
 TIMES, WITHIN_MS = 3, 4 * DAY_MS
@@ -52,7 +53,7 @@ class RecurringAlertDetector:
         rule = alert.rule
         if (
             not (rule.mute_recurring and can_mute_as_recurring(alert.kind, rule.measure))
-            or alert.severity == AlertSeverity.CRITICAL
+            or alert.severity == Severity.CRITICAL
         ):
             return None
         group = alert.rule_id, alert.broker_id

@@ -12,7 +12,7 @@ from brokers.alerts.models import NAME_LENGTH, Alert, Rule, Silence
 from brokers.alerts.occurrences import get_problem_identity_for_alert
 from brokers.clock import DAY_MS
 from brokers.problems.faults import ProblemIdentity
-from brokers.severity import Severity, get_severity_rank
+from brokers.severity import RANKS
 from brokers.units.patterns import unescape_glob
 
 _REASON_MOST = 2000
@@ -120,9 +120,7 @@ def is_severity_covered_by_silence(silence: Silence, severity: str) -> bool:
     A silence doesn't mute anything more severe than its own severity. For example, silencing a high memory warning must
     not mute a memory alarm.
     """
-    return not silence.severity or get_severity_rank(Severity(severity)) >= get_severity_rank(
-        Severity(silence.severity)
-    )
+    return not silence.severity or RANKS[severity] >= RANKS[silence.severity]
 
 
 class BrokerSilences:

@@ -7,12 +7,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from brokers.alerts.models import Silence
 from brokers.alerts.silences import BrokerSilences, is_severity_covered_by_silence
 from brokers.detection.registry import get_source
-from brokers.incidents.problem import SEVERITIES, AlertReport, Problem, ProblemStatus, StoredProblem
+from brokers.incidents.problem import AlertReport, Problem, ProblemStatus, StoredProblem
 from brokers.problems.faults import ProblemIdentity
 from brokers.problems.finding import Finding
 from brokers.problems.models import Source
 from brokers.registry.models import Broker
-from brokers.severity import RANKS
+from brokers.severity import RANKS, Severity
 
 
 def merge_problems(
@@ -60,10 +60,12 @@ def _set_severity_and_status(problem: Problem, silences: Sequence[Silence]) -> N
     if finding and (
         alert is None or status is not ProblemStatus.OPEN or RANKS[finding.severity] < RANKS[alert.severity]
     ):
-        problem.severity, problem.title = SEVERITIES[finding.severity], finding.title
+        problem.severity = finding.severity
+        problem.title = finding.title
         problem.source = get_source(finding)
     elif alert and status:
-        problem.severity, problem.title = SEVERITIES[alert.severity], alert.rule.name
+        problem.severity = Severity(alert.severity)
+        problem.title = alert.rule.name
         problem.source, problem.alert, problem.status = Source.ALERT, alert, status
     covering = (
         one for one in silences if one.rule_id is None and is_severity_covered_by_silence(one, problem.severity)

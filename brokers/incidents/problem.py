@@ -19,7 +19,6 @@ from brokers.severity import RANKS, Severity
 from brokers.teams.models import Team
 from brokers.teams.ownership import Owners, Ownership
 
-SEVERITIES = {severity.value: severity for severity in Severity}
 _CODES = {code.value: code for code in Code}
 
 

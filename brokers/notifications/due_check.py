@@ -11,7 +11,6 @@ from django.db.models import Exists, OuterRef, Q, QuerySet
 from brokers.alerts.models import (
     Alert,
     AlertPhase,
-    AlertSeverity,
     Hold,
     Notification,
     Recipient,
@@ -21,6 +20,7 @@ from brokers.clock import HOUR_MS
 from brokers.notifications.schedule import TRACK
 from brokers.periodic.models import TaskStatus
 from brokers.problems.faults import FAILURE_PREFIX
+from brokers.severity import Severity
 
 # An alert without a channel never gets a recipient, so it counts as new for only this long.
 _NEW_MS = 30_000
@@ -47,7 +47,7 @@ def _has_due_recipients(now: int) -> bool:
     reminder = (
         Q(sent_ms__lte=get_reminder_cutoff_ms(now), escalation=False, is_event=False)
         & ~Q(topic__startswith=FAILURE_PREFIX)
-        & ~Q(severity=AlertSeverity.NOTICE)
+        & ~Q(severity=Severity.NOTICE)
         & ~Q(notification__outcome=Notification.Outcome.DUE)
     )
     firing = Q(Q(due_ms__lte=now) | reminder, hold="", alert__acknowledged_ms=None)

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from brokers.alerts.causes import get_topic
-from brokers.alerts.models import AlertPhase, AlertSeverity, Hold, Rule
+from brokers.alerts.models import AlertPhase, Hold, Rule
 from brokers.alerts.silences import BrokerSilences, is_severity_covered_by_silence
 from brokers.health.broker_facts import BrokerFacts
 from brokers.health.problem import Code
@@ -18,7 +18,7 @@ from brokers.incidents.queue_incidents import is_loss
 from brokers.problems.faults import BACKLOG
 from brokers.problems.finding import Finding
 from brokers.series.metrics import Kind
-from brokers.severity import RANKS
+from brokers.severity import RANKS, Severity
 
 # How long a detected problem must last before it notifies, so that a deploy or a restart stays quiet.
 WARNING_DELAY_MS = 120_000
@@ -73,7 +73,7 @@ class Evidence:
     @property
     def warns_of_loss(self) -> bool:
         is_filling = not self.alert and self.problem.failed_health_check is Code.FILLING
-        return self.is_loss or (is_filling and self.severity == AlertSeverity.CRITICAL)
+        return self.is_loss or (is_filling and self.severity == Severity.CRITICAL)
 
     @property
     def topic(self) -> str:
@@ -84,7 +84,7 @@ class Evidence:
         """Each level of a detected problem is sent and resolved separately: slow, stopped, critical."""
         if self.alert or self.problem.failed_health_check is Code.FALLING_BEHIND:
             return 0
-        return 2 if self.severity == AlertSeverity.CRITICAL else 1
+        return 2 if self.severity == Severity.CRITICAL else 1
 
     @property
     def delay_ms(self) -> int:
@@ -92,7 +92,7 @@ class Evidence:
             return self.finding.delay_ms
         if self.alert or self.is_event:
             return 0
-        return CRITICAL_DELAY_MS if self.severity == AlertSeverity.CRITICAL else WARNING_DELAY_MS
+        return CRITICAL_DELAY_MS if self.severity == Severity.CRITICAL else WARNING_DELAY_MS
 
     @property
     def is_held_only_by_incident(self) -> bool:

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from functools import cached_property
 
 from brokers.alerts.causes import OF_A_QUEUE
-from brokers.alerts.models import Alert, AlertSeverity, Hold, Notification, Recipient
+from brokers.alerts.models import Alert, Hold, Notification, Recipient
 from brokers.alerts.recurring import RecurringAlertDetector
 from brokers.clock import HOUR_MS
 from brokers.notifications.due_check import get_reminder_cutoff_ms
@@ -18,7 +18,7 @@ from brokers.notifications.queue_incidents import NotifiedQueues
 from brokers.notifications.recipients import Entry, RecipientList
 from brokers.notifications.suppression import Suppression
 from brokers.periodic.parts import run_part
-from brokers.severity import RANKS
+from brokers.severity import RANKS, Severity
 
 SUPPRESSION_PART = "Notification suppression"
 
@@ -174,7 +174,7 @@ class FiringNotifier:
             return False
         return (
             not row.is_event
-            and row.severity != AlertSeverity.NOTICE
+            and row.severity != Severity.NOTICE
             and self._unsent.get(row.notification_id or 0) != Notification.Outcome.DUE
         )
 

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from brokers.alerts.causes import SLACK_MS
 from brokers.alerts.links import get_problem_url
 from brokers.alerts.message import MOST_OBJECTS, Message
-from brokers.alerts.models import AlertSeverity, Notification, Recipient
+from brokers.alerts.models import Notification, Recipient
 from brokers.alerts.optional_text import OptionalText
 from brokers.alerts.templates import GENERIC_NOTES
 from brokers.health.broker_facts import BrokerFacts
@@ -30,6 +30,7 @@ from brokers.notifications.plain_message import build_plain_message
 from brokers.notifications.recipients import Entry
 from brokers.rabbitmq.errors import truncate_as_single_line
 from brokers.series.metrics import Kind
+from brokers.severity import ALERT_SEVERITIES, get_highest_severity
 from brokers.teams.ownership import Ownership
 from brokers.text import formats
 from brokers.text.wording import format_truncated_list
@@ -109,7 +110,7 @@ class FiringMessageBuilder:
 
     def _build_plain(self, entries: Sequence[Entry]) -> Message:
         rows = [entry.row for entry in entries]
-        prefix = _get_prefix(entries, max((row.severity for row in rows), key=AlertSeverity.values.index))
+        prefix = _get_prefix(entries, get_highest_severity(row.severity for row in rows))
         title = _get_title(entries[0])
         message = build_plain_message(Notification.Kind.FIRING, prefix, title, self._facts.name, rows, self._now_ms)
         rule = entries[0].evidence.rule
@@ -197,7 +198,7 @@ def _get_prefix(entries: Sequence[Entry], severity: str) -> str:
         return "Escalated"
     if all(row.sent_ms is not None and not row.is_event for row, _ in entries):
         return "Still firing"
-    return AlertSeverity(severity).label
+    return ALERT_SEVERITIES[severity]
 
 
 def _get_title(entry: Entry) -> str:

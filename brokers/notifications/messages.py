@@ -11,12 +11,13 @@ from django.conf import settings
 from msgspec.structs import replace
 
 from brokers.alerts.message import MOST_OBJECTS, AlertedObject, Message
-from brokers.alerts.models import Alert, AlertSeverity, Notification, Recipient
+from brokers.alerts.models import Alert, Notification, Recipient
 from brokers.alerts.occurrences import get_problem_identity_for_alert
 from brokers.alerts.templates import GENERIC_NOTES
 from brokers.alerts.text import words
 from brokers.rabbitmq.errors import truncate_as_single_line
 from brokers.series.metrics import Kind
+from brokers.severity import get_highest_severity
 from brokers.text import formats
 
 MOST_LINES = 10
@@ -83,7 +84,13 @@ def describe_alerts(alerts: Sequence[Alert], describe: Callable[[Alert], str], p
         for alert in sorted(alerts, key=_build_alert_sort_key(first))[:MOST_OBJECTS]
     ]
     return Subjects(
-        first.rule.name, first.broker.name, objects, len(alerts), _get_worst_severity(alerts), path, first.rule.note
+        first.rule.name,
+        first.broker.name,
+        objects,
+        len(alerts),
+        get_highest_severity(alert.severity for alert in alerts),
+        path,
+        first.rule.note,
     )
 
 
@@ -107,7 +114,9 @@ def describe_problems(
         for row in rows[:MOST_OBJECTS]
     ]
     count, is_incident = len({row.problem_key for row in rows}), rows[0].group.startswith("incident:")
-    return Subjects(title, broker, objects, count, _get_worst_severity(rows), path, is_incident=is_incident)
+    return Subjects(
+        title, broker, objects, count, get_highest_severity(row.severity for row in rows), path, is_incident=is_incident
+    )
 
 
 def _name_problem_object(broker: str, row: Recipient) -> str:
@@ -128,7 +137,7 @@ def join_subjects(parts: Sequence[Subjects], rows: Sequence[Recipient]) -> Subje
         parts[0],
         objects=[one for part in parts for one in part.objects][:MOST_OBJECTS],
         count=sum(part.count for part in parts),
-        severity=max((part.severity for part in parts), key=AlertSeverity.values.index),
+        severity=get_highest_severity(part.severity for part in parts),
         note="\n".join(dict.fromkeys(notes)) or parts[0].note,
         queues=queues if has_symptoms else (),
     )
@@ -176,10 +185,6 @@ def _describe_place(subjects: Subjects) -> str:
 def truncate_lines(lines: Sequence[str], count: int) -> list[str]:
     more = count - MOST_LINES
     return [*lines[:MOST_LINES], *([f"and {more:,} more"] if more > 0 else [])]
-
-
-def _get_worst_severity(rows: Sequence[Alert | Recipient]) -> str:
-    return max({str(row.severity) for row in rows}, key=AlertSeverity.values.index)
 
 
 def _build_alert_sort_key(first: Alert) -> Callable[[Alert], float]:

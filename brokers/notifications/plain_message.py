@@ -8,9 +8,10 @@ from django.conf import settings
 from django.urls import reverse
 
 from brokers.alerts.message import DETAILS_UNAVAILABLE, MOST_OBJECTS, AlertedObject, Message, to_plain_line
-from brokers.alerts.models import AlertSeverity, Notification, Recipient
+from brokers.alerts.models import Notification, Recipient
 from brokers.notifications.messages import MOST_LINES
 from brokers.series.metrics import Kind
+from brokers.severity import get_highest_severity
 
 
 def build_plain_message(
@@ -31,7 +32,7 @@ def build_plain_message(
         at_ms=now_ms,
         lines=(*lines, "", DETAILS_UNAVAILABLE),
         count=count,
-        severity=max((str(row.severity) for row in rows), key=AlertSeverity.values.index),
+        severity=get_highest_severity(row.severity for row in rows),
         rule=title,
         broker=broker,
         link=f"{settings.PUBLIC_URL}{path}" if settings.PUBLIC_URL else "",

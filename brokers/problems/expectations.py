@@ -11,7 +11,7 @@ from brokers.health.models import Expectation, Target
 from brokers.health.problem import Code
 from brokers.problems.finding import Finding, Verdict
 from brokers.problems.levels import format_level, suggest_upper_level
-from brokers.severity import Severity, get_severity_rank
+from brokers.severity import RANKS, Severity
 
 Origin = Expectation.Origin
 MARKED_BY = "Marked as expected by "
@@ -77,7 +77,7 @@ def is_another_event(row: Expectation, finding: Finding) -> bool:
 
 
 def is_more_severe(row: Expectation, finding: Finding) -> bool:
-    return get_severity_rank(finding.severity) < get_severity_rank(Severity(row.severity))
+    return RANKS[finding.severity] < RANKS[row.severity]
 
 
 def explain_excess(row: Expectation, finding: Finding) -> str:

@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from brokers.alerts.models import AlertSeverity, Channel, Rule
+from brokers.alerts.models import Channel, Rule
+from brokers.severity import RANKS, Severity
 from brokers.teams.models import Team
-
-_RANKS = {severity: rank for rank, severity in enumerate(AlertSeverity.values)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +45,7 @@ def choose_notification_channels(rule: Rule, owner: Team | None, enabled: Sequen
         return [channel for channel in enabled if channel.name in names]
 
     def filter_by_severity(channels: Sequence[Channel]) -> list[Channel]:
-        return [channel for channel in channels if _RANKS[channel.least] <= _RANKS[rule.severity]]
+        return [channel for channel in channels if RANKS[rule.severity] <= RANKS[channel.least]]
 
     team_channels, team_escalation = (
         (select_channels_by_name(team.notify), select_channels_by_name(team.escalate_to)) if team else ([], [])
@@ -54,9 +53,7 @@ def choose_notification_channels(rule: Rule, owner: Team | None, enabled: Sequen
     named = list(dict.fromkeys([*team_channels, *select_channels_by_name(rule.notify)]))
     first = filter_by_severity(named or [channel for channel in enabled if channel.fallback])
     second = (
-        (team_escalation or select_channels_by_name(rule.escalate_to))
-        if rule.severity == AlertSeverity.CRITICAL
-        else []
+        (team_escalation or select_channels_by_name(rule.escalate_to)) if rule.severity == Severity.CRITICAL else []
     )
     delay_ms = team.escalate_after_ms if team and team_escalation else rule.escalate_after_ms
     team = team if team_channels or team_escalation else None

@@ -13,8 +13,9 @@ from brokers import clock
 from brokers.alerts.channels.base import ChannelKind, DeliveryError, Settings
 from brokers.alerts.channels.form import FormError, parse_settings, redact_settings
 from brokers.alerts.channels.kinds import KINDS
-from brokers.alerts.models import AlertPhase, AlertSeverity, Channel, Notification, Recipient, Rule
+from brokers.alerts.models import AlertPhase, Channel, Notification, Recipient, Rule
 from brokers.registry.credentials import get_fernet
+from brokers.severity import ALERT_SEVERITIES
 
 _NAME_MOST = 200
 
@@ -143,8 +144,8 @@ def _save_channel(
         setattr(channel, name, value.strip() if isinstance(value, str) else value)
     if not channel.name or not channel.name.isprintable() or len(channel.name) > _NAME_MOST:
         problems["name"] = f"The name must be one line of at most {_NAME_MOST} characters."
-    if channel.least not in AlertSeverity.values:
-        problems["least"] = f"Enter one of {', '.join(AlertSeverity.values)}."
+    if channel.least not in ALERT_SEVERITIES:
+        problems["least"] = f"Enter one of {', '.join(ALERT_SEVERITIES)}."
     if settings is not None:
         try:
             before = decrypt_settings(channel) if channel.sealed else None

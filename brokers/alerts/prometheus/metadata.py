@@ -6,16 +6,16 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from brokers.alerts.models import AlertSeverity
 from brokers.alerts.prometheus.result import IMPORTED
 from brokers.alerts.prometheus.sources import SourceRule
+from brokers.severity import Severity
 
 _SEVERITIES: Final = {
     **dict.fromkeys(
         ("critical", "crit", "page", "error", "high", "fatal", "emergency", "disaster", "p0", "p1"),
-        AlertSeverity.CRITICAL,
+        Severity.CRITICAL,
     ),
-    **dict.fromkeys(("notice", "info", "informational", "none", "low", "p4", "p5"), AlertSeverity.NOTICE),
+    **dict.fromkeys(("notice", "info", "informational", "none", "low", "p4", "p5"), Severity.NOTICE),
 }
 _LONGEST_TEXT: Final = 3000
 _LONGEST_LINKS: Final = 900
@@ -24,8 +24,8 @@ _PLACEHOLDER: Final = re.compile(r"\{\{(?:[^{}]|\{\{[^{}]*\}\})*\}\}")
 _VARIABLE: Final = re.compile(r"[$.]labels\.(\w+)|[$.](value|labels)\b", re.IGNORECASE)
 
 
-def get_severity(source: SourceRule) -> AlertSeverity:
-    return _SEVERITIES.get(source.labels.get("severity", "").lower(), AlertSeverity.WARNING)
+def get_severity(source: SourceRule) -> Severity:
+    return _SEVERITIES.get(source.labels.get("severity", "").lower(), Severity.WARNING)
 
 
 def build_note(source: SourceRule) -> str:

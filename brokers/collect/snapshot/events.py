@@ -5,9 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
+from typing import Final, Literal
 
 import msgspec
 
+from brokers.severity import Severity
+
+# Stored instead of a severity if the event ends a fault.
+_RECOVERED: Final = "ok"
 # A reported uptime can be this stale, so the computed start time varies by this much between polls.
 _UPTIME_AGE_MS = 10_000
 
@@ -31,13 +36,6 @@ class EventKind(StrEnum):
     PARTITION = "partition"
     PARTITION_HEALED = "partition_healed"
     VERSION = "version"
-
-
-class EventSeverity(StrEnum):
-    CRITICAL = "critical"
-    WARNING = "warning"
-    NOTICE = "notice"
-    OK = "ok"
 
 
 class PolledNode(msgspec.Struct, frozen=True):
@@ -74,7 +72,7 @@ class Event:
     """A change in a broker's status. `node` is empty if the change affects the whole broker."""
 
     kind: EventKind
-    severity: EventSeverity
+    severity: Severity | Literal["ok"]
     title: str
     node: str = ""
     detail: str = ""
@@ -89,14 +87,14 @@ def detect_broker_events(before: PolledBroker | None, after: PolledBroker) -> li
     events: list[Event] = []
     if before and before.version and after.version and before.version != after.version:
         says = f"The RabbitMQ version changed from {before.version} to {after.version}."
-        events.append(Event(EventKind.VERSION, EventSeverity.NOTICE, says))
+        events.append(Event(EventKind.VERSION, Severity.NOTICE, says))
     nodes_before = before.nodes if before else {}
     for name, node in after.nodes.items():
         if before is not None and before.listed and name not in nodes_before:
-            events.append(Event(EventKind.NODE_JOINED, EventSeverity.NOTICE, f"Node {name} joined the cluster.", name))
+            events.append(Event(EventKind.NODE_JOINED, Severity.NOTICE, f"Node {name} joined the cluster.", name))
         events += _detect_node_events(name, nodes_before.get(name, PolledNode()), node)
     events += [
-        Event(EventKind.NODE_LEFT, EventSeverity.NOTICE, f"Node {name} left the cluster.", name)
+        Event(EventKind.NODE_LEFT, Severity.NOTICE, f"Node {name} left the cluster.", name)
         for name in nodes_before
         if after.listed and name not in after.nodes
     ]
@@ -108,24 +106,22 @@ def detect_reachability_events(
 ) -> list[Event]:
     """Return an event if the broker became unreachable (two consecutive failures) or recovered."""
     if failures_before < 2 <= failures_after:
-        return [Event(EventKind.UNREACHABLE, EventSeverity.CRITICAL, f"{name} is unreachable. {detail}".rstrip())]
+        return [Event(EventKind.UNREACHABLE, Severity.CRITICAL, f"{name} is unreachable. {detail}".rstrip())]
     if failures_before >= 2 and failures_after == 0:
-        return [
-            Event(EventKind.BACK, EventSeverity.OK, f"{name} is reachable again after {_format_duration(failing_ms)}.")
-        ]
+        return [Event(EventKind.BACK, _RECOVERED, f"{name} is reachable again after {_format_duration(failing_ms)}.")]
     return []
 
 
 def build_polling_gap_event(name: str) -> Event:
     """Return the event for a period in which an unreachable broker was not polled."""
     says = f"Gap in the data for {name}: polling was paused or Warren was stopped."
-    return Event(EventKind.UNASKED, EventSeverity.NOTICE, says)
+    return Event(EventKind.UNASKED, Severity.NOTICE, says)
 
 
 def build_downtime_event(kind: EventKind, start_ms: int, end_ms: int) -> Event:
     """Return the event for a period in which Warren was stopped or couldn't poll."""
     title = f"Warren was not monitoring for {_format_duration(end_ms - start_ms)}."
-    return Event(kind, EventSeverity.WARNING, title, detail="No metrics were collected", end_ms=end_ms)
+    return Event(kind, Severity.WARNING, title, detail="No metrics were collected", end_ms=end_ms)
 
 
 def decode_polled_broker(stored: bytes | memoryview) -> PolledBroker | None:
@@ -186,30 +182,30 @@ _ALARMS: Mapping[str, tuple[EventKind, str, EventKind, str]] = {
 def _detect_node_events(name: str, before: PolledNode, after: PolledNode) -> list[Event]:
     events: list[Event] = []
     if after.running is False and before.running is not False:
-        events.append(Event(EventKind.NODE_DOWN, EventSeverity.CRITICAL, f"Node {name} is down.", name))
+        events.append(Event(EventKind.NODE_DOWN, Severity.CRITICAL, f"Node {name} is down.", name))
     if _has_restarted(before, after):
-        events.append(Event(EventKind.NODE_RESTARTED, EventSeverity.NOTICE, f"Node {name} restarted.", name))
+        events.append(Event(EventKind.NODE_RESTARTED, Severity.NOTICE, f"Node {name} restarted.", name))
     elif after.running is True and before.running is False:
-        events.append(Event(EventKind.NODE_UP, EventSeverity.OK, f"Node {name} is running again.", name))
+        events.append(Event(EventKind.NODE_UP, _RECOVERED, f"Node {name} is running again.", name))
     for alarm, (up, up_says, over, over_says) in _ALARMS.items():
         was, now = getattr(before, alarm), getattr(after, alarm)
         if now is True and was is not True:
-            events.append(Event(up, EventSeverity.CRITICAL, up_says.format(node=name), name))
+            events.append(Event(up, Severity.CRITICAL, up_says.format(node=name), name))
         if now is False and was is True:
-            events.append(Event(over, EventSeverity.OK, over_says.format(node=name), name))
+            events.append(Event(over, _RECOVERED, over_says.format(node=name), name))
     lost = sorted(set(after.partitions or ()) - set(before.partitions or ()))
     if lost:
         events.append(
             Event(
                 EventKind.PARTITION,
-                EventSeverity.CRITICAL,
+                Severity.CRITICAL,
                 f"Network partition: {name} can't reach {', '.join(lost)}.",
                 name,
             )
         )
     if before.partitions and after.partitions == ():
         events.append(
-            Event(EventKind.PARTITION_HEALED, EventSeverity.OK, f"Node {name} can reach all other nodes again.", name)
+            Event(EventKind.PARTITION_HEALED, _RECOVERED, f"Node {name} can reach all other nodes again.", name)
         )
     return events
 

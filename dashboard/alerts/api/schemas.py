@@ -8,10 +8,11 @@ from ninja import Schema
 from pydantic import Field
 
 from brokers.alerts.channels.kinds import KINDS
-from brokers.alerts.document import RuleDocument, rule_to_document
-from brokers.alerts.models import Alert, AlertPhase, AlertSeverity, Channel, Rule, Silence
+from brokers.alerts.document import RuleDocument, RuleSeverity, rule_to_document
+from brokers.alerts.models import Alert, AlertPhase, Channel, Rule, Silence
 from brokers.alerts.text import words
 from brokers.series.metrics import Kind
+from brokers.severity import Severity
 from brokers.units.patterns import unescape_glob
 from dashboard.accounts.api.broker_names import BrokerId
 from dashboard.core.api.schemas import (
@@ -58,7 +59,7 @@ class AlertsQuery(PageQuery):
     """Filters for alerts."""
 
     state: AlertState | None = Field(None, description="By default, resolved (`ended`) alerts are omitted.")
-    severity: AlertSeverity | None = None
+    severity: RuleSeverity | None = None
     broker_id: BrokerId | None = None
     rule_id: Id | None = None
 
@@ -74,7 +75,7 @@ class AlertItem(Schema):
     vhost: str | None
     name: str
     state: AlertState
-    severity: AlertSeverity
+    severity: RuleSeverity
     says: str = Field(description="A one-line summary of the problem.")
     value: Number | Literal["never"] | None = Field(
         description=(
@@ -139,7 +140,7 @@ class ChannelItem(Schema):
     )
     problems: bool = Field(description="The channel also gets the problems that Warren detects without a rule.")
     message_text: bool = Field(description="Notifications about failure groups include the masked exception.")
-    least: AlertSeverity = Field(description="The minimum severity to notify.")
+    least: RuleSeverity = Field(description="The minimum severity to notify.")
     last_at: Moment | None = Field(description="The time of the last delivery attempt.")
     last_error: str = Field(description="The error from the last attempt. Empty if the notification was delivered.")
     failing_since: Moment | None
@@ -155,7 +156,7 @@ class NewChannel(StrictSchema):
     fallback: bool = False
     problems: bool | None = Field(None, description="Defaults to true, unless it is false for all existing channels.")
     message_text: bool = False
-    least: AlertSeverity = AlertSeverity.NOTICE
+    least: RuleSeverity = Severity.NOTICE
 
 
 class ChannelChange(StrictSchema):
@@ -167,7 +168,7 @@ class ChannelChange(StrictSchema):
     fallback: bool | None = None
     problems: bool | None = None
     message_text: bool | None = None
-    least: AlertSeverity | None = None
+    least: RuleSeverity | None = None
 
 
 class ChannelTest(Schema):
@@ -228,7 +229,7 @@ def serialize_alert(alert: Alert, now_ms: int) -> AlertItem:
         vhost=alert.vhost if alert.kind in {Kind.QUEUE, Kind.EXCHANGE} else None,
         name=alert.object,
         state=cast("AlertState", alert.state),
-        severity=AlertSeverity(alert.severity),
+        severity=Severity(alert.severity),
         says=words.describe_resolved_alert(alert) if ended else words.describe_firing_alert(alert, now_ms),
         value=None if alert.value is None else serialize_number_or_infinity(alert.value),
         peak=None if alert.peak is None else serialize_number_or_infinity(alert.peak),
@@ -271,7 +272,7 @@ def serialize_channel(channel: Channel, settings: dict[str, Any]) -> ChannelItem
         fallback=channel.fallback,
         problems=channel.problems,
         message_text=channel.message_text,
-        least=AlertSeverity(channel.least),
+        least=Severity(channel.least),
         last_at=format_timestamp(channel.last_ms),
         last_error=channel.last_error,
         failing_since=format_timestamp(channel.failing_since_ms),

@@ -10,7 +10,8 @@ from django.http import QueryDict
 from brokers.alerts.channels.base import ChannelKind, DeliveryError
 from brokers.alerts.channels.form import Field, FormError, list_form_fields
 from brokers.alerts.channels.services import get_redacted_settings, has_problem_notifications
-from brokers.alerts.models import AlertSeverity, Channel
+from brokers.alerts.models import Channel
+from brokers.severity import Severity
 from dashboard.accounts.audit import Actor
 from dashboard.alerts.actions import channels as acting
 from dashboard.core.forms import fields
@@ -50,7 +51,7 @@ class ChannelForm(Form):
         stored: dict[str, object] = {}
         if channel is None:
             # The first channel becomes the fallback for rules without a channel.
-            self.initial = {"least": AlertSeverity.NOTICE, "enabled": True, "fallback": not Channel.objects.exists()}
+            self.initial = {"least": Severity.NOTICE, "enabled": True, "fallback": not Channel.objects.exists()}
             self.initial["problems"] = has_problem_notifications()
         else:
             self.initial = {name: getattr(channel, name) for name in self.fields}
@@ -69,7 +70,7 @@ class ChannelForm(Form):
         data = self.cleaned_data
         settings = {name: data[field] for name, field in self.settings.items()}
         columns = {name: data[name] for name in ("enabled", "fallback", "problems", "message_text")}
-        columns["least"] = data["least"] or AlertSeverity.NOTICE
+        columns["least"] = data["least"] or Severity.NOTICE
         try:
             acting.save_channel(actor, data["name"], self.kind.name, settings, columns, self.channel)
         except FormError as error:

@@ -19,12 +19,13 @@ from brokers.alerts.document import (
     get_metric_unit,
     rule_to_document,
 )
-from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, AlertSeverity, Rule
+from brokers.alerts.models import DEFAULT_ESCALATE_AFTER_MS, Rule
 from brokers.alerts.recurring import can_mute_as_recurring
 from brokers.alerts.rules_file import get_field_errors
 from brokers.alerts.text import words
 from brokers.alerts.text.rule_descriptions import describe_condition
 from brokers.series.metrics import Kind
+from brokers.severity import ALERT_SEVERITIES, Severity
 from brokers.text.formats import format_display_name
 from brokers.units.durations import format_rule_duration
 from brokers.units.quantities import parse_quantity
@@ -79,7 +80,7 @@ class RuleForm(Form):
     dead_letters = fields.Checkbox("Dead-letter queues only")
     threshold = fields.Text(attrs={"aria-label": "Threshold"})
     clear = fields.Text(example="the threshold")
-    severity = fields.OpenChoice(choices=AlertSeverity.choices, widget=forms.RadioSelect({"class": "vh"}))
+    severity = fields.OpenChoice(choices=list(ALERT_SEVERITIES.items()), widget=forms.RadioSelect({"class": "vh"}))
     notify = forms.Field(required=False, widget=forms.CheckboxSelectMultiple)
     notify_owners = fields.Checkbox("The owning team")
     escalate_to = forms.Field(required=False, widget=forms.CheckboxSelectMultiple)
@@ -229,7 +230,7 @@ class RuleForm(Form):
     def _get_notification_settings(self) -> dict[str, Any]:
         """Return the notification settings that apply to the selected metric and severity."""
         data = self.cleaned_data
-        escalates = data["severity"] == AlertSeverity.CRITICAL
+        escalates = data["severity"] == Severity.CRITICAL
         return {
             "notify_owners": data["notify_owners"] and self.has_owners,
             "escalate_to": data["escalate_to"] if escalates else [],

@@ -10,7 +10,7 @@ import numpy as np
 from brokers.alerts.compiled_rule import compile_rule
 from brokers.alerts.current_values import RuleMatches, ScopeCache, evaluate_rule_now
 from brokers.alerts.document import document_to_rule
-from brokers.alerts.models import AlertSeverity, Rule
+from brokers.alerts.models import Rule
 from brokers.alerts.templates import NUMBERED_TEMPLATES, TEMPLATES
 from brokers.alerts.text.rule_descriptions import (
     PLURALS,
@@ -21,6 +21,7 @@ from brokers.alerts.text.rule_descriptions import (
 )
 from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
+from brokers.severity import Severity
 from brokers.text.formats import format_display_name
 from brokers.text.wording import format_truncated_list
 
@@ -101,7 +102,7 @@ class TemplateSuggestion:
     name: str
     why: str
     fires: ConditionText
-    severity: AlertSeverity
+    severity: Severity
     preview: RulePreview
     duplicates_health_check: bool
 

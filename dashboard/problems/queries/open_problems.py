@@ -19,7 +19,7 @@ from brokers.by_broker import BrokerCache
 from brokers.collect.state import Condition
 from brokers.health.problem import Code
 from brokers.incidents.broker_problems import ESSENTIAL_PARTS, ProblemLoader, assign_owners, get_problem_sort_key
-from brokers.incidents.problem import SEVERITIES, Problem, ProblemStatus, StoredProblem
+from brokers.incidents.problem import Problem, ProblemStatus, StoredProblem
 from brokers.incidents.sources import (
     ProblemSelection,
     iter_stored_problems,
@@ -29,7 +29,7 @@ from brokers.problems.expectations import find_redundant_questions
 from brokers.problems.faults import KEY_LENGTH, ProblemIdentity
 from brokers.problems.models import Occurrence
 from brokers.registry.models import Broker
-from brokers.severity import RANKS
+from brokers.severity import RANKS, Severity
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Rights
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
@@ -243,7 +243,7 @@ def _build_resolved_problem(broker: Broker, fault: ProblemIdentity, stored: Stor
         fault,
         broker,
         stored=stored,
-        severity=SEVERITIES[stored.severity],
+        severity=Severity(stored.severity),
         title=stored.title,
         source=stored.source,
         status=ProblemStatus.RESOLVED,

@@ -8,10 +8,11 @@ from django.db.models import QuerySet
 from msgspec.structs import replace
 
 from brokers.alerts.message import deserialize_notification
-from brokers.alerts.models import AlertSeverity, Channel, Notification
+from brokers.alerts.models import Channel, Notification
 from brokers.notifications.due_check import get_reminder_cutoff_ms
 from brokers.notifications.outbox import enqueue_notification
 from brokers.problems.models import SystemProblem
+from brokers.severity import Severity
 from brokers.teams.routing import list_general_channels
 from dashboard.problems.system.channels import FAILS_MS, has_lost_alerts, is_channel_failing, list_enabled_channels
 from dashboard.problems.system.disk import is_left_to_brokers
@@ -61,9 +62,9 @@ def notify_about_resolution(problem: SystemProblem, now_ms: int) -> None:
 
 def _choose_channels(problem: SystemProblem, general: list[Channel], working: list[Channel]) -> Sequence[Channel]:
     # These problems can cost a critical alert, so any channel is better than none.
-    if problem.severity == AlertSeverity.CRITICAL or problem.kind == SystemProblem.Kind.CHANNEL:
+    if problem.severity == Severity.CRITICAL or problem.kind == SystemProblem.Kind.CHANNEL:
         return general or working
-    return [channel for channel in general if channel.least != AlertSeverity.CRITICAL]
+    return [channel for channel in general if channel.least != Severity.CRITICAL]
 
 
 def _is_due(problem: SystemProblem, channel: Channel, latest: Notification | None, now_ms: int) -> bool:
@@ -76,5 +77,5 @@ def _is_due(problem: SystemProblem, channel: Channel, latest: Notification | Non
         # This report is the only trace of those alerts, so an acknowledgment doesn't stop it.
         has_waited = now_ms - latest.created_ms >= FAILS_MS
         return has_waited and has_lost_alerts(int(problem.subject), latest.created_ms, now_ms)
-    needs_reminder = problem.severity == AlertSeverity.CRITICAL and not is_acknowledged
+    needs_reminder = problem.severity == Severity.CRITICAL and not is_acknowledged
     return needs_reminder and latest.outcome == Outcome.SENT and latest.created_ms <= get_reminder_cutoff_ms(now_ms)

@@ -10,7 +10,8 @@ from django.conf import settings
 from brokers import clock
 from brokers.access.models import Plan
 from brokers.access.trials.lifecycle import can_run_as_trial
-from brokers.alerts.models import AlertSeverity, Channel
+from brokers.alerts.models import Channel
+from brokers.severity import Severity
 from brokers.teams.models import Team
 from brokers.teams.routing import ProblemRouter
 from brokers.text.wording import join_as_english_list
@@ -29,7 +30,7 @@ def check_refusal_watch(plan: Plan, member: str) -> RefusalWatch:
     if not can_run_as_trial(plan):
         return RefusalWatch()
     router = ProblemRouter(list(Channel.objects.filter(enabled=True)), list(Team.objects.all()))
-    channels = router.choose_member_channels(AlertSeverity.CRITICAL, member).channels
+    channels = router.choose_member_channels(Severity.CRITICAL, member).channels
     names, warnings = join_as_english_list([f"“{one.name}”" for one in channels]) if channels else "", []
     if get_data_source_start_ms(plan.broker_id, UsageSource.LOG, clock.now_ms()) is None:
         warnings.append(

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from brokers.health.summary import VhostHealth
 from brokers.incidents.problem import Problem
 from brokers.series.metrics import Kind
-from brokers.severity import Severity, get_severity_rank
+from brokers.severity import RANKS, Severity
 from brokers.text import formats
 from brokers.text.queue_links import build_queue_list_url
 from brokers.text.wording import describe_redelivery_percentage, format_quantity
@@ -184,7 +184,7 @@ def sort_vhosts_by_severity(
     return sorted(
         vhosts,
         key=lambda vhost: (
-            get_severity_rank(problems[vhost.name][0].severity) if vhost.name in problems else len(Severity),
+            RANKS[problems[vhost.name][0].severity] if vhost.name in problems else len(Severity),
             vhost.readable is not False,
             -(0.0 if math.isnan(vhost.ready) else vhost.ready),
             vhost.name.casefold(),
