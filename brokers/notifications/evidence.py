@@ -71,11 +71,6 @@ class Evidence:
         return self.problem.fault.code == Code.LOSING_MESSAGES if self.alert else is_loss(self.problem)
 
     @property
-    def warns_of_loss(self) -> bool:
-        is_filling = not self.alert and self.problem.failed_health_check is Code.FILLING
-        return self.is_loss or (is_filling and self.severity == Severity.CRITICAL)
-
-    @property
     def topic(self) -> str:
         return get_topic(self.problem.fault, None if self.alert else self.problem.failed_health_check, self.rule)
 

@@ -76,12 +76,12 @@ def test_first_loss_is_worse_but_a_second_report_of_it_is_not(scene):
     assert list_titles(scene) == []
 
 
-def test_queue_that_fills_and_overflows_is_one_incident(scene):
+def test_queue_that_fills_and_overflows_notifies_about_the_loss_and_ends_once(scene):
     make_webhook("program", fallback=True)
     scene.report(build_finding("filling", "Filling up", severity=Severity.CRITICAL))
     assert list_titles(scene, 120) == ["Critical: Filling up (pay.a on shop)"]
     scene.report(LOSS)
-    assert scene.run(600, 60).keys() == {"program"}
+    assert list_titles(scene, 600) == ["Critical: Losing messages (pay.a on shop)"]
     scene.report()
     received = scene.run(180, 60)
     assert [one.lines[:-2] for one in received["chat"]] == [("pay.a on shop: resolved after 12 min",)]
