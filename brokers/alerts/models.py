@@ -327,9 +327,8 @@ class Recipient(models.Model):
     topic = models.TextField(blank=True, default="")
     # The queue in `vhost` whose symptoms this channel gets as one incident. Empty if the row stands alone.
     source_queue = models.TextField(blank=True, default="", db_default="")
-    # The problem says that messages are being lost, or are about to be.
-    warns_of_loss = models.BooleanField(default=False, db_default=False)
-    # As in `Finding`.
+    # These two are as in `Finding`.
+    is_loss = models.BooleanField(default=False, db_default=False)
     is_event = models.BooleanField(default=False, db_default=False)
     began_ms = models.BigIntegerField()
     # When the next notification is due, not counting reminders.

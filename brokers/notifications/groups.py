@@ -42,7 +42,7 @@ def get_symptom_order(entry: Entry) -> tuple[int, bool, bool, bool, bool, int]:
     row, evidence = entry
     problem = evidence.problem
     is_lead = problem.incident is not None and problem.incident.lead == problem.fault
-    return RANKS[row.severity], not row.warns_of_loss, is_aftermath(problem), bool(row.alert_id), not is_lead, row.pk
+    return RANKS[row.severity], not row.is_loss, is_aftermath(problem), bool(row.alert_id), not is_lead, row.pk
 
 
 def _name_group(entry: Entry) -> str:

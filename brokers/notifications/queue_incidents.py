@@ -53,8 +53,8 @@ class NotifiedQueues:
         if other.alert_id and other.alert_id in self._self_service and row.alert_id not in self._self_service:
             return False
         later_ms = row.began_ms - (other.first_sent_ms or 0)
-        if row.warns_of_loss:
-            return other.warns_of_loss and later_ms <= _SAME_LOSS_MS and not self._is_acknowledged(other)
+        if row.is_loss:
+            return other.is_loss and later_ms <= _SAME_LOSS_MS and not self._is_acknowledged(other)
         if not evidence.alert and evidence.problem.failed_health_check in STOPPAGES:
             return later_ms <= 0
         return _is_recent(other, row)
@@ -67,7 +67,7 @@ class NotifiedQueues:
     @cached_property
     def _acknowledged_ms(self) -> dict[str, int]:
         """When each problem was last acknowledged. The row of a problem that has ended no longer shows that."""
-        keys = Recipient.objects.filter(broker_id=self._broker_id, closed_ms=None, warns_of_loss=True)
+        keys = Recipient.objects.filter(broker_id=self._broker_id, closed_ms=None, is_loss=True)
         rows = Occurrence.objects.filter(key__in=keys.values("problem_key")).order_by("pk")
         return {key: at_ms for key, at_ms in rows.values_list("key", "acknowledged_ms") if at_ms}
 

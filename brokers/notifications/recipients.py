@@ -184,7 +184,7 @@ class RecipientList:
             "topic": evidence.topic,
             "problem_key": evidence.key,
             "source_queue": source_queue,
-            "warns_of_loss": evidence.is_loss,
+            "is_loss": evidence.is_loss,
             "is_event": evidence.is_event,
         }
         due_ms, fault = self._now_ms + delay_ms, evidence.problem.fault

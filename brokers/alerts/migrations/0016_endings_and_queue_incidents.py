@@ -4,30 +4,29 @@ from django.db import migrations, models
 
 
 class Migration(migrations.Migration):
-
     dependencies = [
-        ('alerts', '0015_forget_failed_tests'),
+        ("alerts", "0015_forget_failed_tests"),
     ]
 
     operations = [
         migrations.AddField(
-            model_name='alert',
-            name='ending',
-            field=models.TextField(blank=True, db_default='', default=''),
+            model_name="alert",
+            name="ending",
+            field=models.TextField(blank=True, db_default="", default=""),
         ),
         migrations.AddField(
-            model_name='recipient',
-            name='is_event',
+            model_name="recipient",
+            name="is_event",
             field=models.BooleanField(db_default=False, default=False),
         ),
         migrations.AddField(
-            model_name='recipient',
-            name='source_queue',
-            field=models.TextField(blank=True, db_default='', default=''),
+            model_name="recipient",
+            name="source_queue",
+            field=models.TextField(blank=True, db_default="", default=""),
         ),
         migrations.AddField(
-            model_name='recipient',
-            name='warns_of_loss',
+            model_name="recipient",
+            name="is_loss",
             field=models.BooleanField(db_default=False, default=False),
         ),
     ]
