@@ -12,7 +12,7 @@ from django.db import transaction
 from brokers.alerts.models import OPEN, Alert
 from brokers.incidents.problem import Problem, ProblemStatus
 from brokers.incidents.queue_incidents import RELATED_MS, is_aftermath, is_loss
-from brokers.problems.models import Occurrence
+from brokers.problems.models import INCIDENT_SCOPES, AcknowledgmentScope, Occurrence
 from brokers.registry.slots import BATCH
 from brokers.severity import RANKS
 
@@ -28,12 +28,12 @@ class Acknowledgment:
     at_ms: int
     by: str
     comment: str
+    scope: AcknowledgmentScope = AcknowledgmentScope.INCIDENT
 
 
 class _Loss(NamedTuple):
     """The columns of `Occurrence` that record how much loss was acknowledged."""
 
-    acknowledged_loss: bool
     acknowledged_level: float | None = None
     acknowledged_messages: int | None = None
 
@@ -48,7 +48,12 @@ def store_acknowledgment(problems: Sequence[Problem], given: Acknowledgment, sev
     for loss, keys in keys_by_loss.items():
         for batch in _split_into_batches(keys):
             Occurrence.objects.filter(key__in=batch, ended_ms=None).update(
-                **values, **loss._asdict(), acknowledged_severity=severity, confirmed_ms=now_ms, missing_ms=None
+                **values,
+                **loss._asdict(),
+                acknowledged_severity=severity,
+                acknowledged_scope=given.scope,
+                confirmed_ms=now_ms,
+                missing_ms=None,
             )
     alerts = [alert for problem in problems for alert in problem.notifying]
     for ids in _split_into_batches([alert.id for alert in alerts if RANKS[alert.severity] >= RANKS[severity]]):
@@ -60,15 +65,16 @@ def remove_acknowledgment(problems: Sequence[Problem]) -> None:
     values = {"acknowledged_ms": None, "acknowledged_by": "", "comment": ""}
     for ids in _split_into_batches([problem.stored.id for problem in problems if problem.stored]):
         rows = Occurrence.objects.filter(pk__in=ids, ended_ms=None)
-        rows.update(**values, **dict.fromkeys(_Loss._fields), acknowledged_severity="")
+        rows.update(**values, **dict.fromkeys(_Loss._fields), acknowledged_severity="", acknowledged_scope="")
     for ids in _split_into_batches([alert.id for problem in problems for alert in problem.alerts]):
         Alert.objects.filter(pk__in=ids, state__in=OPEN).update(**values)
 
 
 def stop_covering_other_symptoms(problems: Sequence[Problem]) -> None:
-    """Limit each acknowledgment to its own problem, like those of older releases."""
+    """Limit each acknowledgment to its own problem."""
     for keys in _split_into_batches([problem.fault.key for problem in problems]):
-        Occurrence.objects.filter(key__in=keys, ended_ms=None).update(acknowledged_loss=None)
+        rows = Occurrence.objects.filter(key__in=keys, ended_ms=None, acknowledged_scope__in=INCIDENT_SCOPES)
+        rows.update(acknowledged_scope=AcknowledgmentScope.PROBLEM)
 
 
 def update_acknowledgments(problems: Sequence[Problem], now_ms: int) -> None:
@@ -94,11 +100,11 @@ def _reopen_on_further_loss(problems: Sequence[Problem]) -> None:
 
 def _measure_loss(problem: Problem) -> _Loss:
     if not is_loss(problem):
-        return _Loss(acknowledged_loss=False, acknowledged_messages=0)
+        return _Loss(acknowledged_messages=0)
     if finding := problem.finding:
         messages = finding.messages or None
-        return _Loss(acknowledged_loss=True, acknowledged_level=finding.level, acknowledged_messages=messages)
-    return _Loss(acknowledged_loss=True)
+        return _Loss(acknowledged_level=finding.level, acknowledged_messages=messages)
+    return _Loss()
 
 
 def _is_worse(loss: _Loss, row: Occurrence) -> bool:
@@ -120,7 +126,7 @@ def _cover_new_symptoms(problems: Sequence[Problem], now_ms: int) -> None:
         for problem in filter(_can_be_covered, members):
             if given := _find_covering_acknowledgment(problem, members, now_ms):
                 store_acknowledgment([problem], given, problem.severity.value, now_ms)
-                _set_in_place(problem, given.at_ms)
+                _set_in_place(problem, given)
 
 
 def _can_be_covered(problem: Problem) -> bool:
@@ -134,12 +140,12 @@ def _can_be_covered(problem: Problem) -> bool:
 def _find_covering_acknowledgment(problem: Problem, members: Sequence[Problem], now_ms: int) -> Acknowledgment | None:
     acknowledged = [one for one in members if one.status is ProblemStatus.ACKNOWLEDGED]
     for member, row in _load_records(acknowledged):
-        if row.acknowledged_ms is None or row.acknowledged_loss is None:
+        if row.acknowledged_ms is None or row.acknowledged_scope not in INCIDENT_SCOPES:
             continue
         if RANKS[row.acknowledged_severity] > RANKS[problem.severity]:
             continue
         if not is_aftermath(member) or now_ms - row.acknowledged_ms <= RELATED_MS:
-            return Acknowledgment(row.acknowledged_ms, row.acknowledged_by, row.comment)
+            return Acknowledgment(row.acknowledged_ms, row.acknowledged_by, row.comment, AcknowledgmentScope.INHERITED)
     return None
 
 
@@ -148,14 +154,15 @@ def _load_records(problems: Sequence[Problem]) -> list[tuple[Problem, Occurrence
     return [(by_id[pk], row) for pk, row in Occurrence.objects.in_bulk(by_id).items()]
 
 
-def _set_in_place(problem: Problem, acknowledged_ms: int | None) -> None:
+def _set_in_place(problem: Problem, given: Acknowledgment | None) -> None:
+    acknowledged_ms = given.at_ms if given else None
     problem.status = ProblemStatus.ACKNOWLEDGED if acknowledged_ms else ProblemStatus.OPEN
     changed = {alert.id: alert._replace(acknowledged_ms=acknowledged_ms) for alert in problem.notifying}
     problem.notifying = list(changed.values())
     problem.alerts = [changed.get(alert.id, alert) for alert in problem.alerts]
+    problem.acknowledged_scope = given.scope if given else ""
     if problem.stored:
-        severity = problem.severity.value if acknowledged_ms else ""
-        problem.stored = problem.stored._replace(acknowledged_severity=severity, acknowledged_ms=acknowledged_ms)
+        problem.stored = problem.stored._replace(acknowledged_severity=problem.severity.value if given else "")
 
 
 def _split_into_batches(items: Sequence[_T]) -> Iterator[Sequence[_T]]:

@@ -40,6 +40,7 @@ def merge_problems(
         occurrence = stored.get(fault)
         if occurrence and not is_recurrence(problem, occurrence.started_ms):
             problem.stored = occurrence
+            problem.acknowledged_scope = occurrence.acknowledged_scope
         _set_severity_and_status(problem, index.find_silences_for_problem(fault) if index else ())
     return list(problems.values())
 

@@ -70,7 +70,7 @@ class StoredProblem(NamedTuple):
     started_before: bool
     acknowledged_severity: str
     ended_ms: int | None
-    acknowledged_ms: int | None = None
+    acknowledged_scope: str = ""
     # Loaded only for resolved problems. An open problem has them in its finding.
     queues: Sequence[Sequence[str]] = ()
 
@@ -105,6 +105,8 @@ class Problem:
     source: str = Source.HEALTH
     alert: AlertReport | None = None
     status: ProblemStatus = ProblemStatus.OPEN
+    # Also known in the run that first records the problem, when `stored` is still None.
+    acknowledged_scope: str = ""
     silence: Silence | None = None
     since_ms: int | None = None
     # The problem began at `since_ms` or earlier.

@@ -6,7 +6,7 @@ A problem's evidence is each of its alerts, and what Warren detected without a r
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from brokers.alerts.causes import get_topic
 from brokers.alerts.models import AlertPhase, Hold, Rule
@@ -17,6 +17,7 @@ from brokers.incidents.problem import AlertReport, Incident, Problem, ProblemSta
 from brokers.incidents.queue_incidents import is_loss
 from brokers.problems.faults import BACKLOG
 from brokers.problems.finding import Finding
+from brokers.problems.models import INCIDENT_SCOPES, AcknowledgmentScope
 from brokers.series.metrics import Kind
 from brokers.severity import RANKS, Severity
 
@@ -90,18 +91,17 @@ class Evidence:
         return CRITICAL_DELAY_MS if self.severity == Severity.CRITICAL else WARNING_DELAY_MS
 
     @property
-    def is_held_only_by_incident(self) -> bool:
-        """Whether this would notify, had its queue's incident not been acknowledged before its problem began."""
-        problem = self.problem
-        alert = self.alert
-        if self.hold != Hold.ACKNOWLEDGED or not problem.source_queue or (alert and alert.state != AlertPhase.FIRING):
+    def is_later_symptom(self) -> bool:
+        """Whether this is held by an acknowledgment of its queue's incident from before it was reported."""
+        scope = self.problem.acknowledged_scope
+        if self.hold != Hold.ACKNOWLEDGED or not self.problem.source_queue or scope not in INCIDENT_SCOPES:
             return False
-        began_ms = problem.since_ms
-        if alert and problem.finding is None and problem.stored and problem.stored.started_ms == alert.began_ms:
-            # Nobody could acknowledge the problem while its first alert was pending.
-            began_ms = alert.fired_ms
-        acknowledged_ms = problem.stored.acknowledged_ms if problem.stored else None
-        return acknowledged_ms is not None and acknowledged_ms < (began_ms or 0)
+        fired_later = self.alert is not None and (self.alert.acknowledged_ms or 0) < (self.alert.fired_ms or 0)
+        return fired_later or scope == AcknowledgmentScope.INHERITED
+
+    def without_acknowledgment(self) -> Evidence:
+        is_recovering = self.alert is not None and self.alert.state != AlertPhase.FIRING
+        return replace(self, hold=Hold.RECOVERING if is_recovering else "")
 
     def is_silenced_by(self, silences: BrokerSilences) -> bool:
         return any(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
 from typing import NamedTuple
 
 from brokers.alerts.causes import QUEUE_SLACK_MS
@@ -43,6 +42,7 @@ class RecipientList:
         self._changes: dict[int, dict[str, object]] = defaultdict(dict)
         self.rows: list[Recipient] = []
         self._by_evidence: dict[int | str, list[Recipient]] = defaultdict(list)
+        self._by_queue: dict[tuple[int, str, str], list[Recipient]] = defaultdict(list)
         self._load()
 
     def get_open_rows(self, evidence: Evidence) -> Sequence[Recipient]:
@@ -110,9 +110,13 @@ class RecipientList:
         recent = rows.filter(closed_ms__gte=self._now_ms - QUEUE_SLACK_MS)
         self.rows = sorted(rows.filter(closed_ms=None).union(recent, all=True), key=lambda row: row.pk)
         self._by_evidence.clear()
+        self._by_queue.clear()
         for row in self.rows:
             if row.closed_ms is None:
                 self._by_evidence[row.evidence_id].append(row)
+                # An escalation that was canceled has not informed its channel.
+                if row.kind == "queue" and (row.sent_ms is not None or not row.escalation):
+                    self._by_queue[row.channel_id, row.vhost, row.source_queue or row.name].append(row)
 
     def _end_problem(self, row: Recipient, worst_levels: Mapping[_Subject, int]) -> None:
         self.update(row, ended_ms=min(row.ended_ms or self._now_ms, self._now_ms))
@@ -140,10 +144,17 @@ class RecipientList:
             if (channel_id, escalation) not in seen:
                 seen.add((channel_id, escalation))
                 row = self._get_row(evidence, channel_id, team_id, delay_ms, escalation=escalation)
-                # A program may act on each symptom, so it gets the first event even of an acknowledged incident.
-                needs_event = channel_id in self._audience.automated and row.sent_ms is None and not escalation
-                is_released = needs_event and evidence.is_held_only_by_incident
-                yield Entry(row, replace(evidence, hold="") if is_released else evidence)
+                is_news = evidence.is_later_symptom and self._needs_later_symptom(row, evidence)
+                yield Entry(row, evidence.without_acknowledgment() if is_news else evidence)
+
+    def _needs_later_symptom(self, row: Recipient, evidence: Evidence) -> bool:
+        """A program may act on each symptom. Other channels need one only if the incident is new to them."""
+        if row.sent_ms is not None or row.escalation:
+            return False
+        if row.channel_id in self._audience.automated:
+            return True
+        others = self._by_queue.get((row.channel_id, row.vhost, evidence.problem.source_queue), ())
+        return not any(one.sent_ms is not None or one.hold == Hold.ACKNOWLEDGED for one in others)
 
     def _iter_destinations(self, evidence: Evidence) -> Iterator[_Destination]:
         rows = self.get_open_rows(evidence)

@@ -22,6 +22,18 @@ class Source(models.TextChoices):
     FAILURES = "failures", "Failure groups"
 
 
+class AcknowledgmentScope(models.TextChoices):
+    # Covers only its own problem.
+    PROBLEM = "problem"
+    # Also covers the later symptoms of the problem's queue.
+    INCIDENT = "incident"
+    # Like `INCIDENT`, but the problem is such a later symptom, which the user hasn't seen.
+    INHERITED = "inherited"
+
+
+INCIDENT_SCOPES = frozenset({AcknowledgmentScope.INCIDENT, AcknowledgmentScope.INHERITED})
+
+
 class Occurrence(models.Model):
     """A period during which a problem existed, from its start until it was resolved."""
 
@@ -61,8 +73,8 @@ class Occurrence(models.Model):
     # The `level` and `messages` of the acknowledged loss. Null if unknown, and 0 messages if there was no loss.
     acknowledged_level = models.FloatField(null=True)
     acknowledged_messages = models.BigIntegerField(null=True)
-    # Null if the acknowledgment covers only this problem, and not the other symptoms of its queue.
-    acknowledged_loss = models.BooleanField(null=True)
+    # Empty if Warren 1.0 or 1.1 stored the acknowledgment.
+    acknowledged_scope = models.CharField(max_length=10, blank=True, default="", db_default="")
     comment = models.TextField(blank=True, default="")
     # When an acknowledged problem was last known to be open.
     confirmed_ms = models.BigIntegerField(null=True)

@@ -90,7 +90,7 @@ def test_only_symptoms_with_the_same_source_are_joined(scene):
 def test_old_failure_group_joins_only_failing_work_and_neither_dates_nor_acknowledges_it(scene):
     scene.add_failure_group(1, "pay", DAY_MS)
     Occurrence.objects.update(
-        acknowledged_ms=now_ms() - DAY_MS, acknowledged_severity="warning", acknowledged_loss=False
+        acknowledged_ms=now_ms() - DAY_MS, acknowledged_severity="warning", acknowledged_scope="incident"
     )
     alert = scene.fire("Lag")
     assert list_titles_by_row() == [["Group 1"], ["Lag"]]

@@ -5,64 +5,71 @@ from django.db import migrations, models
 
 
 class Migration(migrations.Migration):
-
     dependencies = [
-        ('problems', '0007_history_indexes'),
-        ('registry', '0010_history_indexes'),
+        ("problems", "0007_history_indexes"),
+        ("registry", "0010_history_indexes"),
     ]
 
     operations = [
         migrations.AddField(
-            model_name='occurrence',
-            name='acknowledged_level',
+            model_name="occurrence",
+            name="acknowledged_level",
             field=models.FloatField(null=True),
         ),
         migrations.AddField(
-            model_name='occurrence',
-            name='acknowledged_loss',
-            field=models.BooleanField(null=True),
+            model_name="occurrence",
+            name="acknowledged_scope",
+            field=models.CharField(blank=True, db_default="", default="", max_length=10),
         ),
         migrations.AddField(
-            model_name='occurrence',
-            name='acknowledged_messages',
+            model_name="occurrence",
+            name="acknowledged_messages",
             field=models.BigIntegerField(null=True),
         ),
         migrations.AddField(
-            model_name='occurrence',
-            name='ending',
-            field=models.TextField(blank=True, db_default='', default=''),
+            model_name="occurrence",
+            name="ending",
+            field=models.TextField(blank=True, db_default="", default=""),
         ),
         migrations.AddField(
-            model_name='occurrence',
-            name='is_event',
+            model_name="occurrence",
+            name="is_event",
             field=models.BooleanField(db_default=False, default=False),
         ),
         migrations.AlterField(
-            model_name='check',
-            name='source',
+            model_name="check",
+            name="source",
             field=models.CharField(max_length=12),
         ),
         migrations.CreateModel(
-            name='DetectorRecord',
+            name="DetectorRecord",
             fields=[
-                ('id', models.BigAutoField(auto_created=True, primary_key=True, serialize=False, verbose_name='ID')),
-                ('detector', models.CharField(max_length=50)),
-                ('revision', models.BigIntegerField(default=0)),
-                ('failed', models.BooleanField(default=False)),
-                ('due_ms', models.BigIntegerField(default=0)),
-                ('began_ms', models.BigIntegerField(default=0)),
-                ('first_checked_ms', models.BigIntegerField(null=True)),
-                ('checked_ms', models.BigIntegerField(null=True)),
-                ('took_ms', models.BigIntegerField(default=0, null=True)),
-                ('changed_ms', models.BigIntegerField(default=0)),
-                ('error', models.TextField(blank=True, default='')),
-                ('omitted', models.PositiveIntegerField(default=0)),
-                ('state', models.BinaryField(null=True)),
-                ('findings', models.BinaryField(null=True)),
-                ('broker', models.ForeignKey(db_constraint=False, on_delete=django.db.models.deletion.CASCADE, related_name='detector_records', to='registry.broker')),
+                ("id", models.BigAutoField(auto_created=True, primary_key=True, serialize=False, verbose_name="ID")),
+                ("detector", models.CharField(max_length=50)),
+                ("revision", models.BigIntegerField(default=0)),
+                ("failed", models.BooleanField(default=False)),
+                ("due_ms", models.BigIntegerField(default=0)),
+                ("began_ms", models.BigIntegerField(default=0)),
+                ("first_checked_ms", models.BigIntegerField(null=True)),
+                ("checked_ms", models.BigIntegerField(null=True)),
+                ("took_ms", models.BigIntegerField(default=0, null=True)),
+                ("changed_ms", models.BigIntegerField(default=0)),
+                ("error", models.TextField(blank=True, default="")),
+                ("omitted", models.PositiveIntegerField(default=0)),
+                ("state", models.BinaryField(null=True)),
+                ("findings", models.BinaryField(null=True)),
+                (
+                    "broker",
+                    models.ForeignKey(
+                        db_constraint=False,
+                        on_delete=django.db.models.deletion.CASCADE,
+                        related_name="detector_records",
+                        to="registry.broker",
+                    ),
+                ),
             ],
             options={
-                'constraints': [models.UniqueConstraint(fields=('broker', 'detector'), name='one_record_per_detector')],
+                "constraints": [models.UniqueConstraint(fields=("broker", "detector"), name="one_record_per_detector")],
             },
         ),
     ]

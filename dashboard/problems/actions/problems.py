@@ -20,7 +20,7 @@ from brokers.incidents.problem import Problem, ProblemStatus
 from brokers.incidents.tracking import build_problem_record
 from brokers.problems.current import invalidate_current_findings
 from brokers.problems.events import close_acknowledged_events
-from brokers.problems.models import Occurrence, Source
+from brokers.problems.models import AcknowledgmentScope, Occurrence, Source
 from brokers.registry.slots import BATCH
 from brokers.severity import RANKS
 from brokers.units.patterns import escape_glob
@@ -51,11 +51,16 @@ def acknowledge_problems(actor: Actor, problems: Sequence[Problem], comment: str
 
 def acknowledge_single_problem(actor: Actor, problem: Problem, comment: str) -> None:
     """Acknowledge a problem, but neither the current nor the later symptoms of its queue."""
-    _acknowledge_similar(actor, [problem], comment, problem.severity.value, is_single=True)
+    _acknowledge_similar(actor, [problem], comment, problem.severity.value, scope=AcknowledgmentScope.PROBLEM)
 
 
 def _acknowledge_similar(
-    actor: Actor, problems: Sequence[Problem], comment: str, severity: str, *, is_single: bool = False
+    actor: Actor,
+    problems: Sequence[Problem],
+    comment: str,
+    severity: str,
+    *,
+    scope: AcknowledgmentScope = AcknowledgmentScope.INCIDENT,
 ) -> None:
     with _audit_problem_action(actor, "problem.acknowledge", problems, {"comment": comment}), transaction.atomic():
         if inactive := next((problem for problem in problems if not problem.active), None):
@@ -63,9 +68,7 @@ def _acknowledge_similar(
         now = clock.now_ms()
         new = [build_problem_record(problem, now, after_gap=True) for problem in problems if problem.stored is None]
         Occurrence.objects.bulk_create(new, ignore_conflicts=True, batch_size=BATCH)
-        store_acknowledgment(problems, Acknowledgment(now, actor.who[:150], comment), severity, now)
-        if is_single:
-            stop_covering_other_symptoms(problems)
+        store_acknowledgment(problems, Acknowledgment(now, actor.who[:150], comment, scope), severity, now)
         if close_acknowledged_events(problems[0].broker.pk):
             invalidate_current_findings(problems[0].broker.pk)
     clear_problem_count_cache()

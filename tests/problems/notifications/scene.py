@@ -23,9 +23,9 @@ DEAD_LETTERS = build_finding("collecting", "Dead letters growing", "pay.dlq.a", 
 LOSS = build_finding("destroying", "Losing messages", severity=Severity.CRITICAL, is_loss=True, level=10.0)
 
 
-def make_chat() -> None:
+def make_chat(name: str = "chat", **fields) -> None:
     """Create a channel that users read. `Cluster.run` collects its messages without sending them."""
-    Channel.objects.filter(pk=make_webhook("chat", fallback=True).pk).update(kind="apprise")
+    Channel.objects.filter(pk=make_webhook(name, **{"fallback": True} | fields).pk).update(kind="apprise")
 
 
 class Scene(Cluster):

@@ -44,17 +44,33 @@ def test_acknowledgment_hides_neither_new_nor_greater_loss(scene):
     assert list_titles(scene) == ["Still firing: Losing messages (pay.a on shop)"]
 
 
-def test_webhook_gets_the_symptoms_that_join_an_acknowledged_incident(scene):
+@pytest.mark.parametrize("age_ms", [0, 600_000])
+def test_webhook_gets_the_symptoms_that_join_an_acknowledged_incident(scene, clock, age_ms):
     make_webhook("program", fallback=True)
     scene.report(FAILING)
     scene.run(180, 60)
     post(scene, FAILING, "acknowledge")
-    scene.report(FAILING, DEAD_LETTERS)
+    scene.report(FAILING, replace(DEAD_LETTERS, since_ms=clock.now_ms - age_ms))
     scene.values["unacked"] = 500
     make_rule("Unacked", measure="unacked", above=100, for_ms=0)
     received = scene.run(360, 60)
     assert received.keys() == {"program"}
     assert sorted(one.rule for one in received["program"]) == ["Dead letters growing", "Unacked"]
+
+
+@pytest.mark.parametrize("measure", ["ready", "unacked"])
+@pytest.mark.parametrize("acknowledged_after_s", [60, 180])
+def test_later_rule_notifies_its_own_channel_once_after_an_acknowledgment(scene, clock, measure, acknowledged_after_s):
+    make_chat("own", fallback=False, problems=False)
+    make_rule("Long", measure=measure, above=100, notify=["chat", "own"])
+    scene.faults["pay.a"] = "stopped"
+    scene.run(acknowledged_after_s, 60)
+    post(scene, build_finding("no_consumer", "No consumers"), "acknowledge")
+    scene.run(30)
+    scene.values[measure] = 500
+    assert scene.run_for_titles(240, 60) == {"own": ["Warning: Long (pay.a on shop)"]}
+    clock.advance(5 * 3600)
+    assert scene.run(60) == {}
 
 
 def test_single_failure_group_links_users_to_the_incident(scene):
