@@ -8,17 +8,23 @@ from dataclasses import dataclass
 from typing import NamedTuple, TypeVar
 
 from django.db import transaction
+from django.db.models import Q
 
 from brokers.alerts.models import OPEN, Alert
+from brokers.clock import MINUTE_MS
+from brokers.health.problem import Code
 from brokers.incidents.problem import Problem, ProblemStatus
 from brokers.incidents.queue_incidents import RELATED_MS, is_aftermath, is_loss
-from brokers.problems.models import INCIDENT_SCOPES, AcknowledgmentScope, Occurrence
+from brokers.problems.faults import DELIVERY_LIMIT_LOSS, REJECTS_LOST
+from brokers.problems.models import INCIDENT_SCOPES, AcknowledgmentScope, DetectorRecord, Occurrence, Source
 from brokers.registry.slots import BATCH
-from brokers.severity import RANKS
+from brokers.severity import RANKS, Severity
 
 _T = TypeVar("_T")
 # Loss is clearly worse at this multiple of what was acknowledged.
 _WORSE_FACTOR = 2
+# Warren 1.1 reported these as a critical "Failing", or as critical advice on the dead-letter route.
+_RENAMED_LOSSES = frozenset({REJECTS_LOST, DELIVERY_LIMIT_LOSS})
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,10 +85,38 @@ def stop_covering_other_symptoms(problems: Sequence[Problem]) -> None:
 
 def update_acknowledgments(problems: Sequence[Problem], now_ms: int) -> None:
     """Update one broker's recorded problems, in the database and in place. Call this before notifying."""
+    _carry_over_from_older_release(problems, now_ms)
     acknowledged = [one for one in problems if one.status is ProblemStatus.ACKNOWLEDGED]
     if acknowledged:
         _reopen_on_further_loss([one for one in acknowledged if is_loss(one)])
         _cover_new_symptoms(problems, now_ms)
+
+
+def _carry_over_from_older_release(problems: Sequence[Problem], now_ms: int) -> None:
+    """Keep a loss acknowledged if it was already going on at the upgrade, under another code."""
+    new = [one for one in problems if one.stored is None and one.fault.code in _RENAMED_LOSSES]
+    if not new or new[0].finding is None:
+        return
+    broker = new[0].broker
+    record = DetectorRecord.objects.filter(broker=broker, detector=new[0].finding.detector)
+    upgraded_ms = record.values_list("first_checked_ms", flat=True).first() or 0
+    rows = Occurrence.objects.filter(
+        Q(code=Code.FAILING) | Q(source=Source.ADVICE),
+        Q(ended_ms=None) | Q(ended_ms__gte=upgraded_ms),
+        broker=broker,
+        kind="queue",
+        acknowledged_severity=Severity.CRITICAL,
+        acknowledged_scope="",
+    )
+    # A detector needs a few polls to measure a loss.
+    ongoing = [one for one in new if (one.since_ms or now_ms) <= upgraded_ms + MINUTE_MS]
+    by_queue = {(row.vhost, row.name): row for row in rows} if ongoing else {}
+    for problem in ongoing:
+        row = by_queue.get((problem.fault.vhost, problem.fault.name))
+        if row and row.acknowledged_ms is not None:
+            given = Acknowledgment(row.acknowledged_ms, row.acknowledged_by, row.comment, AcknowledgmentScope.PROBLEM)
+            store_acknowledgment([problem], given, problem.severity.value, now_ms)
+            _set_in_place(problem, given)
 
 
 def _reopen_on_further_loss(problems: Sequence[Problem]) -> None:
