@@ -21,7 +21,7 @@ from brokers.teams.routing import NotificationRoute, ProblemRouter, choose_notif
 
 TEAMS_PART = "Affected team lookup"
 # Programs act on the name of a rule or problem, so these channels get each of them separately.
-_AUTOMATED_CHANNELS = frozenset({"webhook", "alertmanager"})
+AUTOMATED_CHANNELS = frozenset({"webhook", "alertmanager"})
 # These stop every application on a broker.
 _AFFECT_ALL_QUEUES = frozenset({Code.UNREACHABLE, Code.PARTITION, Code.MEMORY_ALARM, Code.DISK_ALARM})
 
@@ -31,7 +31,7 @@ class Audience:
 
     def __init__(self, snapshot: LatestSnapshot | None, owners: Owners, channels: Sequence[Channel]) -> None:
         self.owners, self.dependencies = owners, Dependencies(snapshot)
-        self.automated = {channel.pk for channel in channels if channel.kind in _AUTOMATED_CHANNELS}
+        self.automated = {channel.pk for channel in channels if channel.kind in AUTOMATED_CHANNELS}
         self._channels = channels
         self._routes: dict[tuple[Rule | str, Team | None], NotificationRoute] = {}
 

@@ -17,6 +17,7 @@ from brokers.large_tables import match_unindexed
 from brokers.notifications import messages
 from brokers.notifications.due_check import get_open_recipients
 from brokers.notifications.firing import AGAIN_MS
+from brokers.notifications.loss_events import close_reported_rows, select_emptied_queues
 from brokers.notifications.outbox import enqueue_resolved_notification
 from brokers.notifications.plain_message import build_plain_message
 from brokers.notifications.resolved_message import build_resolved_message
@@ -61,11 +62,19 @@ def _notify_about_group(own: Q, is_over: Q, first_ms: int, now_ms: int) -> int:
             return 0
     over = list(notified.filter(is_over).order_by("pk").prefetch_related("broker"))
     still = list(notified.exclude(is_over))
-    waiting = _find_recovering_queues(over, still, now_ms)
-    rows = [row for row in over if (row.vhost, row.source_queue) not in waiting]
+    emptied = select_emptied_queues(over)
+    close_reported_rows(emptied, [*over, *still], now_ms)
+    over = [row for row in over if row.closed_ms is None]
+    recovering = _find_recovering_queues(over, still, now_ms)
+    # Confirming a loss can take longer than noticing that the queue's problem is gone.
+    unconfirmed = {(row.vhost, row.name) for row in emptied if abs(now_ms - (row.ended_ms or 0)) < ENDS_WAIT_MS}
+    waiting = {
+        row for row in over if (row.vhost, row.source_queue) in recovering or (row.vhost, row.name) in unconfirmed
+    }
+    rows = [row for row in over if row not in waiting]
     if not rows:
         return 0
-    still += [row for row in over if (row.vhost, row.source_queue) in waiting]
+    still += waiting
     alerts = messages.load_alerts([row.alert_id for row in rows if row.alert_id])
     message = build_resolution(rows, alerts, still, now_ms)
     rule = alerts[0].rule if alerts else None
