@@ -10,19 +10,21 @@ import numpy as np
 
 from brokers.alerts.causes import SLACK_MS, Cause, get_topic, iter_possible_causes
 from brokers.alerts.models import Rule
-from brokers.health.details import decode_object_detail, describe_application, get_queue_traits
+from brokers.health.details import decode_object_detail, get_queue_traits
 from brokers.health.problem import Code
 from brokers.incidents.problem import Incident, Problem, ProblemStatus
-from brokers.incidents.queue_incidents import find_source_queue, group_by_queue
+from brokers.incidents.queue_incidents import find_source_queue, group_by_queue, is_loss
 from brokers.libraries.client_names import is_default_client_name
 from brokers.problems.faults import BACKLOG, ProblemIdentity
+from brokers.problems.models import Source
 from brokers.registry.details import QueueDetail
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
 from brokers.text import formats
 
 _BACKLOG_CODES = frozenset({BACKLOG, Code.LOSING_MESSAGES, Code.EXPIRING})
-# The connection names that libraries give to every application.
+# No outage changes a broker's topology or permissions.
+_CONFIGURATION = frozenset({Source.ADVICE, Source.PERMISSIONS})
 
 
 class Dependencies:
@@ -63,6 +65,8 @@ def assign_incidents(snapshot: LatestSnapshot | None, problems: Sequence[Problem
     current = [one for one in problems if one.status is not ProblemStatus.PENDING and not one.is_recommendation]
     for problem in current:
         problem.source_queue = find_source_queue(problem, snapshot)
+    # An expected fault is neither a symptom nor a cause.
+    current = [one for one in current if one.status is not ProblemStatus.EXPECTED]
     if len(current) > 1:
         dependencies = Dependencies(snapshot)
         _group_by_outage(current, dependencies, now_ms)
@@ -71,21 +75,32 @@ def assign_incidents(snapshot: LatestSnapshot | None, problems: Sequence[Problem
 
 
 def _group_by_outage(problems: Sequence[Problem], dependencies: Dependencies, now_ms: int) -> None:
-    outages: dict[str, Problem] = {}
+    outages: dict[str, list[Problem]] = defaultdict(list)
+    leaders: dict[tuple[str, str], Problem] = {}
+    effects = []
     for problem in sorted((one for one in problems if not one.fault.vhost), key=lambda one: one.fault):
         if topic := get_topic(problem.fault, problem.failed_health_check, _get_rule(problem)):
-            first = outages.setdefault(topic, problem)
-            if first is not problem and first.fault.code == problem.fault.code:
+            outages[topic].append(problem)
+            first = leaders.setdefault((topic, problem.fault.code), problem)
+            if first is not problem:
                 _join_incident(first, problem)  # the same alarm on another node
-    leaders = {outage.fault for outage in outages.values()}
-    for problem in problems if outages else ():
-        if problem.fault in leaders:
+        else:
+            effects.append(problem)
+    if not outages:
+        return
+    effects += (one for one in problems if one.fault.vhost)
+    for problem in effects:
+        # Loss needs its own action, and an outage's title would hide it.
+        if is_loss(problem) or problem.source in _CONFIGURATION:
             continue
-        for cause in dependencies.iter_causes(problem, _get_rule(problem)):
-            outage = outages.get(cause.topic)
-            if outage and cause.explains(problem.since_ms or now_ms, outage.reported_since_ms or now_ms, None, now_ms):
-                _join_incident(outage, problem)
-                break
+        explaining = (
+            outage
+            for cause in dependencies.iter_causes(problem, _get_rule(problem))
+            for outage in outages.get(cause.topic, ())
+            if cause.explains(problem.since_ms or now_ms, outage.reported_since_ms or now_ms, None, now_ms)
+        )
+        if found := next(explaining, None):
+            _join_incident(found, problem)
 
 
 def _join_incident(outage: Problem, problem: Problem) -> None:
@@ -104,32 +119,35 @@ def _group_by_application(queues: Sequence[Sequence[Problem]], dependencies: Dep
             backlogs.append(first)
             symptoms[first.fault] = members
     departed = dependencies.find_departed_applications(backlogs)
-    by_application: dict[str, list[Problem]] = defaultdict(list)
+    # The same name in another vhost may be another deployment, such as staging.
+    by_application: dict[tuple[str, str], list[Problem]] = defaultdict(list)
     for problem in backlogs:
         names = departed.get((problem.fault.vhost, problem.fault.name), ())
         if name := min(filter(_identifies_application, names), default=""):
-            by_application[name].append(problem)
-    for name, stopped in by_application.items():
+            by_application[problem.fault.vhost, name].append(problem)
+    for (vhost, name), stopped in by_application.items():
         # The application may have canceled its consumers and still be connected.
         title = f"No consumers: {formats.isolate_bidi_text(name)} stopped consuming"
         for number, group in enumerate(group for group in _split_by_start(stopped, now_ms) if len(group) > 1):
             # The key doesn't depend on the members, so links keep working while the queues recover one by one.
-            incident = Incident(ProblemIdentity(group[0].fault.broker_id, "client", "", name, str(number)).key, title)
+            incident = Incident(
+                ProblemIdentity(group[0].fault.broker_id, "client", vhost, name, str(number)).key, title
+            )
             for backlog in group:
                 for problem in symptoms[backlog.fault]:
                     problem.incident = incident
 
 
 def _identifies_application(name: str) -> bool:
-    """Different applications can share a user, a host and a library's default connection name."""
-    return describe_application(name) == name and not is_default_client_name(name)
+    """Different applications can share the `user@host` of an unnamed connection, and a library's default name."""
+    return "@" not in name and not is_default_client_name(name)
 
 
 def _split_by_start(problems: Sequence[Problem], now_ms: int) -> list[list[Problem]]:
     """Split problems into groups that began together."""
     groups: list[list[Problem]] = []
     for problem in sorted(problems, key=lambda one: (one.since_ms or now_ms, one.fault)):
-        if not groups or (problem.since_ms or now_ms) - (groups[-1][-1].since_ms or now_ms) > SLACK_MS:
+        if not groups or (problem.since_ms or now_ms) - (groups[-1][0].since_ms or now_ms) > SLACK_MS:
             groups.append([])
         groups[-1].append(problem)
     return groups

@@ -99,7 +99,9 @@ def test_old_failure_group_joins_only_failing_work_and_neither_dates_nor_acknowl
     assert list_unacknowledged() == ["Failing on pay", "Lag on pay"]
 
 
-@pytest.mark.parametrize(("client", "rows"), [("billing", 1), ("app@10.0.0.1", 2), ("rabbitConnectionFactory#1f:0", 2)])
+@pytest.mark.parametrize(
+    ("client", "rows"), [("billing", 1), ("app@10.0.0.1", 2), ("app@gateway", 2), ("rabbitConnectionFactory#1f:0", 2)]
+)
 def test_only_an_applications_own_name_joins_its_queues(client, rows):
     detail = QueueDetail(type="classic", last_clients=(client,))
     store_poll(*(snapshot_queue("a", name, detail=detail, ready=5, unacked=0, consumers=0) for name in "xy"))
