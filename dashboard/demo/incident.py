@@ -25,8 +25,8 @@ from brokers.timeline.annotations.models import Annotation
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_startup_actor
 from dashboard.common.confirmations.contract import UNCHECKED
 from dashboard.demo import captures
-from dashboard.demo.chat import start_chat_server
 from dashboard.demo.history import extend_history_to_first_poll
+from dashboard.demo.mail import start_mail_server
 from dashboard.demo.seed import BROKER_NAME
 from dashboard.demo.topology import CAPTURE_POLICY, SHOP
 from dashboard.operations.actions import operations
@@ -47,7 +47,7 @@ def run(folder: Path) -> None:
 
     The deployment is repeated every hour. The policy change is not, because a visitor may have undone it.
     """
-    start_chat_server()
+    start_mail_server()
     # Each pause begins when the previous step has finished, so that a slow machine tells the same story.
     for pause_s, step in chain(_OPENING, cycle(_DEPLOY)):
         connections.close_all()

@@ -25,6 +25,7 @@ from dashboard.demo.topology import EVENT_QUEUE, SHOP
 
 BROKER_NAME: Final = "demo-shop"
 ESCALATION_CHANNEL: Final = "engineering-leads"
+FALLBACK_CHANNEL: Final = "operations"
 # Each team's channel, its members, and its queues as (vhost, name) patterns. Nobody owns orders.export or orders.audit.
 TEAMS: Final = {
     "Payments": ("payments-oncall", (USERNAME, "leo", "maya"), [(SHOP, "payments.*")]),

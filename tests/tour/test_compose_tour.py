@@ -15,7 +15,7 @@ PATIENCE_MS = 120_000
 expect = Expect()
 expect.set_options(timeout=PATIENCE_MS)
 PASSWORD = r"with the password (\S+)"
-ALERT = r"#payments-oncall: 'Critical: High payment lag .* (http[^\s']+)"
+ALERT = r"'payments-oncall': 'Critical: High payment lag .* (http[^\s']+)"
 QUEUE = "/brokers/1/queue?vhost=shop&name=payments.capture"
 
 
