@@ -67,10 +67,8 @@ def _notify_about_group(own: Q, is_over: Q, first_ms: int, now_ms: int) -> int:
     over = [row for row in over if row.closed_ms is None]
     recovering = _find_recovering_queues(over, still, now_ms)
     # Confirming a loss can take longer than noticing that the queue's problem is gone.
-    unconfirmed = {(row.vhost, row.name) for row in emptied if abs(now_ms - (row.ended_ms or 0)) < ENDS_WAIT_MS}
-    waiting = {
-        row for row in over if (row.vhost, row.source_queue) in recovering or (row.vhost, row.name) in unconfirmed
-    }
+    unconfirmed = {_get_queue(row) for row in emptied if abs(now_ms - (row.ended_ms or 0)) < ENDS_WAIT_MS}
+    waiting = {row for row in over if (row.vhost, row.source_queue) in recovering or _get_queue(row) in unconfirmed}
     rows = [row for row in over if row not in waiting]
     if not rows:
         return 0
@@ -79,6 +77,10 @@ def _notify_about_group(own: Q, is_over: Q, first_ms: int, now_ms: int) -> int:
     message = build_resolution(rows, alerts, still, now_ms)
     rule = alerts[0].rule if alerts else None
     return enqueue_resolved_notification(message, rows, broker_id=rows[0].broker_id, rule=rule)
+
+
+def _get_queue(row: Recipient) -> tuple[str, str]:
+    return row.vhost, row.source_queue or row.name
 
 
 def _find_recovering_queues(over: Sequence[Recipient], still: Sequence[Recipient], now_ms: int) -> set[tuple[str, str]]:

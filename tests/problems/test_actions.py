@@ -93,7 +93,8 @@ def test_more_severe_alert_needs_a_new_acknowledgment(mara: Client) -> None:
         store_poll(queue_without_consumers("a", "orders", ready), broker=broker)
         evaluate_rules(broker.pk)
         assert get_problem_statuses() == expected
-    assert [alert.rule.name for alert in notify()] == ["Very long"]
+    # A webhook also gets the first event of the alert that the acknowledgment covers.
+    assert [alert.rule.name for alert in notify()] == ["Long", "Very long"]
 
 
 def test_alert_that_fires_again_is_no_longer_acknowledged(mara: Client) -> None:

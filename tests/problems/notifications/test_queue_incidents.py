@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
+
 import pytest
 from msgspec.structs import replace
 
@@ -223,23 +225,20 @@ def test_upgrade_keeps_only_the_acknowledgment_of_ongoing_loss(scene, clock, sco
     assert len(list_titles(scene)) == 1 - count
 
 
-@pytest.mark.parametrize("is_loss", [True, False])
-def test_deleting_a_full_queue_is_one_notification_and_every_pager_incident_closes(scene, clock, is_loss):
+def test_deleting_a_full_queue_is_one_notification_and_every_pager_incident_closes(scene):
     make_webhook("program", fallback=True)
+    make_chat("rules only", problems=False)
     make_rule("Long", measure="ready", above=10)
     scene.faults["pay.a"] = "stopped"
-    received = scene.run(300, 60)["chat"]
+    firing = scene.run(300, 60)["chat"]
     scene.delete_queue()
-    event = replace(LOSS, title="Deleted", is_event=True, since_ms=clock.now_ms)
-    early = scene.run(120)
-    assert early.keys() == {"program"}
-    assert all(one.title.startswith("Ended") for one in early["program"])
-    if is_loss:
-        scene.report(event)
-    [message] = [one for _ in range(8) for one in scene.run(30).get("chat", [])]
-    assert message.title.startswith("Critical: Deleted" if is_loss else "Ended")
-    if is_loss:
-        received.append(message)
-        post(scene, event, "acknowledge")
-        [message] = scene.run(180, 60)["chat"]
-    assert set(message.incidents) == {name for one in received for name in one.incidents}
+    received = defaultdict(list)
+    for _ in range(6):
+        for channel, messages in scene.run(60).items():
+            received[channel] += messages
+    prefixes = {channel: sorted(one.title.split(":")[0] for one in own) for channel, own in received.items()}
+    assert (prefixes["chat"], prefixes["rules only"]) == (["Critical"], ["Ended"])
+    assert set(prefixes["program"]) == {"Critical", "Ended"}
+    post(scene, build_finding("deleted_with_messages", ""), "acknowledge")
+    [closed] = scene.run(180, 60)["chat"]
+    assert set(closed.incidents) == {name for one in firing + received["chat"] for name in one.incidents}
