@@ -91,6 +91,7 @@ def expect(request: HttpRequest, broker_id: int, key: str) -> HttpResponse:
         "facts": facts,
         "similar_count": len(queries.list_similar_questions(broker_id, finding)),
         "members": members[:_MEMBERS_SHOWN],
+        "unlisted_count": len(members[_MEMBERS_SHOWN:]),
         "selected": request.POST.getlist("member"),
         "fits_team_file": can_be_declared(finding, has_upper_level=True) and finding.code not in OUTAGES,
         "needs_upper_level": not can_be_declared(finding, has_upper_level=False),

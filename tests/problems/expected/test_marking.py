@@ -116,6 +116,7 @@ def test_only_the_selected_members_of_an_incident_are_marked(db):
     assert api.status(path, "POST", {"recurring": True}) == 422
     refused = Page.open(signed_in(user), path).press(MARK, member=[one["key"] for one in queues[1:]], seen="other")
     assert refused.status == 422
+    assert "Queue down on orders.0 (vhost b)" in refused.text
     refused.press(MARK)
     assert [one["name"] for one in api.get("/problems")["items"]] == [queues[0]["name"], "unrelated"]
 
