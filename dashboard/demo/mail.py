@@ -46,7 +46,7 @@ class _Receiver(StreamRequestHandler):
         logger.info("Notification to %r: %r", channel, " ".join([str(message["Subject"]).strip(), *links[-1:]]))
 
 
-def start_mail_server() -> ThreadingTCPServer:
+def start_mail_server() -> None:
     """Start the server in the background, and point the demo's notification channels at it."""
     server = ThreadingTCPServer(("127.0.0.1", 0), _Receiver)
     threading.Thread(target=server.serve_forever, daemon=True).start()
@@ -67,4 +67,3 @@ def start_mail_server() -> ThreadingTCPServer:
         # Leave a channel alone if a visitor has edited it, because it may now point to a real service.
         elif channel.changed_by == "Demo":
             services.update_channel(channel, settings, by_whom="Demo")
-    return server

@@ -227,16 +227,16 @@ def test_bad_deploy_is_one_row_whose_page_shows_the_cause_without_scrolling(demo
 
 
 def test_bad_deploy_notifies_its_team_as_one_incident_and_ownerless_problems_notify_too(demo: DashboardServer) -> None:
-    def list_prefixes(channel: str, queue: str) -> list[str]:
-        return re.findall(rf"Notification to '{channel}': '(\w+): .*\({queue} in shop.* http", demo.log)
+    def list_prefixes() -> list[str]:
+        return re.findall(r"Notification to 'payments-oncall': '(\w+): .*\(payments\.capture in shop.* http", demo.log)
 
     def has_notified() -> bool:
-        is_critical = "Critical" in list_prefixes("payments-oncall", r"payments\.capture")
+        is_critical = "Critical" in list_prefixes()
         return is_critical and "Notification to 'operations'" in demo.log
 
     wait_until(has_notified, 360, "the notifications", lambda: demo.log[-4000:])
     # A scan can find the new exception before the lag is critical.
-    assert list_prefixes("payments-oncall", r"payments\.capture\S*") in (["Critical"], ["Warning", "Critical"])
+    assert list_prefixes() in (["Critical"], ["Warning", "Critical"])
 
 
 @pytest.mark.faults
