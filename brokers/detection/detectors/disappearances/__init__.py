@@ -11,10 +11,10 @@ import numpy as np
 from brokers.clock import DAY_MS, MINUTE_MS
 from brokers.collect.models import PollState
 from brokers.detection.detector import Context, Detector, Result
-from brokers.detection.detectors.disappearances.drops import Drop, DropJudge, find_drops
 from brokers.detection.detectors.disappearances.events import Cause, Event, build_finding, merge_events
-from brokers.detection.detectors.disappearances.frames import load_frames
 from brokers.health.details import get_queue_traits
+from brokers.lag.exits.drops import Drop, DropJudge, find_drops
+from brokers.lag.exits.frames import load_frames
 from brokers.lag.exits.routes import ExitSettings, get_exit_settings
 from brokers.lag.statistics_interval import BEAT_MS
 from brokers.registry.models import BrokerObject

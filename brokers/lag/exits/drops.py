@@ -10,7 +10,7 @@ import msgspec
 import numpy as np
 
 from brokers.clock import MINUTE_MS
-from brokers.detection.detectors.disappearances import frames as polls
+from brokers.lag.exits import frames as polls
 from brokers.lag.exits.routes import ExitSettings
 from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.series.codec import Snapshot
