@@ -4,19 +4,22 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 import numpy as np
-from numpy.typing import NDArray
 
-from brokers.health.details import decode_object_detail
-from brokers.metrics.read import read_metrics_by_object
+from brokers.lag.exits import frames as polls
+from brokers.lag.exits.drops import DropJudge, find_drops, get_margin_ms
+from brokers.lag.exits.routes import ExitSettings, get_exit_settings
+from brokers.lag.statistics_interval import Floats
 from brokers.periodic.parts import run_part
-from brokers.registry.details import DOWN, QueueDetail
+from brokers.registry.details import DOWN
 from brokers.registry.models import BrokerObject
-from brokers.registry.slots import BATCH
-from brokers.series.latest_snapshot import get_latest_snapshot
+from brokers.registry.slots import BATCH, KnownObject
+from brokers.series.codec import Snapshot, Table
+from brokers.series.latest_snapshot import TOTAL, LatestSnapshot, get_latest_snapshot
 from brokers.series.metrics import Kind
 
 ENDINGS_PART = "Check for deletions and purges"
@@ -24,14 +27,11 @@ ENDINGS_PART = "Check for deletions and purges"
 TURNED_INTO = "Turned into "
 # A problem can outlast the purge that ends it by this long.
 _LOOKBACK_MS = 240_000
-_STEP_MS = 15_000
+# The counters of a large broker can take this long to catch up.
+_LOOKAHEAD_MS = 150_000
+_SLACK_MS = 15_000
 # A queue was emptied if it fell to this share of its highest depth.
 _EMPTIED_SHARE = 0.25
-# With consumers, a smaller drop is within the sampling error of the counters.
-_MIN_DROP = 20
-_METRICS = ("total", "consumers", "deliver_rate", "uncounted")
-
-_Floats = NDArray[np.float64]
 
 
 class End(NamedTuple):
@@ -43,14 +43,11 @@ class End(NamedTuple):
     at_ms: int
 
 
-class _QueueHistory(NamedTuple):
-    """One queue's values for each step, NaN if unknown."""
+class _Removal(NamedTuple):
+    """A backlog that deliveries don't account for."""
 
-    highest_depth: _Floats
-    lowest_depth: _Floats
-    consumers: _Floats
-    deliveries: _Floats
-    uncounted: _Floats
+    messages: float = 0
+    is_certain: bool = True
 
 
 def find_endings(broker_id: int, ends: Collection[End]) -> dict[End, str]:
@@ -93,74 +90,78 @@ def _load_objects(broker_id: int, ends: Collection[End]) -> dict[tuple[str, str,
 
 
 def _iter_queue_endings(broker_id: int, queues: Mapping[End, BrokerObject], at_ms: int) -> Iterator[tuple[End, str]]:
-    slots = sorted({queue.slot for queue in queues.values()})
-    positions = {slot: position for position, slot in enumerate(slots)}
-    series = read_metrics_by_object(
-        broker_id, Kind.QUEUE, slots, _METRICS, at_ms - _LOOKBACK_MS, at_ms + 4 * _STEP_MS, step_ms=_STEP_MS
-    )
-    snapshot = get_latest_snapshot(broker_id)
+    snapshot = get_latest_snapshot(broker_id) or LatestSnapshot.without_metrics(broker_id, at_ms)
+    slots = np.unique([queue.slot for queue in queues.values()]).astype(np.uint32)
+    frames = polls.load_stored_frames(broker_id, at_ms - _LOOKBACK_MS, at_ms + _LOOKAHEAD_MS, slots.tolist())
+    depths = np.array([polls.read_queues(frame, slots, TOTAL) for frame in frames]).reshape(-1, len(slots))
     for end, queue in queues.items():
-        row = positions[queue.slot]
-        polled = ~np.isnan(series.high["total"][row])
-        times_ms = series.times_ms[polled]
-        seconds = np.diff(times_ms, prepend=times_ms[:1] - series.step_ms) / 1000
-        history = _QueueHistory(
-            highest_depth=series.high["total"][row][polled],
-            lowest_depth=series.low["total"][row][polled],
-            consumers=series.high["consumers"][row][polled],
-            deliveries=series.values["deliver_rate"][row][polled] * seconds,
-            uncounted=series.high["uncounted"][row][polled],
-        )
-        is_unknown = snapshot is not None and math.isnan(snapshot.table(Kind.QUEUE).get_value(queue.slot, "ready"))
-        is_missing = is_unknown and len(times_ms) > 0 and int(times_ms[-1]) <= at_ms + _STEP_MS
-        if ending := _describe_queue_ending(queue, history, is_missing=is_missing):
-            yield end, ending
+        own = get_exit_settings(KnownObject(queue.slot, queue.vhost, queue.name, bytes(queue.detail), 0, queue.gone_ms))
+        column = np.searchsorted(slots, queue.slot)
+        rows = np.flatnonzero(depths[:, column] >= 0)
+        removal = _Removal()
+        fall = _find_fall(depths[rows, column])
+        if fall and not own.detail.waits and own.detail.type != "stream":
+            removal = _judge_fall(snapshot, [_select_queue(frames[row], queue.slot) for row in rows], own, *fall)
+        is_unknown = math.isnan(snapshot.table(Kind.QUEUE).get_value(queue.slot, "ready"))
+        is_missing = is_unknown and len(rows) > 0 and frames[rows[-1]].at_ms <= at_ms + _SLACK_MS
+        if (is_missing and own.detail.state not in DOWN) or queue.gone_ms is not None:
+            count = removal.messages * removal.is_certain or (depths[rows[-1], column] if len(rows) else 0)
+            yield end, _describe_deletion(own, count, is_confirmed=queue.gone_ms is not None)
+        elif removal.messages:
+            yield end, _describe_removal(own, removal)
 
 
-def _describe_queue_ending(queue: BrokerObject, history: _QueueHistory, *, is_missing: bool) -> str:
-    detail = decode_object_detail(bytes(queue.detail), QueueDetail)
-    removed = 0 if detail.waits or detail.type == "stream" else _count_removed_messages(history)
-    if (is_missing and detail.state not in DOWN) or queue.gone_ms is not None:
-        count = removed or (history.lowest_depth[-1] if len(history.lowest_depth) else 0)
-        verb = "expired or was deleted" if _has_setting(detail, "expires") else "was deleted"
-        if queue.gone_ms is None:
-            verb = "disappeared"  # Only the next refresh of the definitions can confirm a deletion.
-        return f"The queue {verb} with about {_format_count(count)}." if count >= 1 else f"The queue {verb}."
-    if not removed:
-        return ""
-    cause = "expired or purged" if _has_setting(detail, "message-ttl") else "probably purged"
-    return f"About {_format_count(removed)} left the queue without being delivered ({cause})."
-
-
-def _count_removed_messages(history: _QueueHistory) -> float:
-    """Return how many messages vanished as the queue emptied, or 0 if deliveries may explain it."""
-    peak = history.highest_depth.max(initial=0)
+def _find_fall(depths: Floats) -> tuple[int, int] | None:
+    """Return the last poll with the full backlog and the poll at which the queue had emptied, if it did."""
+    peak = depths.max(initial=0)
     if not peak:
-        return 0
-    first = int(np.flatnonzero(history.highest_depth >= 0.9 * peak)[-1])
-    is_low = history.lowest_depth <= _EMPTIED_SHARE * peak
-    # The step in which a queue fills also has a low depth.
-    start = first + 1 if first == 0 or is_low[first - 1] else first
-    emptied = np.flatnonzero(is_low[start:])
-    if not len(emptied):
-        return 0
-    last = start + int(emptied[0])
-    # The counters can be one statistics interval ahead of the depth, or behind it.
-    period = slice(max(0, first - 1), last + 2)
-    drop = peak - history.lowest_depth[last:].min()
-    deliveries = history.deliveries[period]
-    # RabbitMQ has no delivery counter for a queue that never delivered anything.
-    if np.isnan(deliveries).any() and not np.isnan(history.deliveries).all():
-        return 0
-    if (history.consumers[period] > 0).any():
-        is_counted = not np.isnan(deliveries).any() and not (history.uncounted[period] > 0).any()
-        if not is_counted or drop < _MIN_DROP or last + 1 == len(history.deliveries):
-            return 0
-    return float(drop) if np.nansum(deliveries) < drop / 3 else 0
+        return None
+    first = int(np.flatnonzero(depths >= 0.9 * peak)[-1])
+    last = first + int(np.argmax(depths[first:] <= _EMPTIED_SHARE * peak))
+    return (first, last) if last > first else None
 
 
-def _has_setting(detail: QueueDetail, name: str) -> bool:
-    return name in detail.effective_policy or f"x-{name}" in detail.arguments
+def _select_queue(frame: Snapshot, slot: int) -> Snapshot:
+    table = frame.table(Kind.QUEUE)
+    row = int(np.searchsorted(table.slots, slot))
+    columns = {name: values[row : row + 1] for name, values in table.columns.items()}
+    return Snapshot(frame.at_ms, {Kind.QUEUE: Table(table.slots[row : row + 1], columns)})
+
+
+def _judge_fall(
+    snapshot: LatestSnapshot, frames: Sequence[Snapshot], own: ExitSettings, first: int, last: int
+) -> _Removal:
+    """Apply the rule that detects purges to one queue's polls."""
+    margin_ms = get_margin_ms(snapshot)
+    drop = next(find_drops([*frames[: first + 1], frames[last]], snapshot, margin_ms, is_restart=False), None)
+    if drop is None:
+        return _Removal()
+    tables = [frame.table(Kind.QUEUE) for frame in frames[first : last + 2]]
+    consumers = np.nan_to_num([table.value(drop.slot, "consumers") for table in tables])
+    lacks_counters = math.isnan(drop.delivered) or any(table.value(drop.slot, "uncounted") > 0 for table in tables)
+    count = DropJudge(replace(snapshot, recent=tuple(frames)), margin_ms).count_emptied(drop, own)
+    if count is not None and not (count and lacks_counters and consumers.any()):
+        return _Removal(count)
+    # Without a verdict, a recovery needs other evidence: some deliveries, a new consumer, or a gradual drain.
+    is_sudden = lacks_counters and last == first + 1 and consumers.max() == consumers[0]
+    has_delivered = any(table.value(drop.slot, "delivered") > np.nan_to_num(drop.delivered) for table in tables)
+    if has_delivered or (consumers.any() and not is_sudden):
+        return _Removal()
+    return _Removal(drop.depth - frames[last].table(Kind.QUEUE).value(drop.slot, TOTAL), is_certain=False)
+
+
+def _describe_deletion(own: ExitSettings, count: float, *, is_confirmed: bool) -> str:
+    verb = "expired or was deleted" if own.can_expire else "was deleted"
+    if not is_confirmed:
+        verb = "disappeared"  # Only the next refresh of the definitions can confirm a deletion.
+    return f"The queue {verb} with about {_format_count(count)}." if count >= 1 else f"The queue {verb}."
+
+
+def _describe_removal(own: ExitSettings, removal: _Removal) -> str:
+    start = f"About {_format_count(removal.messages)} left the queue"
+    if not removal.is_certain:
+        return f"{start}. Without delivery counts for that time, Warren can’t rule out a purge."
+    return f"{start} without being delivered ({'expired or purged' if own.ttl_s < math.inf else 'probably purged'})."
 
 
 def _format_count(count: float) -> str:

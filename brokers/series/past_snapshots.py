@@ -14,20 +14,20 @@ from brokers.series.rates import GAP_CADENCES
 
 
 def read_snapshots_at(
-    broker_id: int, kind: Kind, metrics: Sequence[str], at_ms: Sequence[int]
+    broker_id: int, kind: Kind, metrics: Sequence[str], at_ms: Sequence[int], chosen: Sequence[int] | None = None
 ) -> list[Snapshot | None]:
-    """Reconstruct a snapshot for each time in `at_ms` from stored history.
+    """Reconstruct a snapshot for each time in `at_ms` from stored history, for the `chosen` object IDs or for all.
 
     Each snapshot holds the last sample taken at or before its time. The list has None instead if there is no recent
     sample. "Recent" means within 2.5 poll intervals or twice the history's resolution, whichever is longer.
     """
     if not at_ms:
         return []
-    return retry_read_if_history_compacted(lambda: _reconstruct_snapshots(broker_id, kind, metrics, at_ms))
+    return retry_read_if_history_compacted(lambda: _reconstruct_snapshots(broker_id, kind, metrics, at_ms, chosen))
 
 
 def _reconstruct_snapshots(
-    broker_id: int, kind: Kind, metrics: Sequence[str], at_ms: Sequence[int]
+    broker_id: int, kind: Kind, metrics: Sequence[str], at_ms: Sequence[int], chosen: Sequence[int] | None
 ) -> list[Snapshot | None]:
     moments = np.asarray(at_ms, dtype=np.int64)
     # Match the resolution to the spacing of the requested times. Older data may be coarser.
@@ -45,7 +45,7 @@ def _reconstruct_snapshots(
     needed = np.unique(place[is_known])
     slots: dict[int, list[np.ndarray]] = {index: [] for index in needed.tolist()}
     columns: dict[int, dict[str, list[np.ndarray]]] = {index: {name: [] for name in metrics} for index in slots}
-    for part in history.iter_chunks(kind, None, list(metrics)):
+    for part in history.iter_chunks(kind, chosen, list(metrics)):
         for index, found_slots in slots.items():
             here = part.presence[:, index] > 0
             found_slots.append(part.slots[here])

@@ -12,6 +12,7 @@ import numpy as np
 from brokers.clock import MINUTE_MS
 from brokers.lag.exits import frames as polls
 from brokers.lag.exits.routes import ExitSettings
+from brokers.lag.statistics_interval import BEAT_MS
 from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.series.codec import Snapshot
 from brokers.series.latest_snapshot import TOTAL, LatestSnapshot
@@ -42,6 +43,11 @@ class Drop(msgspec.Struct, omit_defaults=True):
     accounted: float | None = None
     is_restart: bool = False
     is_reset: bool = False
+
+
+def get_margin_ms(snapshot: LatestSnapshot) -> int:
+    """Return how far apart in time a queue's depth and counters can be."""
+    return 2 * int(np.fmax(1000 * snapshot.table(Kind.BROKER).get_value(0, "statistics_interval"), BEAT_MS))
 
 
 def find_drops(
@@ -144,17 +150,17 @@ class DropJudge:
         unseen = 1 if drop.is_restart else (drop.noticed_ms - drop.seen_ms) / self._margin_ms
         return _confirm(drop, own, drop.depth, drop.depth - drop.leaving * (1 + unseen))
 
-    def count_emptied(self, drop: Drop, own: ExitSettings) -> int:
-        """Return how many messages are missing from a queue that still exists, or 0 if they may have been consumed."""
+    def count_emptied(self, drop: Drop, own: ExitSettings) -> int | None:
+        """Return how many messages left an existing queue undelivered, or None if its counters are missing or late."""
         slots = np.array([drop.slot], dtype=np.uint32)
         back_ms = drop.back_ms or drop.noticed_ms
         after = [frame for frame in self._counted if frame.at_ms >= back_ms]
         if not after or own.detail.type == "stream":
-            return 0
+            return None
         first = polls.read_queues(after[0], slots, "delivered")[0]
         is_consumed = bool(own.detail.last_clients) or first > 0 or drop.delivered > 0
         if is_consumed and (math.isnan(first + drop.delivered) or back_ms - drop.seen_ms > _BLIND_MS):
-            return 0
+            return None
         around = polls.select_covering(self._counted, drop.seen_ms, self._counted_ms)
         published = np.array([polls.read_queues(frame, slots, "published")[0] for frame in around])
         drop.is_reset = bool(first < drop.delivered or (np.diff(published[~np.isnan(published)]) < 0).any())
@@ -165,7 +171,7 @@ class DropJudge:
             one for one in self._snapshot.recent if back_ms <= one.at_ms <= self._counted_ms - self._margin_ms // 2
         ]
         if not frames:
-            return 0
+            return None
         earlier = [frame for frame in after if frame.at_ms <= frames[-1].at_ms - self._margin_ms // 2]
         inflow = polls.count_increase(earlier, slots, "published")[0]
         depths = [polls.read_queues(frame, slots, TOTAL)[0] for frame in frames]

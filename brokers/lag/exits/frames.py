@@ -17,6 +17,8 @@ from brokers.series.past_snapshots import read_snapshots_at
 
 Slots = NDArray[np.uint32]
 OUTFLOWS = ("delivered", "acknowledged")
+_COUNTERS = (*OUTFLOWS, "published")
+_GAUGES = (*STOCKS, "consumers", "uncounted")
 
 
 def load_frames(snapshot: LatestSnapshot, since_ms: int) -> list[Snapshot]:
@@ -24,14 +26,23 @@ def load_frames(snapshot: LatestSnapshot, since_ms: int) -> list[Snapshot]:
     frames = list(snapshot.recent)
     if not frames or frames[0].at_ms <= since_ms:
         return frames
-    moments = [since_ms - polls * snapshot.cadence_ms for polls in range(5, -1, -1)]
-    older = {}
-    for past in filter(None, read_snapshots_at(snapshot.broker_id, Kind.QUEUE, (*STOCKS, *OUTFLOWS), moments)):
+    return [*load_stored_frames(snapshot.broker_id, since_ms - 5 * snapshot.cadence_ms, since_ms), *frames]
+
+
+def load_stored_frames(
+    broker_id: int, start_ms: int, end_ms: int, slots: Sequence[int] | None = None
+) -> list[Snapshot]:
+    """Return the polls of a period, for some or all queues."""
+    moments = range(start_ms, end_ms + 1, 1000)
+    stored = read_snapshots_at(broker_id, Kind.QUEUE, (*_GAUGES, *_COUNTERS), [*moments, end_ms], slots)
+    frames = []
+    for past in {one.at_ms: one for one in stored if one}.values():
         table = past.table(Kind.QUEUE)
-        columns = {name: values for name, values in table.columns.items() if not np.isnan(values).all()}
+        is_counted = any((table.column(name) >= 0).any() for name in _COUNTERS)
+        columns = {name: values for name, values in table.columns.items() if is_counted or name in _GAUGES}
         queues = Table(table.slots, columns | {TOTAL: compute_total_messages(table.columns)})
-        older[past.at_ms] = Snapshot(past.at_ms, {Kind.QUEUE: queues}, past.complete)
-    return [*older.values(), *frames]
+        frames.append(Snapshot(past.at_ms, {Kind.QUEUE: queues}, past.complete))
+    return frames
 
 
 def read_queues(frame: Snapshot, slots: Slots, metric: str) -> Floats:

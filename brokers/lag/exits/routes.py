@@ -42,6 +42,10 @@ class ExitSettings:
         return self.max_bytes < math.inf
 
     @property
+    def can_expire(self) -> bool:
+        return "x-expires" in self.detail.arguments or "expires" in self.detail.effective_policy
+
+    @property
     def is_work_queue(self) -> bool:
         """Whether consumers are expected to process and ack the queue's messages."""
         detail = self.detail

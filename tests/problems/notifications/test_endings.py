@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import math
+
 import pytest
 from django.urls import reverse
 
 from brokers.alerts.links import get_problem_url
+from brokers.detection.detectors import disappearances
+from brokers.problems.endings import End, find_endings
 from brokers.problems.models import Occurrence
 from dashboard.accounts.rights import Role
 from tests.alerts.rows import make_rule, make_webhook
+from tests.problems.loss.support import ScriptedBroker
 from tests.support.builders import make_user
 from tests.support.pages import Page, signed_in
 
@@ -51,3 +56,19 @@ def test_notifications_pages_and_api_say_what_ended_a_backlog(scene, action):
         assert ending in text
     for query in ("problems?status=resolved", "alerts?state=ended"):
         assert ending in [one["ending"] for one in client.get(f"/api/v1/{query}").json()["items"]]
+
+
+@pytest.mark.parametrize(
+    ("consumers", "depths", "is_recovery"),
+    [((0, 0), [0], False), ((1, 1), [0], False), ((0, 1), [0], True), ((1, 1), [600, 300, 0], True)],
+)
+def test_recovery_needs_evidence_without_delivery_counters(db, clock, consumers, depths, is_recovery):
+    shop = ScriptedBroker(clock, disappearances.DETECTOR)
+    queue = shop.declare("orders", 900, last_clients=("worker",))
+    queue.update(consumers=consumers[0], delivered=math.nan, acknowledged=math.nan)
+    shop.run(2)
+    for depth in [*depths, 0]:
+        queue.update(ready=depth, consumers=consumers[1])
+        shop.run(1)
+    endings = find_endings(shop.row.pk, [End("queue", "v", "orders", clock.now_ms)])
+    assert ["can’t rule out a purge" in one for one in endings.values()] == ([] if is_recovery else [True])

@@ -13,7 +13,7 @@ from brokers.collect.models import PollState
 from brokers.detection.detector import Context, Detector, Result
 from brokers.detection.detectors.disappearances.events import Cause, Event, build_finding, merge_events
 from brokers.health.details import get_queue_traits
-from brokers.lag.exits.drops import Drop, DropJudge, find_drops
+from brokers.lag.exits.drops import Drop, DropJudge, find_drops, get_margin_ms
 from brokers.lag.exits.frames import load_frames
 from brokers.lag.exits.routes import ExitSettings, get_exit_settings
 from brokers.lag.statistics_interval import BEAT_MS
@@ -59,8 +59,7 @@ def detect_disappearances(context: Context) -> Result:
     url = context.broker.management_url
     if state.url != url or state.at_ms > snapshot.at_ms:
         state = State(url, snapshot.at_ms, snapshot.at_ms + bool(state.url), events=state.events)
-    # Depths and counters can be this far apart.
-    margin_ms = 2 * int(np.fmax(1000 * snapshot.table(Kind.BROKER).get_value(0, "statistics_interval"), BEAT_MS))
+    margin_ms = get_margin_ms(snapshot)
     _follow_drops(snapshot, state, margin_ms)
     new = list(_judge_drops(context, state, margin_ms))
     _add_to_timeline(context, new)
