@@ -117,3 +117,14 @@ def test_deletion_during_a_rolling_restart_is_a_deletion(shop: ScriptedBroker) -
     for name in "ab":
         shop.delete(name)
     assert [one.title for one in shop.run(11).findings] == ["Queue deleted with messages"] * 2
+
+
+@pytest.mark.parametrize(("names", "title"), [("a", "Queue disappeared with messages"), ("ab", "Broker lost its data")])
+def test_full_restart_is_a_wipe_only_if_most_queues_are_gone(shop: ScriptedBroker, names: str, title: str) -> None:
+    for name in "ab":
+        shop.declare(name, 70)
+    shop.run(1)
+    shop.uptime_s = 0
+    for name in names:
+        shop.delete(name)
+    assert [(one.title, one.messages) for one in shop.run(11).findings] == [(title, 70 * len(names))]

@@ -62,6 +62,7 @@ def detect_disappearances(context: Context) -> Result:
     margin_ms = get_margin_ms(snapshot)
     _follow_drops(snapshot, state, margin_ms)
     new = list(_judge_drops(context, state, margin_ms))
+    _attribute_to_wipe(context, state, new)
     _add_to_timeline(context, new)
     new += _find_wipe(context, state)
     recent = [event for event in state.events if context.now_ms - event.found_ms < DAY_MS]
@@ -102,6 +103,8 @@ def _judge_drops(context: Context, state: State, margin_ms: int) -> Iterator[Eve
     judge = DropJudge(snapshot, margin_ms)
     due = [drop for drop in state.drops if judge.is_settled(drop)]
     state.drops = [drop for drop in state.drops if not judge.is_settled(drop)]
+    # The queues that come back from a restart show whether the missing ones were wiped.
+    is_recovering = any(drop.is_restart and drop.back_ms for drop in state.drops)
     consumed = judge.find_consumed(due)
     due = [drop for drop in due if drop.slot not in consumed]
     queues = _load_queues(snapshot, [drop.slot for drop in due])
@@ -119,7 +122,7 @@ def _judge_drops(context: Context, state: State, margin_ms: int) -> Iterator[Eve
             drop.accounted = judge.count_accounted(drop, own, [slot for slot in targets if slot is not None])
         if drop.back_ms is not None:
             messages = judge.count_emptied(drop, own)
-        elif queue.gone_ms is not None and snapshot.at_ms - queue.gone_ms >= margin_ms:
+        elif queue.gone_ms is not None and snapshot.at_ms - queue.gone_ms >= margin_ms and not is_recovering:
             messages = judge.count_deleted(drop, own, queue.gone_ms)
         else:
             state.drops.append(drop)
@@ -175,16 +178,17 @@ def _is_lost_in_restart(snapshot: LatestSnapshot, drop: Drop, own: ExitSettings,
 
 
 def _find_cause(snapshot: LatestSnapshot, drop: Drop, queue: KnownObject, own: ExitSettings, margin_ms: int) -> Cause:
-    detail = own.detail
-    can_expire = "x-expires" in detail.arguments or "expires" in detail.effective_policy
     if _is_lost_in_restart(snapshot, drop, own, margin_ms):
-        was_safe = detail.type == "quorum" or (detail.durable and drop.back_ms is None)
-        return Cause.WIPED if was_safe and not can_expire else Cause.RESTART
+        if own.can_expire or not own.detail.durable:
+            return Cause.RESTART
+        if drop.back_ms is None:
+            return Cause.GONE_AFTER_RESTART
+        return Cause.WIPED if own.detail.type == "quorum" else Cause.RESTART
     if drop.back_ms is not None:
         return Cause.REDECLARED if drop.is_reset else Cause.PURGED
     if not any(vhost.name == queue.vhost and vhost.gone_ms is None for vhost in snapshot.table(Kind.VHOST).objects):
         return Cause.VHOST_DELETED
-    return Cause.EXPIRED if can_expire else Cause.DELETED
+    return Cause.EXPIRED if own.can_expire else Cause.DELETED
 
 
 def _can_list_all_vhosts(broker_id: int) -> bool:
@@ -202,16 +206,7 @@ def _find_wipe(context: Context, state: State) -> list[Event]:
     if snapshot.at_ms - restart.noticed_ms < _WIPE_CHECK_MS[1] and not polled.exists():
         return []
     state.restart = None
-    # Every node has all definitions.
-    if _list_nodes_up_since(snapshot, restart.seen_ms - BEAT_MS):
-        return []
-    own_changes = OwnChanges(context.broker, restart.seen_ms - _WIPE_CHECK_MS[1])
-    gone = [
-        queue
-        for queue in _select_queues(snapshot.broker_id, gone_ms__gt=restart.seen_ms)
-        if _is_durable(queue) and not own_changes.has_emptied(queue.vhost, queue.name)
-    ]
-    if len(gone) < 2 or len(gone) <= sum(map(_is_durable, snapshot.table(Kind.QUEUE).objects)):
+    if not _are_most_queues_gone(context, restart.seen_ms):
         return []
     since_ms = next(
         (one.since_ms for one in state.events if one.kind == "broker" and one.found_ms > restart.seen_ms),
@@ -219,6 +214,32 @@ def _find_wipe(context: Context, state: State) -> list[Event]:
     )
     event = Event(Cause.WIPED, "broker", "", "", since_ms, context.now_ms, 0, [], 0)
     return [event] if _can_list_all_vhosts(snapshot.broker_id) else []
+
+
+def _attribute_to_wipe(context: Context, state: State, new: Sequence[Event]) -> None:
+    """A queue that is gone after a restart may have been deleted. Only other queues can show a wipe."""
+    gone = [event for event in new if event.cause is Cause.GONE_AFTER_RESTART]
+    if not gone:
+        return
+    seen_ms = min(event.since_ms for event in gone)
+    is_known = any(event.cause is Cause.WIPED and event.found_ms > seen_ms for event in (*state.events, *new))
+    if is_known or _are_most_queues_gone(context, seen_ms):
+        for event in gone:
+            event.cause = Cause.WIPED
+
+
+def _are_most_queues_gone(context: Context, seen_ms: int) -> bool:
+    """Return whether all nodes have restarted since `seen_ms`, and most durable queues are gone."""
+    snapshot = context.snapshot
+    # Every node has all definitions.
+    if _list_nodes_up_since(snapshot, seen_ms - BEAT_MS):
+        return False
+    own_changes = OwnChanges(context.broker, seen_ms - _WIPE_CHECK_MS[1])
+    gone = sum(
+        _is_durable(queue) and not own_changes.has_emptied(queue.vhost, queue.name)
+        for queue in _select_queues(snapshot.broker_id, gone_ms__gt=seen_ms)
+    )
+    return gone > max(1, sum(map(_is_durable, snapshot.table(Kind.QUEUE).objects)))
 
 
 def _is_durable(queue: KnownObject) -> bool:

@@ -32,6 +32,7 @@ class Cause(StrEnum):
     DELETED = "deleted"
     EXPIRED = "expired"
     REDECLARED = "redeclared"
+    GONE_AFTER_RESTART = "gone_after_restart"
     VHOST_DELETED = "vhost_deleted"
     RESTART = "restart"
     WIPED = "wiped"
@@ -105,6 +106,11 @@ _TEXTS = {
         "{Queue} deleted with messages",
         "The {queue_was} deleted outside Warren and declared again.",
         f"Check whether an application deletes queues when it starts. {_REPUBLISH}",
+    ),
+    Cause.GONE_AFTER_RESTART: (
+        "{Queue} disappeared with messages",
+        "The {queue_was} gone after a restart: deleted outside Warren, or lost with a node’s data.",
+        _RESTORE,
     ),
     Cause.VHOST_DELETED: ("Vhost deleted with messages", "The vhost was deleted outside Warren.", _RESTORE),
     Cause.RESTART: (
