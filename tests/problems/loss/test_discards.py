@@ -76,6 +76,7 @@ def test_queue_that_rejects_publishes_is_not_advised_to_dead_letter(shop: Script
     queue = shop.declare("labels", 85, arguments={"x-max-length": 100, "x-overflow": "reject-publish"})
     [finding] = shop.run(3, lambda: queue.update(published=queue["published"] + 60)).findings
     assert finding.level == 60
+    assert finding.detail.endswith("lost, at 1 message/s: new ones rejected at the length limit of 100. No consumers.")
     assert "confirms" in finding.advice
     assert "dead-letter" not in finding.advice + finding.detail
 

@@ -11,7 +11,7 @@ from brokers.detection.detectors.discards.episodes import BROKER, Episode
 from brokers.health.details import describe_application, get_queue_traits
 from brokers.health.queue_capacity import get_length_limit
 from brokers.health.text.failures import format_names
-from brokers.health.text.overflow import advise_on_full_queue, describe_full_queue, format_loss_rate
+from brokers.health.text.overflow import advise_on_full_queue, format_loss_rate
 from brokers.lag.exits.routes import ExitSettings, get_exit_settings
 from brokers.lag.state import ConsumerState
 from brokers.problems.faults import LOSS_CODES, UNATTRIBUTED_SUFFIX, ProblemIdentity
@@ -116,12 +116,12 @@ def _describe_loss(snapshot: LatestSnapshot, episode: Episode, queue: KnownObjec
         cause += f" of {own.delivery_limit:.0f}"
     if episode.reason is Reason.EXPIRED and own.ttl_s < math.inf:
         cause += f" (TTL {formats.format_duration(own.ttl_s)})"
+    if episode.reason is Reason.MAXLEN and (limit := get_length_limit(own.detail)):
+        most = formats.format_size(limit.size or 0) if limit.messages is None else f"{limit.messages:,}"
+        cause = f"{'new ones rejected' if limit.refuses else 'the oldest dropped'} at the length limit of {most}"
     has_rate = episode.is_heavy or episode.sightings >= 3
     rate = f", at {format_loss_rate(episode.per_minute / 60)}" if has_rate else ""
-    parts = [f"{describe_total(episode)}{rate}: {cause}."]
-    if episode.reason is Reason.MAXLEN and episode.last_ms == snapshot.at_ms:
-        parts.append(describe_full_queue(get_length_limit(own.detail)))
-    parts.append(route)
+    parts = [f"{describe_total(episode)}{rate}: {cause}.", route]
     traits = get_queue_traits(queue)
     if table.get_value(queue.slot, "consumers") == 0 and episode.reason in _BY_LIMITS:
         parts.append("No consumers." if traits.needs_consumer else "")
