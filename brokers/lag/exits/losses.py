@@ -6,7 +6,7 @@ blamed if its shortfall exceeds any sampling error, or if the broker's count can
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 
 import numpy as np
@@ -14,7 +14,7 @@ import numpy as np
 from brokers.lag.exits.ledger import Flags, Ledger, build_ledger, find_unbalanced_queues
 from brokers.lag.exits.readings import Reading, select_series
 from brokers.lag.exits.routes import ExitRoutes
-from brokers.lag.exits.shortfalls import Shortfalls, measure_shortfalls
+from brokers.lag.exits.shortfalls import Shortfalls, count_unacked_exits, measure_shortfalls
 from brokers.lag.statistics_interval import BEAT_MS, Floats
 from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.series.metrics import DISCARDED
@@ -45,7 +45,7 @@ class Losses:
     explained: set[str] = field(default_factory=set)
 
 
-def find_losses(readings: Sequence[Reading], routes: ExitRoutes) -> Losses:
+def find_losses(readings: Sequence[Reading], routes: ExitRoutes, unreadable_vhosts: Collection[str] = ()) -> Losses:
     """Return the confirmed losses of lasting queues, and the discards that no queue accounts for."""
     losses = Losses()
     if len(readings) < _MIN_READINGS:
@@ -57,8 +57,10 @@ def find_losses(readings: Sequence[Reading], routes: ExitRoutes) -> Losses:
     for period in periods:
         slots = period[-1].slots[_select_queues(period, routes)]
         ledger = build_ledger(period, routes, slots, {})
+        queues = map(routes.queues.get, slots.tolist())
+        is_hidden = np.array([one is not None and one.vhost in unreadable_vhosts for one in queues], dtype=np.bool_)
         for reason, counter, members in _group_by_counter(ledger):
-            _add_losses(losses, period, ledger, reason, counter, members)
+            _add_losses(losses, period, ledger, reason, counter, members, is_hidden)
     for counter in losses.explained:
         losses.unexplained.pop(counter, None)
     return losses
@@ -99,7 +101,13 @@ def _read_counter(readings: Sequence[Reading], name: str) -> Floats | None:
 
 
 def _add_losses(
-    losses: Losses, readings: Sequence[Reading], ledger: Ledger, reason: Reason, counter: str, members: Flags
+    losses: Losses,
+    readings: Sequence[Reading],
+    ledger: Ledger,
+    reason: Reason,
+    counter: str,
+    members: Flags,
+    is_hidden: Flags,
 ) -> None:
     counted = _read_counter(readings, counter)
     rows = np.arange(len(ledger.times_s))
@@ -128,10 +136,15 @@ def _add_losses(
         named |= matches
         explained = totals[-1, named].sum()
         margin = (found.error + found.noise)[named].sum()
-        if is_excused or counted[-1] <= 2 * explained + margin:
+        # Prometheus has the counters of the queues in unreadable vhosts, but not their settings.
+        exits, is_certain = count_unacked_exits(ledger, beat_s)
+        suspects = is_hidden & ~members & ~is_temporary & (exits > 0) & (exits <= 2 * counted[-1])
+        suspects &= is_certain | (not is_excused)
+        is_hidden_loss = exits[suspects].sum() > max(counted[-1] - explained, 0) / 2
+        if (is_excused and not is_hidden_loss) or counted[-1] <= 2 * explained + margin:
             losses.explained.add(counter)
         elif counter in DISCARDED.values():
-            others = np.flatnonzero(possible & ~named)
+            others = np.flatnonzero(suspects if is_hidden_loss else possible & ~named)
             candidates = ledger.slots[others[np.argsort(-totals[-1, others], kind="stable")]]
             rest = np.rint(counted * (1 - explained / counted[-1]))
             losses.unexplained[counter] = Loss(reason, ledger.times_s, rest, tuple(candidates.tolist()))

@@ -79,6 +79,13 @@ def measure_shortfalls(ledger: Ledger, reason: Reason, beat_s: float, ceiling: F
     return Shortfalls(totals * is_possible, noise, error, is_distinct, is_possible, is_certain & is_possible)
 
 
+def count_unacked_exits(ledger: Ledger, beat_s: float) -> tuple[Floats, Flags]:
+    """Return how many messages left each queue without an ack, and whether that exceeds any sampling error."""
+    count = _keep_lasting_rises(ledger.removed)[-1]
+    noise = (np.maximum.accumulate(ledger.removed) - ledger.removed).max(axis=0)
+    return count, count > _bound_error(ledger, beat_s) + noise
+
+
 def _keep_lasting_rises(balance: Floats) -> Floats:
     """Return how far a balance has risen and stayed. A rise in the last reading isn't known to stay."""
     floor = np.minimum.accumulate(balance[::-1])[::-1]

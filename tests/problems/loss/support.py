@@ -24,6 +24,7 @@ class ScriptedBroker:
         self.totals = dict.fromkeys((*DISCARDED.values(), "delivered", "acknowledged", "queues_deleted"), 0)
         self.uptime_s = 10_000
         self.other_nodes: list[SnapshotObject] = []
+        self.other_vhosts: list[SnapshotObject] = []
         self.endings: list[str] = []
         self._clock = clock
         self._detector = detector
@@ -48,7 +49,7 @@ class ScriptedBroker:
             self.uptime_s += self._step_s
             objects = {
                 Kind.NODE: [SnapshotObject("", "rabbit@a", {"uptime": self.uptime_s}), *self.other_nodes],
-                Kind.VHOST: [SnapshotObject("", self.vhost, {}, VhostDetail())],
+                Kind.VHOST: [SnapshotObject("", self.vhost, {}, VhostDetail()), *self.other_vhosts],
                 Kind.QUEUE: list(self.queues.values()),
             }
             append_snapshot(

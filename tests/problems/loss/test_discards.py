@@ -6,10 +6,11 @@ import pytest
 
 from brokers.detection.detectors import dead_letter_routes, discards
 from brokers.lag.state import ConsumerState
+from brokers.registry.details import QueueDetail, VhostDetail
 from brokers.text.queue_links import build_queue_url
 from dashboard.accounts.models import Role
 from tests.problems.loss.support import ScriptedBroker
-from tests.support.builders import make_user
+from tests.support.builders import SnapshotObject, make_user
 from tests.support.pages import signed_in
 
 pytestmark = [pytest.mark.django_db, pytest.mark.gate]
@@ -107,3 +108,22 @@ def test_dead_letter_route_is_recommended_once_per_vhost(clock) -> None:
     shop.declare("work.dlq", arguments=limit, named_like_dlq=True)
     [finding] = shop.run(1).findings
     assert (finding.severity, finding.level) == ("notice", 30)
+
+
+@pytest.mark.parametrize(
+    ("name", "acked", "is_lost"), [("jobs", 0, True), ("jobs", 60, False), ("amq.gen-a", 0, False)]
+)
+def test_queue_churn_does_not_excuse_loss_in_an_unreadable_vhost(shop: ScriptedBroker, name, acked, is_lost) -> None:
+    queue = shop.declare(name, 100)
+    shop.queues[name] = SnapshotObject("closed", name, queue, QueueDetail())
+    shop.other_vhosts = [SnapshotObject("", "closed", {}, VhostDetail(readable=False))]
+
+    def overflow() -> None:
+        queue["published"] += 60
+        queue["delivered"] += acked
+        queue["acknowledged"] += acked
+        shop.totals["discarded_maxlen_classic"] += 60
+        shop.totals["queues_deleted"] += 1
+
+    found = [(one.kind, "jobs (vhost closed)" in one.detail) for one in shop.run(7, overflow).findings]
+    assert found == [("broker", True)] * is_lost

@@ -14,11 +14,13 @@ from brokers.detection.detector import Context, Detector, Result
 from brokers.detection.detectors.discards import text
 from brokers.detection.detectors.discards.episodes import BROKER, Episode, State
 from brokers.health.analysis import analyze_snapshot
+from brokers.health.details import decode_object_detail
 from brokers.health.outcomes import ExitHistory, load_exit_history
 from brokers.health.steps import Step
 from brokers.lag.exits.losses import Losses, find_losses
 from brokers.lag.exits.routes import get_exit_settings
 from brokers.rabbitmq.dead_letter_routes import Reason
+from brokers.registry.details import VhostDetail
 from brokers.registry.slots import KnownObject
 from brokers.series.compact import KEEP_MS
 from brokers.series.latest_snapshot import LatestSnapshot
@@ -63,7 +65,7 @@ def detect_discards(context: Context) -> Result:
     if counted_ms - state.at_ms >= _JUDGE_EVERY_MS:
         state.at_ms = counted_ms
         history = load_exit_history(snapshot)
-        losses = find_losses(history.readings, history.routes)
+        losses = find_losses(history.readings, history.routes, _list_unreadable_vhosts(snapshot))
         _count_queue_losses(snapshot, history, losses, episodes)
         _count_unexplained_losses(state, losses, episodes)
     result = _report(snapshot, episodes, _count_heavy_losses(context, episodes))
@@ -72,6 +74,11 @@ def detect_discards(context: Context) -> Result:
     state.episodes = kept[: len(result.findings) + _MOST_ENDED_EPISODES]
     result.state = state
     return result
+
+
+def _list_unreadable_vhosts(snapshot: LatestSnapshot) -> set[str]:
+    vhosts = snapshot.table(Kind.VHOST).objects
+    return {one.name for one in vhosts if decode_object_detail(one.detail, VhostDetail).readable is False}
 
 
 def _count_heavy_losses(context: Context, episodes: _Episodes) -> set[tuple[int, Reason]]:
@@ -137,7 +144,9 @@ def _count_unexplained_losses(state: State, losses: Losses, episodes: _Episodes)
     for counter, loss in losses.unexplained.items():
         is_due = loss.times_s <= min(state.at_ms / 1000 - _ATTRIBUTION_S, loss.times_s[-3])
         # These reasons leave a trace on the queue, so a single candidate is evidence.
-        is_traced = len(loss.candidates) == 1 and loss.reason in {Reason.DELIVERY_LIMIT, Reason.MAXLEN}
+        only = episodes.find_queue(loss.candidates[0]) if len(loss.candidates) == 1 else None
+        is_known = only is not None and get_exit_settings(only).loses_dead_letters
+        is_traced = is_known and loss.reason in {Reason.DELIVERY_LIMIT, Reason.MAXLEN}
         if not is_traced and episodes.is_any_open(loss.candidates, loss.reason):
             state.settled_ms[counter] = state.at_ms
         elif is_due.any():

@@ -57,6 +57,9 @@ def describe_total(episode: Episode) -> str:
 
 def build_broker_finding(broker_id: int, episode: Episode, queues: list[KnownObject]) -> Finding:
     names = format_names([f"{queue.name} (vhost {queue.vhost})" for queue in queues]) if queues else ""
+    advice = "Add a dead-letter exchange to the queues that have none. Dead-lettered messages name their queue."
+    if any(get_exit_settings(queue).detail.type is None for queue in queues):
+        advice = f"Grant the monitoring user access to the candidates’ vhosts, so that Warren can check them. {advice}"
     return Finding(
         code=identify_episode(broker_id, episode).code,
         kind="broker",
@@ -64,7 +67,7 @@ def build_broker_finding(broker_id: int, episode: Episode, queues: list[KnownObj
         title="Losing messages at a length limit" if episode.reason is Reason.MAXLEN else _TITLES[episode.reason],
         detail=f"{describe_total(episode)}: {_CAUSES[episode.reason]}, with no dead-letter exchange. "
         f"RabbitMQ doesn’t report from which queue.{f' Candidates: {names}.' if names else ''}",
-        advice="Add a dead-letter exchange to the queues that have none. Dead-lettered messages name their queue.",
+        advice=advice,
         since_ms=episode.since_ms,
         messages=_count(episode),
         level=round(episode.per_minute, 1),
