@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 import msgspec
+import numpy as np
 from django.db.models import Q
 
 from brokers.clock import DAY_MS, MINUTE_MS
@@ -14,6 +15,7 @@ from brokers.detection.clients.queues import select_lasting_queues
 from brokers.detection.clients.reading import load_definitions, load_release
 from brokers.detection.routes import Routes
 from brokers.health.details import decode_object_detail, get_queue_traits
+from brokers.lag.exits.readings import STEP_MS, load_readings, select_series
 from brokers.libraries.client_names import normalize_client_name
 from brokers.libraries.generated_names import NameOrigin, find_name_origin
 from brokers.rabbitmq.channels import get_average_rate
@@ -48,6 +50,8 @@ class Routing(msgspec.Struct):
     vanished: list[str] = []
     # False if their bindings are unknown, so that the only link is the timing.
     were_bound: bool = False
+    # The unbound queues whose messages stopped when the drops began, if the earlier bindings are unknown.
+    cut_off: list[str] = []
     had_subscribers: bool = False
     # The name and user of each publishing client.
     publishers: list[tuple[str, str]] = []
@@ -85,12 +89,14 @@ def may_lack_subscribers(exchange: KnownObject, routing: Routing) -> bool:
     """Return whether the messages could be events that nobody needs, or replies to callers that have left."""
     if not exchange.name:
         return routing.may_be_replies
+    if routing.cut_off:
+        return False
     return bool(routing.queues) or decode_object_detail(exchange.detail, ExchangeDetail).type == "topic"
 
 
 def choose_severity(broker: Broker, exchange: KnownObject, routing: Routing, now_ms: int) -> str | None:
     """Return the severity of unroutable messages that no deletion explains, or None if they are harmless."""
-    if not exchange.name or routing.vanished:
+    if not exchange.name or routing.vanished or routing.cut_off:
         return "warning"
     connections = Observation.objects.filter(
         broker=broker, operation=UsageOperation.CONNECT, last_ms__gte=now_ms - DAY_MS
@@ -165,6 +171,39 @@ def read_vanished_queues(broker: Broker, exchange: KnownObject, routing: Routing
     ]
     routing.were_bound = bool(bound)
     routing.vanished = sorted(bound or [name for name, own in sources.items() if own is None])[:_MAX_DELETIONS]
+
+
+def find_cut_off_queues(
+    broker: Broker,
+    snapshot: LatestSnapshot,
+    exchange: KnownObject,
+    routing: Routing,
+    start: tuple[int, int],
+    rate: float,
+) -> list[str]:
+    """Return the queues that were probably unbound, on a broker that is too large for its bindings to be stored.
+
+    Such a queue received messages at about the `rate` of the drops until the period `start`, and none after it.
+    """
+    if routing.cut_off or routing.had_subscribers or exchange.name in {"", _MQTT_EXCHANGE}:
+        return [name for name in routing.cut_off if name not in routing.queues]
+    readings = load_readings(broker.pk, snapshot.at_ms)
+    before = [one for one in readings if one.at_ms <= start[0]][-4:]
+    after = [one for one in readings if one.at_ms >= start[1] + STEP_MS]
+    if len(before) < 2 or len(after) < 2:
+        return []
+    table = snapshot.table(Kind.QUEUE)
+    published = select_series([*before, after[0], after[-1]], table.slots)["published"]
+    rates = 1000 * (published[-3] - published[0]) / (before[-1].at_ms - before[0].at_ms)
+    has_stopped = (published[-1] == published[-2]) & (rates > rate / 2) & (rates < 2 * rate)
+    # A batch or an occasional message can have the same average rate.
+    has_stopped &= (np.diff(published[:-2], axis=0) > 0).all(axis=0)
+    queues = (table.objects[row] for row in np.flatnonzero(has_stopped).tolist())
+    names = {queue.name for queue in queues if queue.vhost == exchange.vhost} - set(routing.queues)
+    state = load_definitions(broker).get(exchange.vhost) if names else None
+    if state is None or state.bindings is not None:
+        return []
+    return select_lasting_queues(broker, exchange.vhost, names)[:_MAX_DELETIONS]
 
 
 def read_publishers(

@@ -173,6 +173,11 @@ def find_unroutable_messages(context: Context) -> Result:
                 routing.down = down or (routing.down if episode.had_down_queues else [])
                 episode.had_down_queues = bool(down)
                 drop_causes.read_vanished_queues(broker, exchange, routing, episode.since_ms)
+                if routing.cut_off or episode.samples[0].end_ms == episode.started_ms:
+                    start = (episode.samples[0].start_ms, episode.started_ms)
+                    routing.cut_off = drop_causes.find_cut_off_queues(
+                        broker, snapshot, exchange, routing, start, episode.per_minute / 60
+                    )
                 episode.inspected_ms = now_ms
                 episode.inspected_rates = [*episode.inspected_rates[-1:], episode.per_minute / 60]
                 matters = not exchange.name or _choose_severity(broker, exchange, episode, deletion, now_ms)
@@ -234,9 +239,15 @@ def _build_finding(
     if routing.publishers:
         detail += f" Published by {quote_names([name for name, _ in routing.publishers])}."
     users = {user for _, user in routing.publishers} or {""}
-    queues = [*deletion.deleted, *deletion.unbound] or routing.down or routing.vanished or routing.queues
+    queues = (
+        [*deletion.deleted, *deletion.unbound] or routing.down or routing.vanished or routing.cut_off or routing.queues
+    )
     queues = queues or [name for user in users for name in find_queues_of_user(broker, vhost, user)]
-    query = {"vhost": vhost, "source": exchange.name, "destination": next(iter(deletion.unbound), "")}
+    query = {
+        "vhost": vhost,
+        "source": exchange.name,
+        "destination": next(iter(deletion.unbound or routing.cut_off), ""),
+    }
     bind_url = reverse("pages:operation", args=[broker.pk, "binding.add"], query=query)
     return Finding(
         code="unroutable",
@@ -293,6 +304,12 @@ def _explain(exchange: KnownObject, routing: Routing, deletion: Deletion) -> tup
         return (
             f"No queue is bound. The drops began when {names_text} (auto-delete) disappeared{doubt}.",
             "Restart the subscriber so that it declares its queue again. To keep its messages, disable auto-delete.",
+        )
+    if routing.cut_off:
+        return (
+            f"A binding was probably deleted: {quote_names(routing.cut_off)} stopped receiving messages when the "
+            "drops began.",
+            "Check the queue’s bindings. If one was deleted on purpose, stop publishing these messages.",
         )
     if not exchange.name:
         return (
