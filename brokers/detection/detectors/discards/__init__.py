@@ -13,6 +13,7 @@ from brokers.clock import DAY_MS
 from brokers.detection.detector import Context, Detector, Result
 from brokers.detection.detectors.discards import text
 from brokers.detection.detectors.discards.episodes import BROKER, Episode, State
+from brokers.detection.detectors.discards.follow_ups import list_follow_ups
 from brokers.health.analysis import analyze_snapshot
 from brokers.health.details import decode_object_detail
 from brokers.health.outcomes import ExitHistory, load_exit_history
@@ -35,6 +36,7 @@ _FULL_MS = 15_000
 # A failure state begins about this long after the first failure.
 _FAILING_MS = 60_000
 _MOST_ENDED_EPISODES = 500
+_MOVED = "The loss is now reported on its queue."
 
 
 class _Episodes:
@@ -68,10 +70,11 @@ def detect_discards(context: Context) -> Result:
         losses = find_losses(history.readings, history.routes, _list_unreadable_vhosts(snapshot))
         _count_queue_losses(snapshot, history, losses, episodes)
         _count_unexplained_losses(state, losses, episodes)
-    result = _report(snapshot, episodes, _count_heavy_losses(context, episodes))
+    result, stopped = _report(snapshot, episodes, _count_heavy_losses(context, episodes))
     kept = [one for one in episodes.by_key.values() if one.is_open or snapshot.at_ms - one.last_ms < DAY_MS]
     kept.sort(key=lambda one: (not one.is_open, -one.last_ms))
     state.episodes = kept[: len(result.findings) + _MOST_ENDED_EPISODES]
+    result.findings += list_follow_ups(context, state.episodes, stopped)
     result.state = state
     return result
 
@@ -157,13 +160,19 @@ def _count_unexplained_losses(state: State, losses: Losses, episodes: _Episodes)
             state.settled_ms[counter] = max(settled_ms, round(1000 * float(due.times_s[-1])))
 
 
-def _report(snapshot: LatestSnapshot, episodes: _Episodes, ongoing: set[tuple[int, Reason]]) -> Result:
+def _report(
+    snapshot: LatestSnapshot, episodes: _Episodes, ongoing: set[tuple[int, Reason]]
+) -> tuple[Result, list[Episode]]:
+    """Return the open episodes' findings, and the episodes whose loss has just stopped."""
     result = Result()
+    stopped = []
     for key, episode in episodes.by_key.items():
         if not episode.is_open:
             continue
         if key not in ongoing and (ending := _find_ending(snapshot, episodes, episode)):
             episode.is_open = False
+            if ending != _MOVED:
+                stopped.append(episode)
             identity = text.identify_episode(snapshot.broker_id, episode)
             result.endings[identity] = f"{ending} {text.describe_total(episode)}."
         elif episode.slot == BROKER:
@@ -171,7 +180,7 @@ def _report(snapshot: LatestSnapshot, episodes: _Episodes, ongoing: set[tuple[in
             result.findings.append(text.build_broker_finding(snapshot.broker_id, episode, candidates))
         elif queue := episodes.find_queue(episode.slot):
             result.findings.append(text.build_queue_finding(snapshot, episode, queue))
-    return result
+    return result, stopped
 
 
 def _find_ending(snapshot: LatestSnapshot, episodes: _Episodes, episode: Episode) -> str:
@@ -180,7 +189,7 @@ def _find_ending(snapshot: LatestSnapshot, episodes: _Episodes, episode: Episode
     quiet_ms = snapshot.at_ms - episode.last_ms - (0 if episode.is_heavy else 6 * snapshot.cadence_ms)
     if episode.slot == BROKER:
         if episodes.is_any_open(episode.candidates, episode.reason):
-            return "The loss is now reported on its queue."
+            return _MOVED
         quiet_ms -= 1000 * _ATTRIBUTION_S
     elif (queue := episodes.find_queue(episode.slot)) is None:
         return "The queue was deleted."

@@ -6,6 +6,7 @@ import math
 from urllib.parse import urlencode
 
 from django.urls import reverse
+from msgspec.structs import replace
 
 from brokers.detection.detectors.discards.episodes import BROKER, Episode
 from brokers.health.details import describe_application, get_queue_traits
@@ -14,7 +15,7 @@ from brokers.health.text.failures import format_names
 from brokers.health.text.overflow import advise_on_full_queue, format_loss_rate
 from brokers.lag.exits.routes import ExitSettings, get_exit_settings
 from brokers.lag.state import ConsumerState
-from brokers.problems.faults import LOSS_CODES, UNATTRIBUTED_SUFFIX, ProblemIdentity
+from brokers.problems.faults import LOSS_CODES, STOPPED_SUFFIX, UNATTRIBUTED_SUFFIX, ProblemIdentity
 from brokers.problems.finding import Finding
 from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.registry.slots import KnownObject
@@ -104,6 +105,28 @@ def build_queue_finding(snapshot: LatestSnapshot, episode: Episode, queue: Known
         may_be_intended=reason is not Reason.DELIVERY_LIMIT and not is_broken,
         first_evidence_ms=episode.since_ms + _START_ERROR_MS if reason is Reason.REJECTED else None,
         weight=60 + int(math.log10(1 + episode.per_minute / 60)),
+    )
+
+
+def build_follow_up(last: Finding, episode: Episode, earlier: Finding | None) -> Finding:
+    """Turn an episode's last finding into an event, which includes an `earlier` event that is still open."""
+    total = replace(episode, messages=episode.messages + ((earlier and earlier.messages) or 0))
+    return replace(
+        last,
+        code=last.code + STOPPED_SUFFIX,
+        title="Messages lost",
+        detail=f"{describe_total(total)}: {_CAUSES[episode.reason]}. The loss stopped before anyone acknowledged it.",
+        advice="RabbitMQ can’t restore the messages, so publish them again from their source. "
+        "Acknowledge this problem to close it.",
+        since_ms=earlier.since_ms if earlier else episode.since_ms,
+        messages=_count(total),
+        level=float(_count(total)),
+        unit="messages lost",
+        is_event=True,
+        is_follow_up=True,
+        may_be_intended=False,
+        slot=None,
+        weight=0.0,
     )
 
 

@@ -1,0 +1,80 @@
+"""A loss that stops stays listed until someone has seen it."""
+
+from __future__ import annotations
+
+import pytest
+
+from brokers.alerts.links import get_problem_url
+from brokers.health.models import Expectation
+from brokers.problems.current import get_current_findings, invalidate_current_findings
+from brokers.problems.expectations import build_expectation
+from brokers.problems.models import Occurrence
+from dashboard.accounts.models import Role
+from tests.alerts.rows import make_webhook
+from tests.problems.cluster import Cluster
+from tests.support.builders import make_user
+from tests.support.pages import Page, signed_in
+
+pytestmark = [pytest.mark.django_db, pytest.mark.gate]
+
+
+@pytest.fixture
+def cluster(clock) -> Cluster:
+    make_webhook(fallback=True)
+    cluster = Cluster(clock, ("pay.a",))
+    cluster.faults["pay.a"] = "losing"
+    cluster.run(240, 60)
+    cluster.faults.clear()
+    return cluster
+
+
+def list_losses(cluster: Cluster):
+    return [one for one in get_current_findings(cluster.broker.pk).findings if one.is_loss]
+
+
+def acknowledge(cluster: Cluster) -> Page:
+    client = signed_in(make_user("ada", Role.ADMINISTRATOR))
+    url = get_problem_url(list_losses(cluster)[0].get_identity(cluster.broker.pk))
+    page = Page.open(client, url)
+    client.post(f"{url}/acknowledge")
+    return page
+
+
+def test_loss_at_night_is_listed_in_the_morning_without_another_notification(cluster, clock) -> None:
+    assert {one.status for one in cluster.run(360, 60)["on-call"]} == {"resolved"}
+    clock.advance(8 * 3600)
+    assert cluster.run(60, 60) == {}
+    page = acknowledge(cluster)
+    assert "Messages lost" in page.text
+    assert "Nobody was notified" not in page.text
+    assert cluster.run(60, 60) == {}
+    assert not list_losses(cluster)
+    assert Occurrence.objects.get(is_event=True).ending == "Acknowledged by ada."
+
+
+@pytest.mark.slow
+def test_later_loss_notifies_and_adds_to_the_event(cluster, clock) -> None:
+    cluster.run(360, 60)
+    [first] = list_losses(cluster)
+    cluster.faults["pay.a"] = "losing"
+    assert "Critical: Full and losing messages (pay.a on shop)" in cluster.run_for_titles(240, 60)["on-call"]
+    cluster.faults.clear()
+    cluster.run(1800, 120)
+    [event] = list_losses(cluster)
+    assert event.since_ms == first.since_ms
+    assert event.messages > first.messages
+    clock.advance(86_400)
+    cluster.run(60, 60)
+    assert not list_losses(cluster)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_expected", [False, True])
+def test_acknowledged_or_expected_loss_leaves_no_event(cluster, clock, is_expected: bool) -> None:
+    if is_expected:
+        build_expectation(cluster.broker.pk, list_losses(cluster)[0], Expectation.Origin.USER, clock.now_ms).save()
+        invalidate_current_findings(cluster.broker.pk)
+    else:
+        acknowledge(cluster)
+    cluster.run(360, 60)
+    assert not list_losses(cluster)
