@@ -94,12 +94,13 @@ def _iter_queue_endings(broker_id: int, queues: Mapping[End, BrokerObject], at_m
     slots = np.unique([queue.slot for queue in queues.values()]).astype(np.uint32)
     frames = polls.load_stored_frames(broker_id, at_ms - _LOOKBACK_MS, at_ms + _LOOKAHEAD_MS, slots.tolist())
     depths = np.array([polls.read_queues(frame, slots, TOTAL) for frame in frames]).reshape(-1, len(slots))
+    polls_until_end = sum(frame.at_ms <= at_ms + 4 * _SLACK_MS for frame in frames)
     for end, queue in queues.items():
         own = get_exit_settings(KnownObject(queue.slot, queue.vhost, queue.name, bytes(queue.detail), 0, queue.gone_ms))
         column = np.searchsorted(slots, queue.slot)
         rows = np.flatnonzero(depths[:, column] >= 0)
         removal = _Removal()
-        fall = _find_fall(depths[rows, column])
+        fall = _find_fall(depths[rows[rows < polls_until_end], column])
         if fall and not own.detail.waits and own.detail.type != "stream":
             removal = _judge_fall(snapshot, [_select_queue(frames[row], queue.slot) for row in rows], own, *fall)
         is_unknown = math.isnan(snapshot.table(Kind.QUEUE).get_value(queue.slot, "ready"))

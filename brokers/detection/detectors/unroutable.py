@@ -307,8 +307,7 @@ def _explain(exchange: KnownObject, routing: Routing, deletion: Deletion) -> tup
         )
     if routing.cut_off:
         return (
-            f"A binding was probably deleted: {quote_names(routing.cut_off)} stopped receiving messages when the "
-            "drops began.",
+            f"A binding was probably deleted: traffic to {quote_names(routing.cut_off)} stopped as the drops began.",
             "Check the queue’s bindings. If one was deleted on purpose, stop publishing these messages.",
         )
     if not exchange.name:
