@@ -126,7 +126,7 @@ def iter_evidence(problem: Problem, now_ms: int) -> Iterator[Evidence]:
         # A pending alert matters only if it may turn out to be the cause of other alerts.
         if not alert.is_pending or get_topic(fault, None, alert.rule):
             yield Evidence(problem, fault.key, alert.rule.name, alert.severity, alert.began_ms, alert)
-    if detection := problem.detection:
+    if (detection := problem.detection) and not detection.is_follow_up:
         # An alert on a backlog may be weeks older than what Warren detected.
         since_ms = None if problem.alerts and fault.code == BACKLOG else problem.reported_since_ms
         if problem.finding and problem.finding.is_event:

@@ -35,7 +35,7 @@ LOSS_CODES = {
 # Follows the code of a loss whose queue is unknown.
 UNATTRIBUTED_SUFFIX = "_unattributed"
 # Follows the code of a loss that stopped before anyone acknowledged it.
-STOPPED_SUFFIX = "_stopped"
+STOPPED_SUFFIX = "_unacknowledged"
 KEY_LENGTH = 20
 
 

@@ -14,6 +14,7 @@ from brokers.incidents.problem import Problem, ProblemStatus
 from brokers.large_tables import Unindexed, match_unindexed
 from brokers.notifications.audience import Audience
 from brokers.notifications.evidence import iter_evidence
+from brokers.problems.faults import STOPPED_SUFFIX
 from brokers.series.latest_snapshot import get_latest_snapshot
 from brokers.teams.ownership import load_owners
 from brokers.text import formats
@@ -91,6 +92,8 @@ def _describe_recipient(row: Recipient, now_ms: int) -> tuple[str, str]:
 def _explain_missing_recipients(problem: Problem, now_ms: int) -> str:
     channels, found = list(Channel.objects.filter(enabled=True)), list(iter_evidence(problem, now_ms))
     audience = Audience(get_latest_snapshot(problem.broker.pk), load_owners(), channels)
+    if problem.fault.code.endswith(STOPPED_SUFFIX):
+        return "Warren notifies while messages are being lost, and not again afterward."
     if problem.status is ProblemStatus.RESOLVED:
         return "Nobody was notified before the problem was resolved."
     if problem.finding and problem.finding.verdict and not found:

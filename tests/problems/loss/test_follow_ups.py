@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from brokers.alerts.links import get_problem_url
+from brokers.detection.expectations.storage import replace_expectation
 from brokers.health.models import Expectation
-from brokers.problems.current import get_current_findings, invalidate_current_findings
+from brokers.problems.current import get_current_findings
 from brokers.problems.expectations import build_expectation
 from brokers.problems.models import Occurrence
 from dashboard.accounts.models import Role
@@ -72,8 +73,8 @@ def test_later_loss_notifies_and_adds_to_the_event(cluster, clock) -> None:
 @pytest.mark.parametrize("is_expected", [False, True])
 def test_acknowledged_or_expected_loss_leaves_no_event(cluster, clock, is_expected: bool) -> None:
     if is_expected:
-        build_expectation(cluster.broker.pk, list_losses(cluster)[0], Expectation.Origin.USER, clock.now_ms).save()
-        invalidate_current_findings(cluster.broker.pk)
+        [loss] = list_losses(cluster)
+        replace_expectation(build_expectation(cluster.broker.pk, loss, Expectation.Origin.USER, clock.now_ms))
     else:
         acknowledge(cluster)
     cluster.run(360, 60)

@@ -111,11 +111,13 @@ def build_queue_finding(snapshot: LatestSnapshot, episode: Episode, queue: Known
 def build_follow_up(last: Finding, episode: Episode, earlier: Finding | None) -> Finding:
     """Turn an episode's last finding into an event, which includes an `earlier` event that is still open."""
     total = replace(episode, messages=episode.messages + ((earlier and earlier.messages) or 0))
+    # The rest of a queue's detail describes its current state, which goes out of date.
+    cause = last.detail.partition(": ")[2] if episode.slot == BROKER else f"{_CAUSES[episode.reason]}."
     return replace(
         last,
         code=last.code + STOPPED_SUFFIX,
         title="Messages lost",
-        detail=f"{describe_total(total)}: {_CAUSES[episode.reason]}. The loss stopped before anyone acknowledged it.",
+        detail=f"{describe_total(total)}: {cause} The loss stopped before anyone acknowledged it.",
         advice="RabbitMQ can’t restore the messages, so publish them again from their source. "
         "Acknowledge this problem to close it.",
         since_ms=earlier.since_ms if earlier else episode.since_ms,
