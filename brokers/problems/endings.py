@@ -6,12 +6,14 @@ import math
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import cache
 from typing import NamedTuple
 
 import numpy as np
 
 from brokers.lag.exits import frames as polls
 from brokers.lag.exits.drops import DropJudge, find_drops, get_margin_ms
+from brokers.lag.exits.ledger import Flags
 from brokers.lag.exits.routes import ExitSettings, get_exit_settings
 from brokers.lag.statistics_interval import Floats
 from brokers.periodic.parts import run_part
@@ -95,13 +97,23 @@ def _iter_queue_endings(broker_id: int, queues: Mapping[End, BrokerObject], at_m
     frames = polls.load_stored_frames(broker_id, at_ms - _LOOKBACK_MS, at_ms + _LOOKAHEAD_MS, slots.tolist())
     depths = np.array([polls.read_queues(frame, slots, TOTAL) for frame in frames]).reshape(-1, len(slots))
     polls_until_end = sum(frame.at_ms <= at_ms + 4 * _SLACK_MS for frame in frames)
+    counted = polls.select_counted(frames)
+
+    @cache
+    def find_consumed(first: int, last: int) -> Flags:
+        """Thousands of backlogs can recover together, so rule those out in bulk."""
+        covering = polls.select_covering(counted, frames[first].at_ms, frames[last].at_ms + _SLACK_MS)
+        consumed: Flags = polls.count_outflow(covering, slots) >= depths[first] - depths[last]
+        return consumed
+
     for end, queue in queues.items():
         own = get_exit_settings(KnownObject(queue.slot, queue.vhost, queue.name, bytes(queue.detail), 0, queue.gone_ms))
         column = np.searchsorted(slots, queue.slot)
         rows = np.flatnonzero(depths[:, column] >= 0)
         removal = _Removal()
         fall = _find_fall(depths[rows[rows < polls_until_end], column])
-        if fall and not own.detail.waits and own.detail.type != "stream":
+        has_backlog = not own.detail.waits and own.detail.type != "stream"
+        if fall and has_backlog and not find_consumed(rows[fall[0]], rows[fall[1]])[column]:
             removal = _judge_fall(snapshot, [_select_queue(frames[row], queue.slot) for row in rows], own, *fall)
         is_unknown = math.isnan(snapshot.table(Kind.QUEUE).get_value(queue.slot, "ready"))
         is_missing = is_unknown and len(rows) > 0 and frames[rows[-1]].at_ms <= at_ms + _SLACK_MS
