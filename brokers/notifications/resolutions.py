@@ -17,7 +17,7 @@ from brokers.large_tables import match_unindexed
 from brokers.notifications import messages
 from brokers.notifications.due_check import get_open_recipients
 from brokers.notifications.firing import AGAIN_MS
-from brokers.notifications.loss_events import close_reported_rows, select_emptied_queues
+from brokers.notifications.loss_events import close_reported_incidents, get_incident_queue, select_emptied_queues
 from brokers.notifications.outbox import enqueue_resolved_notification
 from brokers.notifications.plain_message import build_plain_message
 from brokers.notifications.resolved_message import build_resolved_message
@@ -63,12 +63,14 @@ def _notify_about_group(own: Q, is_over: Q, first_ms: int, now_ms: int) -> int:
     over = list(notified.filter(is_over).order_by("pk").prefetch_related("broker"))
     still = list(notified.exclude(is_over))
     emptied = select_emptied_queues(over)
-    close_reported_rows(emptied, [*over, *still], now_ms)
+    close_reported_incidents(emptied, over, still, now_ms)
     over = [row for row in over if row.closed_ms is None]
     recovering = _find_recovering_queues(over, still, now_ms)
     # Confirming a loss can take longer than noticing that the queue's problem is gone.
-    unconfirmed = {_get_queue(row) for row in emptied if abs(now_ms - (row.ended_ms or 0)) < ENDS_WAIT_MS}
-    waiting = {row for row in over if (row.vhost, row.source_queue) in recovering or _get_queue(row) in unconfirmed}
+    unconfirmed = {get_incident_queue(row) for row in emptied if abs(now_ms - (row.ended_ms or 0)) < ENDS_WAIT_MS}
+    waiting = {
+        row for row in over if (row.vhost, row.source_queue) in recovering or get_incident_queue(row) in unconfirmed
+    }
     rows = [row for row in over if row not in waiting]
     if not rows:
         return 0
@@ -77,10 +79,6 @@ def _notify_about_group(own: Q, is_over: Q, first_ms: int, now_ms: int) -> int:
     message = build_resolution(rows, alerts, still, now_ms)
     rule = alerts[0].rule if alerts else None
     return enqueue_resolved_notification(message, rows, broker_id=rows[0].broker_id, rule=rule)
-
-
-def _get_queue(row: Recipient) -> tuple[str, str]:
-    return row.vhost, row.source_queue or row.name
 
 
 def _find_recovering_queues(over: Sequence[Recipient], still: Sequence[Recipient], now_ms: int) -> set[tuple[str, str]]:

@@ -10,12 +10,16 @@ import requests
 
 from brokers.alerts.channels.services import create_channel
 from brokers.alerts.delivery import send_due_notifications
+from brokers.alerts.links import get_problem_url
 from brokers.alerts.models import Channel, Notification
+from dashboard.accounts.rights import Role
 from tests.alerts.receivers import http_receiver, mail_receiver, status
 from tests.alerts.rows import make_rule, make_webhook
 from tests.alerts.test_alertmanager import PROGRAM, alertmanager, receiver  # noqa: F401 - fixtures
 from tests.problems.notifications.scene import DEAD_LETTERS, FAILING, LOSS, Scene, build_finding
+from tests.support.builders import make_user
 from tests.support.downloads import UNAVAILABLE
+from tests.support.pages import signed_in
 
 pytestmark = [
     pytest.mark.slow,
@@ -103,18 +107,24 @@ def test_users_get_one_incident_and_programs_get_each_event(alertmanager, servic
 
     titles = [
         f"{start} (pay.a on shop)"
-        for start in ("Warning: Failing", "Critical: Losing messages", f"{word}: Losing messages")
+        for start in ("Warning: Failing", "Critical: Losing messages", "Resolved: Losing messages")
     ]
     # The deletion is a loss of its own, and stays open until someone acknowledges it.
     deletions = ["Queue deleted with messages"] if word == "Ended" else []
-    titles[2:2] = [f"Critical: {title} (pay.a on shop)" for title in deletions]
+    if deletions:
+        titles[-1] = f"Critical: {deletions[0]} (pay.a on shop)"
     assert [message_from_bytes(one.content)["Subject"] for one in mail.mails] == titles
     for title, request in zip(titles, slack.requests, strict=True):
         assert title in str(request.json)
-    assert ("deleted with about 90 messages" in str(slack.requests[-1].json)) == (word == "Ended")
-    pages = [one.json for one in pager.requests]
-    assert [one["event_action"] for one in pages] == ["trigger"] * (len(titles) - 1) + ["resolve"] * 2
-    assert {one["dedup_key"] for one in pages[:2]} == {one["dedup_key"] for one in pages[-2:]}
+    assert ("About 90 messages were lost" in str(slack.requests[-1].json)) == (word == "Ended")
     for state, rules in (("firing", events + deletions), ("resolved", events)):
         assert sorted(one.json["rule"] for one in webhook.requests if one.json["status"] == state) == rules
     assert list_active_alerts() == deletions
+    if deletions:
+        event = build_finding("deleted_with_messages", "").get_identity(scene.broker.pk)
+        signed_in(make_user("ada", Role.ADMINISTRATOR)).post(f"{get_problem_url(event)}/acknowledge")
+        run_and_deliver(scene, 2)
+    pages = [one.json for one in pager.requests]
+    count = 2 + len(deletions)
+    assert [one["event_action"] for one in pages] == ["trigger"] * count + ["resolve"] * count
+    assert {one["dedup_key"] for one in pages[:count]} == {one["dedup_key"] for one in pages[count:]}
