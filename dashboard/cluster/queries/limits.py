@@ -12,6 +12,8 @@ from brokers.problems.storage import load_detector_state
 from dashboard.accounts.rights import Rights, Role
 from dashboard.common.metrics.facts import list_broker_states
 
+_CURRENT_MS = 3 * clock.MINUTE_MS
+
 
 @dataclass(frozen=True, slots=True)
 class LimitRow:
@@ -39,7 +41,11 @@ class VisibleLimits:
 def list_limits(rights: Rights, broker_id: int, scope: str = "", name: str = "") -> VisibleLimits:
     """Return the limits that a user may see: all of them, those of one scope, or those of one object."""
     state = load_detector_state(broker_id, DETECTOR_NAME, State)
-    is_current = any(facts.has_fresh_data for facts in list_broker_states(rights, clock.now_ms(), [broker_id]))
+    checked_ms = state.totals[-1].at_ms if state.totals else None
+    is_recent = clock.now_ms() - (checked_ms or 0) <= _CURRENT_MS
+    is_current = is_recent and any(
+        facts.has_fresh_data for facts in list_broker_states(rights, clock.now_ms(), [broker_id])
+    )
     severities = _find_severities(broker_id, state)
     rows = [
         LimitRow(key, usage, severities.get(key, ""))
@@ -52,7 +58,7 @@ def list_limits(rights: Rights, broker_id: int, scope: str = "", name: str = "")
     ]
     rows.sort(key=lambda row: (-row.percent, row.key))
     unreadable = sorted(one for one in state.refused_ms if scope in {"", one})
-    return VisibleLimits(rows, unreadable, state.totals[-1].at_ms if state.totals else None, is_current)
+    return VisibleLimits(rows, unreadable, checked_ms, is_current)
 
 
 def _find_severities(broker_id: int, state: State) -> dict[LimitKey, str]:

@@ -14,12 +14,15 @@ from brokers.alerts.recurring import WITHIN_MS, RecurringAlertDetector, can_mute
 from brokers.alerts.templates import GENERIC_NOTES
 from brokers.clock import DAY_MS
 from brokers.collect.state import Condition
+from brokers.detection.detector import Schedule
 from brokers.detection.detectors.consumers import CONSUMER_STATES
+from brokers.detection.registry import get_detectors
 from brokers.incidents.acknowledgments import Acknowledgment
 from brokers.incidents.problem import Problem, ProblemStatus
 from brokers.incidents.queue_incidents import select_starting_symptoms
 from brokers.incidents.wording import describe_problem, get_problem_object_name, get_problem_object_url
 from brokers.problems.models import Occurrence, Source
+from brokers.registry.unreachable_address import get_unreachable_status
 from brokers.series.metrics import Kind
 from brokers.teams.ownership import Owners, load_owners
 from brokers.text import formats
@@ -106,7 +109,7 @@ def _build_row(
     fault = problem.fault
     finding = problem.finding
     title, detail = describe_problem(facts, problem, occurrence)
-    if finding and finding.detector and not finding.is_event and not facts.has_fresh_data:
+    if _is_outdated(facts, problem):
         detail = f"No current data. At the last check: {detail}" if detail else "No current data."
     notes = [alert.rule.note.strip() for alert in filter(None, (problem.alert, *problem.alerts))]
     if problem.detection:  # it has more specific advice
@@ -153,6 +156,15 @@ def _build_row(
         # A wider silence is ended on the Silences tab, where its extent is visible.
         may_end_silence=may_operate and _is_silence_for_single_problem(problem.silence),
     )
+
+
+def _is_outdated(facts: VisibleBrokerState, problem: Problem) -> bool:
+    finding = problem.finding
+    if finding is None or finding.is_event or (detector := get_detectors().get(finding.detector)) is None:
+        return False
+    # Polls can fall back to another node, but the background checks need the management URL.
+    is_cut_off = detector.schedule is not Schedule.POLL and get_unreachable_status(problem.broker) is not None
+    return is_cut_off or not facts.has_fresh_data
 
 
 def _build_queue_incident_row(members: tuple[ProblemRow, ...], filters: Mapping[str, str]) -> ProblemRow:

@@ -12,7 +12,9 @@ from brokers.detection.detectors.limits.state import DETECTOR_NAME, LimitKey, Re
 from brokers.problems.finding import Finding
 from brokers.problems.models import DetectorRecord
 from brokers.series.metrics import Kind
+from brokers.severity import Severity
 from dashboard.accounts.models import Role
+from tests.problems.support import list_problem_rows
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, make_user
 from tests.support.detectors import store_findings
 from tests.support.pages import Page, signed_in
@@ -61,7 +63,7 @@ def test_a_full_limit_without_a_problem_is_not_highlighted(limited):
 @pytest.mark.parametrize("is_down", [False, True])
 def test_nothing_looks_current_while_the_broker_is_down(limited, is_down):
     place = {"kind": "vhost", "vhost": "shop", "name": "shop"}
-    finding = Finding(**place, code="queue_limit", severity="warning", title="Full", links=(("Repair…", "/"),))
+    finding = Finding(**place, code="queue_limit", severity=Severity.WARNING, title="Full", links=(("Repair…", "/"),))
     store_findings(limited, DETECTOR_NAME, finding)
     PollState.objects.update(failures=5 * is_down)
     client = signed_in(make_user(None, Role.OPERATOR))
@@ -69,3 +71,16 @@ def test_nothing_looks_current_while_the_broker_is_down(limited, is_down):
     assert ("No current data." in text) == is_down
     assert ("Repair…" in text) != is_down
     assert ("19 of 20" in Page.open(client, f"/brokers/{limited.pk}/cluster").text) != is_down
+
+
+def test_limits_are_outdated_while_only_a_fallback_node_responds(clock, limited, monkeypatch):
+    finding = Finding(
+        kind="vhost", vhost="shop", name="shop", code="queue_limit", severity=Severity.WARNING, title="Full"
+    )
+    store_findings(limited, DETECTOR_NAME, finding)
+    clock.advance(240)
+    append_snapshot(limited, {Kind.VHOST: [SnapshotObject("", "shop")]}, at_ms=clock.now_ms)
+    monkeypatch.setattr("dashboard.problems.queries.rows.get_unreachable_status", lambda _: object())
+    assert [row.detail for row in list_problem_rows()] == ["No current data."]
+    limits = signed_in(make_user(None, Role.VIEWER)).get(f"/api/v1/brokers/{limited.pk}/limits").json()["limits"]
+    assert {one["used"] for one in limits} == {None}

@@ -20,7 +20,7 @@ def build_super_stream_tiles(stream: SuperStream) -> tuple[Tile, ...]:
     messages = formats.UNKNOWN if stream.messages is None else formats.format_count(stream.messages)
     return (
         Tile("Consumer lag", age, detail="Slowest partition"),
-        Tile("Offset lag", behind, detail="Sum of all partitions"),
+        Tile("Offset lag", behind, detail="Sum of all partitions" if stream.consumers else "No known consumers"),
         Tile("Publish rate", rate, "" if stream.publish_rate is None else "/s", "Sum of all partitions"),
         Tile("Messages", messages, detail=f"In {format_quantity(len(stream.partitions), 'partition')}"),
     )
