@@ -229,7 +229,7 @@ def estimate_stream_publish_counts(
     untold = np.isnan(before[0] + before[1])
     since, then = np.where(untold, columns["appended"], before[0]), np.where(untold, columns["held"], before[1])
     totals = np.where(np.isnan(since), np.fmax(counted, depth), since + np.maximum(depth - then, 0.0))
-    is_known = ~np.isnan(totals)
+    is_known = ~np.isnan(totals + depth)
     columns |= {
         "appended": np.where(is_known, totals, columns["appended"]),
         "held": np.where(is_known, depth, columns["held"]),

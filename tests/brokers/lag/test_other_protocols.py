@@ -253,3 +253,13 @@ def test_a_slow_stream_consumer_is_found_without_an_exported_lag(
         if polls[-1]["consumer_state"] == BEHIND and not polls[-1]["tentative"]:
             found.append(minute)
     assert found == problems
+
+
+def test_a_stream_that_has_no_depth_at_first_gets_a_publish_count(
+    watched: Callable[[QueueDetail], PolledQueue],
+) -> None:
+    """The management API lists a new stream before its first statistics."""
+    queue = watched(QueueDetail(type="stream"))
+    queue.play(1, simulate_constant_depth(math.nan), count_idle_protocols)
+    found = queue.play(2, lambda s: simulate_constant_depth(s)(s), count_idle_protocols)
+    assert [one["published"] for one in found] == [10, 15]
