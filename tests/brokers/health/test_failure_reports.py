@@ -57,6 +57,7 @@ def poll(load: Workload, seconds: int = 360) -> Broker:
         snapshot = Snapshot(start_ms + second * 1000, {**tables, Kind.QUEUE: table})
         last = add_derived_columns(broker.pk, snapshot, directory, PollInputs(last=last))
         save_snapshot(broker.pk, last, 10_000)
+    detect_problems(broker)
     return broker
 
 
