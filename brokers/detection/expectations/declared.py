@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
+from copy import copy
 from fnmatch import fnmatchcase
 
 from django.db import transaction
 
 from brokers.detection.expectations.storage import Changes, create_expectations, delete_expectations
 from brokers.health.expectations import load_expectations
-from brokers.health.models import Expectation, NewestOnly, Target
+from brokers.health.models import Expectation, NewestOnly, Target, create_version
 from brokers.health.problem import Code
 from brokers.problems.current import get_current_findings
-from brokers.problems.expectations import Origin, build_expectation, can_be_declared
+from brokers.problems.expectations import Origin, build_expectation, can_be_declared, explain_excess
 from brokers.problems.finding import Finding
 from brokers.problems.levels import suggest_upper_level
 from brokers.registry.models import Broker
@@ -78,25 +79,37 @@ def _iter_team_expectations(
     for target in stored.keys() | current.keys():
         if (match := patterns.find(target)) is None:
             continue
+        team, pattern = match
         row = stored.get(target)
         finding = current.get(target)
-        if finding and not patterns.may_cover(*match, finding):
+        if finding and not patterns.may_cover(team, pattern, finding):
             # Such a row reopens its problem, and keeps the level for when the fault looks intended again.
-            if row and row.may_be_intended and _fits(*match, row):
-                yield row
+            if row and row.may_be_intended and not pattern.has_upper_level:
+                yield _apply_edits(team, pattern, row, finding)
         elif row and row.level is None and finding and finding.level is not None:
             # The level was unknown at first.
             measured = build_expectation(broker.pk, finding, Origin.TEAM, row.at_ms)
             measured.severity = row.severity
-            yield _declare(*match, measured)
-        elif row and _fits(*match, row):
-            yield row
+            yield _declare(team, pattern, measured)
+        elif row:
+            yield _apply_edits(team, pattern, row, finding)
         elif finding:
-            yield _declare(*match, build_expectation(broker.pk, finding, Origin.TEAM, now_ms))
+            yield _declare(team, pattern, build_expectation(broker.pk, finding, Origin.TEAM, now_ms))
 
 
-def _fits(team: Team, pattern: ExpectedDocument, row: Expectation) -> bool:
-    return all(getattr(row, name) == value for name, value in _get_declared_values(team, pattern, row).items())
+def _apply_edits(team: Team, pattern: ExpectedDocument, row: Expectation, finding: Finding | None) -> Expectation:
+    """Return the row, or a copy with the pattern's new terms. An edit keeps the level that Warren first saw."""
+    if all(getattr(row, name) == value for name, value in _get_declared_values(team, pattern, row).items()):
+        return row
+    edited = _declare(team, pattern, copy(row))
+    edited.pk = None
+    edited.version = create_version()
+    if finding and not explain_excess(edited, finding):
+        edited.exceeded_ms = None
+        edited.crossed_ms = None
+    # The old reason may quote the old upper level.
+    edited.exceeded_reason = ""
+    return edited
 
 
 def _declare(team: Team, pattern: ExpectedDocument, row: Expectation) -> Expectation:

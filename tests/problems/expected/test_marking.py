@@ -281,3 +281,24 @@ def test_a_reached_limit_is_an_outage_only_if_it_refuses_clients(shop, is_refusi
     assert ("That is an outage" in text) == is_refusing
     assert ("Every time" in text) == ("team files" in text) == (not is_refusing)
     assert "Reopen above" not in text
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("level_at_edit", [None, 35, 5000])
+def test_editing_a_teams_entry_keeps_the_first_level(shop, apply_file, level_at_edit):
+    def report(level):
+        findings = [replace(ODD, level=level, may_be_intended=True)] if level else []
+        store_findings(shop.broker, "timeouts", *findings)
+        shop.wait(30)
+
+    shop.wait(30)
+    apply_file("- {name: A, expected: [{problem: odd, vhost: /}]}")
+    report(20)
+    report(level_at_edit)
+    apply_file("- {name: A, expected: [{problem: odd, vhost: /, reason: Known}]}")
+    assert bool(shop.list_problems()) == (level_at_edit == 5000)
+    report(5000)
+    assert Expectation.objects.values_list("reason", "up_to").get() == ("Known", 40)
+    assert len(shop.list_problems()) == 1
+    apply_file("- {name: A, expected: [{problem: odd, vhost: /, up_to: 6000}]}")
+    assert shop.list_problems() == []
