@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from functools import cached_property, lru_cache
 
 import numpy as np
+from django.db.models import Q
 
 from brokers.alerts.causes import SLACK_MS, Cause, get_topic, iter_possible_causes
 from brokers.alerts.models import Rule
@@ -16,7 +17,7 @@ from brokers.incidents.problem import Incident, Problem, ProblemStatus
 from brokers.incidents.queue_incidents import find_source_queue, group_by_queue, is_loss
 from brokers.libraries.client_names import is_default_client_name
 from brokers.problems.faults import BACKLOG, ProblemIdentity
-from brokers.problems.models import Source
+from brokers.problems.models import Occurrence, Source
 from brokers.registry.details import QueueDetail
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
@@ -125,17 +126,40 @@ def _group_by_application(queues: Sequence[Sequence[Problem]], dependencies: Dep
         names = departed.get((problem.fault.vhost, problem.fault.name), ())
         if name := min(filter(_identifies_application, names), default=""):
             by_application[problem.fault.vhost, name].append(problem)
-    for (vhost, name), stopped in by_application.items():
+    stops = [
+        (vhost, name, group)
+        for (vhost, name), stopped in by_application.items()
+        for group in _split_by_start(stopped, now_ms)
+        if len(group) > 1
+    ]
+    if not stops:
+        return
+    broker_id = backlogs[0].fault.broker_id
+    starts = _load_backlog_starts(broker_id, min(group[0].since_ms or now_ms for _, _, group in stops) - SLACK_MS)
+    for vhost, name, group in stops:
+        # The key is from the start of the stop. Recovered queues count, so that links keep working until the end.
+        first_ms = group[0].since_ms or now_ms
+        start_ms = min((ms for ms in starts[vhost] if 0 < first_ms - ms <= SLACK_MS), default=first_ms)
+        key = ProblemIdentity(broker_id, "client", vhost, name, str(start_ms)).key
         # The application may have canceled its consumers and still be connected.
-        title = f"No consumers: {formats.isolate_bidi_text(name)} stopped consuming"
-        for number, group in enumerate(group for group in _split_by_start(stopped, now_ms) if len(group) > 1):
-            # The key doesn't depend on the members, so links keep working while the queues recover one by one.
-            incident = Incident(
-                ProblemIdentity(group[0].fault.broker_id, "client", vhost, name, str(number)).key, title
-            )
-            for backlog in group:
-                for problem in symptoms[backlog.fault]:
-                    problem.incident = incident
+        incident = Incident(key, f"No consumers: {formats.isolate_bidi_text(name)} stopped consuming")
+        for backlog in group:
+            for problem in symptoms[backlog.fault]:
+                problem.incident = incident
+
+
+def _load_backlog_starts(broker_id: int, since_ms: int) -> defaultdict[str, list[int]]:
+    """Return when each vhost's backlogs began, including those that have ended."""
+    rows = Occurrence.objects.filter(
+        Q(ended_ms=None) | Q(ended_ms__gte=since_ms),
+        broker_id=broker_id,
+        code__in=_BACKLOG_CODES,
+        started_ms__gte=since_ms,
+    )
+    starts: defaultdict[str, list[int]] = defaultdict(list)
+    for vhost, started_ms in rows.values_list("vhost", "started_ms").distinct():
+        starts[vhost].append(started_ms)
+    return starts
 
 
 def _identifies_application(name: str) -> bool:

@@ -6,7 +6,7 @@ import pytest
 
 from brokers.incidents.grouping import assign_incidents
 from brokers.incidents.problem import Problem, ProblemStatus
-from brokers.problems.models import Source
+from brokers.problems.models import Occurrence, Source
 from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker
 from brokers.series.latest_snapshot import get_latest_snapshot
@@ -58,3 +58,25 @@ def test_application_joins_only_queues_of_one_vhost_that_stopped_together():
     broker = store_poll(*(snapshot_queue(vhost, name, detail=detail, ready=5, consumers=0) for vhost, name, _ in stops))
     problems = [build_problem("no_consumer", name, after_s, vhost=vhost) for vhost, name, after_s in stops]
     assert list_incidents(*problems, snapshot=get_latest_snapshot(broker.pk)) == [["first", "second"]]
+
+
+@pytest.mark.gate
+@pytest.mark.django_db
+def test_two_stops_of_one_application_keep_their_keys_while_queues_recover():
+    starts = {"a": 0, "b": 10, "c": 600, "d": 630, "e": 660}
+    detail = QueueDetail(type="classic", last_clients=("billing",))
+    broker = store_poll(*(snapshot_queue("/", name, detail=detail, ready=5, consumers=0) for name in starts))
+    problems = [build_problem("no_consumer", name, after_s) for name, after_s in starts.items()]
+    for one in problems:
+        one.fault = one.fault._replace(broker_id=broker.pk)
+        Occurrence.from_identity(one.fault, started_ms=one.since_ms).save()
+
+    def list_keys(remaining):
+        Occurrence.objects.exclude(name__in=[one.fault.name for one in remaining]).update(ended_ms=5 * START_MS)
+        for one in remaining:
+            one.incident = None
+        list_incidents(*remaining, snapshot=get_latest_snapshot(broker.pk))
+        return list(dict.fromkeys(one.incident.key for one in remaining))
+
+    _, second = list_keys(problems)
+    assert list_keys(problems[2:]) == list_keys(problems[3:]) == [second]
