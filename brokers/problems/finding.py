@@ -64,6 +64,8 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     may_be_intended: bool = False
     # When the fault first showed, if `since_ms` is too rough to tell whether a new broker already had it.
     first_evidence_ms: int | None = None
+    # Warren saw the change that caused it, so a new broker didn't already have it.
+    follows_change: bool = False
     # The vhost and name of each affected queue, for a fault that isn't on a queue. Their owners are notified.
     queues: tuple[tuple[str, str], ...] = ()
     # The queue in `vhost` whose failing work this is a symptom of, if that is another queue.

@@ -48,7 +48,7 @@ def ask_about_standing_conditions(broker: Broker, findings: Iterable[Finding], n
             is_rough = finding.is_loss and finding.kind == "queue" and now_ms - row.at_ms <= _ROUGH_ESTIMATE_MS
             if row.origin == Origin.QUESTION and (is_settling or is_rough):
                 _correct_question(row, finding)
-        elif not finding.may_be_intended:
+        elif finding.follows_change or not finding.may_be_intended:
             continue
         elif is_settling or (finding.first_evidence_ms or finding.since_ms or now_ms) <= latest_start_ms:
             standing.append(finding)

@@ -99,3 +99,13 @@ def test_a_cache_is_one_question_and_still_reports_growth(shop, code):
     assert shop.wait(150) == shop.list_questions() == []
     shop.ready = 5000
     assert shop.wait(120) == ["Warning"]
+
+
+@pytest.mark.slow
+def test_a_fault_that_follows_a_change_is_new_even_in_the_first_minute(shop):
+    shop.wait(30)
+    near = Finding(
+        code="near", kind="broker", severity=Severity.WARNING, title="Near", may_be_intended=True, follows_change=True
+    )
+    store_findings(shop.broker, "timeouts", near)
+    assert shop.wait(180) == ["Warning"]

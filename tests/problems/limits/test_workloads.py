@@ -68,6 +68,13 @@ def test_a_steady_pool_near_its_limit_may_be_intended():
     assert (finding.may_be_intended, finding.since_ms, finding.level) == (True, START_MS, 95)
 
 
+@pytest.mark.parametrize("scope", ["limits", "user_limits"])
+@pytest.mark.parametrize("first", [{}, {"max-connections": 100}, TWENTY])
+def test_a_limit_that_is_set_after_the_first_check_is_a_change(scope, first):
+    [finding] = simulate(lambda minute: Shop(19, **{scope: first if minute < 1 else TWENTY}), 4)[4]
+    assert finding.follows_change == (first != TWENTY)
+
+
 def test_a_client_that_keeps_being_disconnected_at_its_channel_limit_is_reported():
     found = simulate(lambda minute: Shop(channels=minute * 23 % 50, user_limits={"max-channels": 50}), 10)
     assert min(found) <= 5

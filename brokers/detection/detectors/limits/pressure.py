@@ -40,7 +40,7 @@ def record_collapses(state: State, usages: Mapping[LimitKey, Usage], now_ms: int
 def update_pressures(state: State, now_ms: int) -> None:
     pressures = {}
     for key, usage in state.usages.items():
-        pressure = state.pressures.get(key) or Pressure(usage, now_ms)
+        pressure = state.pressures.get(key) or Pressure(usage, now_ms, follows_change=key in state.tightened)
         is_high = key in state.pressures if usage.share is None else _update_pressure(state, key, pressure, now_ms)
         if is_high:
             pressures[key] = pressure

@@ -113,6 +113,7 @@ class Pressure(msgspec.Struct):
     # The limit has been reached while clients were failing.
     is_refusing: bool = False
     is_reported: bool = False
+    follows_change: bool = False
     # When the usage rose to the limit and collapsed, because RabbitMQ closed the connection that exceeded it.
     collapses_ms: list[int] = []
     # Who holds the most, how many, and for queues, their name family.
@@ -138,6 +139,8 @@ class State(msgspec.Struct):
     totals: list[Totals] = []
     configured: dict[LimitKey, int] = {}
     configured_ms: int = 0
+    # The limits that were set or lowered between the last two readings.
+    tightened: list[LimitKey] = []
     # When RabbitMQ last refused to list the limits of a scope.
     refused_ms: dict[Scope, int] = {}
     # When the limits of each active user were last read.

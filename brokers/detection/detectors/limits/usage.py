@@ -30,10 +30,19 @@ _REFUSALS: Final = (ForbiddenError, NotFoundError, UnauthorizedError)
 
 
 def refresh_limits(inventory: Inventory, state: State) -> None:
+    before = state.configured
+    were_vhosts_read = state.configured_ms > 0 and Scope.VHOST not in state.refused_ms
+    read_users = {user for user, read_ms in state.users_read_ms.items() if read_ms}
     state.configured_ms = inventory.now_ms
     # RabbitMQ logs each refused request.
     state.refused_ms = {scope: ms for scope, ms in state.refused_ms.items() if inventory.now_ms - ms < HOUR_MS}
     state.configured = _fetch_vhost_limits(inventory, state) | _fetch_user_limits(inventory, state)
+    state.tightened = [
+        key
+        for key, limit in state.configured.items()
+        if limit < before.get(key, math.inf)
+        and (were_vhosts_read if key.scope is Scope.VHOST else key.name in read_users)
+    ]
     if inventory.release >= (4, 1):
         _refresh_node_limit(inventory, state)
 
@@ -54,15 +63,20 @@ def _fetch_user_limits(inventory: Inventory, state: State) -> dict[LimitKey, int
         state.refused_ms.pop(Scope.USER, None)
         stored = unpack_records(bytes(records)).items()
         rows = [LimitsInfo(user=key.user, value=dict(one)) for key, one in stored if key.kind is RecordKind.USER_LIMITS]
-        return _parse_rows(Scope.USER, rows)
+        return _read_limits_of_all_users(state, rows)
     if Scope.USER not in state.refused_ms:
         try:
             if inventory.release >= (4, 1):
                 return _fetch_limits_of_active_users(inventory, state)
-            return _parse_rows(Scope.USER, inventory.api.list_user_limits())
+            return _read_limits_of_all_users(state, inventory.api.list_user_limits())
         except _REFUSALS:
             _record_refusal(inventory, state, Scope.USER)
     return {}
+
+
+def _read_limits_of_all_users(state: State, rows: Iterable[LimitsInfo]) -> dict[LimitKey, int]:
+    state.users_read_ms = dict.fromkeys(state.users_read_ms, state.configured_ms)
+    return _parse_rows(Scope.USER, rows)
 
 
 def _fetch_limits_of_active_users(inventory: Inventory, state: State) -> dict[LimitKey, int]:

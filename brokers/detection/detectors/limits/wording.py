@@ -78,6 +78,7 @@ def describe_pressure(broker_id: int, key: LimitKey, pressure: Pressure) -> Find
         level=100 * (usage.share or 0),
         unit="% of the limit",
         may_be_intended=not pressure.is_refusing,
+        follows_change=pressure.follows_change,
         queues=_list_queues(owner),
         delay_ms=0,
     )
