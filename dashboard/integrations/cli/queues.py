@@ -10,8 +10,8 @@ from dashboard.integrations.cli.client import Client
 from dashboard.integrations.cli.output import Json, print_json, print_table, print_to_stderr
 from dashboard.integrations.cli.values import UNKNOWN, format_metric, warn_if_broker_data_is_stale
 
-_HEADERS: Final = ("VHOST", "QUEUE", "TYPE", "STATE", "READY", "UNACKED", "CONSUMERS", "LAG")
-_QUIET_STATES: Final = frozenset({"ok", "idle", "new", "waiting", "holding"})
+# Scripts read STATE, so a problem is marked at the end of its row.
+_HEADERS: Final = ("VHOST", "QUEUE", "TYPE", "STATE", "READY", "UNACKED", "CONSUMERS", "LAG", "")
 
 
 def run(client: Client, options: Namespace) -> int:
@@ -43,5 +43,5 @@ def _format_row(queue: Json) -> tuple[str, ...]:
     source = queue["figures"].get("lag_source")
     lag = format_metric(queue, "time_lag", lambda seconds: format_lag_with_accuracy(seconds, source))
     # Older servers lack `has_problem`.
-    state = "problem" if queue.get("has_problem") and queue["state"] in _QUIET_STATES else queue["state"]
-    return queue["vhost"], queue["name"], queue["type"] or UNKNOWN, state, *counts, lag
+    mark = "problem" if queue.get("has_problem") else ""
+    return queue["vhost"], queue["name"], queue["type"] or UNKNOWN, queue["state"], *counts, lag, mark

@@ -142,7 +142,7 @@ def test_pages_read_findings_without_checking_queues_again():
 
 
 @pytest.mark.parametrize("is_alert", [False, True])
-def test_the_command_line_does_not_call_a_queue_with_a_problem_ok(is_alert):
+def test_the_command_line_marks_a_problem_and_keeps_the_released_state(is_alert):
     shop = Shop()
     if is_alert:
         fire_alert(make_rule("Backlog", measure="ready"), shop.broker, "shop", "work")
@@ -150,4 +150,5 @@ def test_the_command_line_does_not_call_a_queue_with_a_problem_ok(is_alert):
         shop.report()
     [item] = shop.client.get(f"/api/v1/brokers/{shop.broker.pk}/queues").json()["items"]
     assert item["state"] == "ok"
-    assert _format_row(item)[3] == "problem"
+    row = _format_row(item)
+    assert (row[3], row[-1]) == ("ok", "problem")
