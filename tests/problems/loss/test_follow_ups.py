@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from brokers.alerts.links import get_problem_url
 from brokers.detection.expectations.storage import replace_expectation
-from brokers.health.models import Expectation
+from brokers.health.models import NewestOnly
 from brokers.problems.current import get_current_findings
-from brokers.problems.expectations import build_expectation
+from brokers.problems.expectations import Origin, build_expectation
 from brokers.problems.models import Occurrence
+from brokers.teams.models import Team
 from dashboard.accounts.models import Role
 from tests.alerts.rows import make_webhook
 from tests.problems.cluster import Cluster
@@ -65,17 +67,30 @@ def test_later_loss_notifies_and_adds_to_the_event(cluster, clock) -> None:
     assert event.since_ms == first.since_ms
     assert event.messages > first.messages
     clock.advance(86_400)
-    cluster.run(60, 60)
+    cluster.run(180, 60)
+    assert not list_losses(cluster)
+    assert Occurrence.objects.get(is_event=True).ending, "It would be listed as resolved"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("origin", ["acknowledgment", Origin.USER, Origin.QUESTION, Origin.TEAM, Origin.NEWEST_ONLY])
+def test_acknowledged_or_expected_loss_leaves_no_event(cluster, clock, origin) -> None:
+    [loss] = list_losses(cluster)
+    if origin == "acknowledgment":
+        acknowledge(cluster)
+    elif origin == Origin.TEAM:
+        Team.objects.create(name="Pay", expected=[{"problem": loss.code, "name": "pay.*"}])
+    elif origin == Origin.NEWEST_ONLY:
+        NewestOnly.objects.create(broker=cluster.broker, vhost=loss.vhost, name=loss.name, at_ms=clock.now_ms)
+    else:
+        replace_expectation(build_expectation(cluster.broker.pk, loss, origin, clock.now_ms))
+    cluster.run(360, 60)
     assert not list_losses(cluster)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("is_expected", [False, True])
-def test_acknowledged_or_expected_loss_leaves_no_event(cluster, clock, is_expected: bool) -> None:
-    if is_expected:
-        [loss] = list_losses(cluster)
-        replace_expectation(build_expectation(cluster.broker.pk, loss, Expectation.Origin.USER, clock.now_ms))
-    else:
-        acknowledge(cluster)
-    cluster.run(360, 60)
-    assert not list_losses(cluster)
+def test_loss_that_was_worse_than_expected_leaves_an_event(cluster, clock) -> None:
+    [loss] = list_losses(cluster)
+    replace_expectation(build_expectation(cluster.broker.pk, replace(loss, level=1.0), Origin.USER, clock.now_ms))
+    cluster.run(600, 60)
+    assert [(one.title, one.severity) for one in list_losses(cluster)] == [("Messages lost", "critical")]
