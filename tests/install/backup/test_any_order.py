@@ -121,7 +121,8 @@ class Recovery(RuleBasedStateMachine):
             for path in [path for path, *_, needed in self.backups if needed <= set(keys)][:1]:
                 with pytest.raises(CommandError, match="was not replaced"):
                     run("backup", path)
-            assert dump_database() == before
+            changed = {table for table, rows in dump_database().items() if rows != before[table]}
+            assert changed == {"periodic_backupresult"}  # A backup records its result.
             settings.WARREN_SECRET_KEYS = previous
             self.totals["refused starts"] += 1
 
