@@ -139,6 +139,11 @@ class Problem:
         return [(vhost, name) for vhost, name in self.stored.queues] if self.stored else ()
 
     @property
+    def subject(self) -> str:
+        """The name that users see. Many queues can share a failure group's dead-letter queue, so its source is used."""
+        return self.queues[0][1] if self.fault.is_failure_group and len(self.queues) == 1 else self.fault.name
+
+    @property
     def is_recommendation(self) -> bool:
         """Whether the problem needs no action today. Recommendations never notify."""
         if self.notifying or self.source == Source.ALERT:

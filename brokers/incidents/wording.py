@@ -97,7 +97,7 @@ def get_problem_object_name(facts: BrokerFacts, problem: Problem) -> str:
     return (
         "(default exchange)"
         if fault.kind == Kind.EXCHANGE and not fault.name
-        else formats.format_display_name(fault.name)
+        else formats.format_display_name(problem.subject)
     )
 
 

@@ -38,6 +38,8 @@ class Subjects:
     is_incident: bool = False
     # The vhost and name of each failing queue, if the objects are symptoms of queues.
     queues: Collection[tuple[str, str]] = ()
+    # The queue in which the messages failed, if the only object is a failure group.
+    source_queue: str = ""
 
     def format_count(self, count: int) -> str:
         kinds = {"group" if one.failure_group else one.kind for one in self.objects}
@@ -140,6 +142,7 @@ def join_subjects(parts: Sequence[Subjects], rows: Sequence[Recipient]) -> Subje
         severity=get_highest_severity(part.severity for part in parts),
         note="\n".join(dict.fromkeys(notes)) or parts[0].note,
         queues=queues if has_symptoms else (),
+        source_queue=rows[0].source_queue if len(rows) == 1 and rows[0].failure_group_id else "",
     )
 
 
@@ -178,7 +181,7 @@ def _describe_place(subjects: Subjects) -> str:
     first = subjects.objects[0]
     is_single = len({(one.vhost, one.name) for one in subjects.objects}) == 1
     if is_single or any(one.kind != first.kind for one in subjects.objects):
-        return words.describe_object(subjects.broker, first.kind, first.vhost, first.name)
+        return words.describe_object(subjects.broker, first.kind, first.vhost, subjects.source_queue or first.name)
     return f"{subjects.format_count(subjects.count)} on {broker}"
 
 

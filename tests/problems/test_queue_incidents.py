@@ -220,3 +220,10 @@ def test_page_shows_any_finding(scene, kind):
     assert text.index("122 lost") < text.index("Related change") < text.index("fix it") < text.index("Restart…")
     text = Page.open(signed_in(make_user(None, Role.VIEWER)), url).text
     assert "Restart…" not in text
+
+
+def test_lone_failure_group_is_named_after_its_source_except_in_the_api(scene):
+    scene.add_failure_group(1, "refund")
+    scene.add_failure_group(2, "")
+    assert {row.title: row.object for row in list_problem_rows()} == {"Group 1": "refund", "Group 2": "dead"}
+    assert [one["name"] for one in scene.client.get("/api/v1/problems").json()["items"]] == ["dead", "dead"]

@@ -173,5 +173,5 @@ def _build_search_text(problem: Problem) -> str:
         *(one.rule.name for one in problem.alerts),
     ]
     incident = problem.incident.title if problem.incident else ""
-    place = (fault.name, problem.source_queue, fault.vhost, problem.broker.name)
+    place = (fault.name, problem.source_queue or problem.subject, fault.vhost, problem.broker.name)
     return "\n".join((*titles, incident, *place, team)).casefold()

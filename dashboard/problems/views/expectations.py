@@ -80,7 +80,7 @@ def expect(request: HttpRequest, broker_id: int, key: str) -> HttpResponse:
             _mark_selected_members(request, members, form.cleaned_data["reason"])
             messages.success(request, "Marked as expected. You can undo this under Problems › Expected.")
             return redirect(back)
-    facts = [(finding.kind.capitalize(), finding.name)] if finding.name and finding.kind != "vhost" else []
+    facts = [(finding.kind.capitalize(), problem.subject)] if finding.name and finding.kind != "vhost" else []
     facts.append(("Problem", finding.title))
     if finding.level is not None:
         facts.append(("Level", format_level(finding.level, finding.unit)))

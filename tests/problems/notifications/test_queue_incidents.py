@@ -242,3 +242,14 @@ def test_deleting_a_full_queue_is_one_notification_and_every_pager_incident_clos
     post(scene, build_finding("deleted_with_messages", ""), "acknowledge")
     [closed] = scene.run(180, 60)["chat"]
     assert set(closed.incidents) == {name for one in firing + received["chat"] for name in one.incidents}
+
+
+def test_lone_failure_group_is_named_after_its_source_except_for_webhooks(scene):
+    make_webhook(fallback=True)
+    group = build_finding("failure.1", "New", "pay.dlq.a", source_queue="pay.a", queues=(("/", "pay.a"),))
+    for findings, prefix in (([group], "Warning"), ([], "Resolved")):
+        scene.report(*findings)
+        assert scene.run_for_titles(240, 60) == {
+            "chat": [f"{prefix}: New (pay.a on shop)"],
+            "on-call": [f"{prefix}: New (pay.dlq.a on shop)"],
+        }
