@@ -30,6 +30,17 @@ def build_queue_rows(rights: Rights, broker_id: int, vhost: str, name: str, now_
     return build_problem_rows(rights, own.facts, [*split_by_queue_incident(symptoms), *others], now_ms)
 
 
+def build_wider_loss_rows(rights: Rights, broker_id: int, vhost: str, name: str, now_ms: int) -> tuple[ProblemRow, ...]:
+    """Return the rows that report the queue's loss on another object, as when many queues are deleted together."""
+    rows: list[ProblemRow] = []
+    for finding in get_current_findings(broker_id).by_queue.get((vhost, name), ()):
+        if finding.kind != "queue":
+            listed = list_problems_for_object(rights, broker_id, finding.kind, finding.vhost, finding.name, now_ms)
+            groups = [(one,) for one in listed.all if one.fault == finding.get_identity(broker_id)]
+            rows += build_problem_rows(rights, listed.facts, groups, now_ms)
+    return tuple(rows)
+
+
 def _list_source_queues(broker_id: int) -> set[tuple[str, str]]:
     return {(one.vhost, one.source_queue) for one in get_current_findings(broker_id).findings if one.source_queue}
 

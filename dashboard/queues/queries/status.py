@@ -27,7 +27,7 @@ from dashboard.common.queues.verdicts import FOUND_STATES
 from dashboard.common.queues.visible_queue import VisibleQueue
 from dashboard.core.batch import can_share_results_with_many_pages, run_query_once_per_batch
 from dashboard.core.cells import Cell, Cells
-from dashboard.problems.queries.queue_rows import build_queue_rows
+from dashboard.problems.queries.queue_rows import build_queue_rows, build_wider_loss_rows
 from dashboard.problems.queries.row import ProblemRow
 from dashboard.queues.queries.consumer_rows import ConsumerRow, list_stuck_consumers
 from dashboard.queues.queries.read_consumers_and_bindings import get_cached_queue_details, redact_queue_details_for_user
@@ -67,7 +67,9 @@ class QueueStatus:
 def build_queue_status(rights: Rights, queue: VisibleQueue, standing: QueueStateSummary, now_ms: int) -> QueueStatus:
     """Combine a queue's state with its problems and alerts, without contacting the broker."""
     plain = Badge(standing.icon, standing.word, standing.description)
-    if queue.gone_ms is not None or queue.is_purged:
+    if queue.gone_ms is not None:
+        return _build_deleted_queue_status(rights, queue, plain, now_ms)
+    if queue.is_purged:
         return QueueStatus((plain,), (_build_status_message_from_badge(plain),), {})
     rows = build_queue_rows(rights, queue.facts.id, queue.vhost, queue.name, now_ms)
     subscribed = (
@@ -120,6 +122,14 @@ def build_queue_status(rights: Rights, queue: VisibleQueue, standing: QueueState
         elif own.tone not in {"ok", "idle"}:
             lines.append(_build_status_message_from_badge(own))
     return QueueStatus(badges, tuple(sorted(lines, key=lambda line: -get_severity_weight(line.tone))), cells)
+
+
+def _build_deleted_queue_status(rights: Rights, queue: VisibleQueue, badge: Badge, now_ms: int) -> QueueStatus:
+    rows = build_wider_loss_rows(rights, queue.facts.id, queue.vhost, queue.name, now_ms)
+    rows += build_queue_rows(rights, queue.facts.id, queue.vhost, queue.name, now_ms)
+    lines = (*map(_build_problem_status_message, rows), _build_status_message_from_badge(badge))
+    cells = {one.detail_live_update_key: Cell(text=one.detail) for row in rows for one in (row, *row.symptoms)}
+    return QueueStatus((badge,), lines, cells)
 
 
 def _collect_badge_inputs(queue: VisibleQueue, stuck_now: int) -> BadgeInputs:

@@ -16,7 +16,7 @@ from dashboard.accounts.rights import Role
 from tests.alerts.rows import make_rule, make_webhook
 from tests.problems.notifications.scene import DEAD_LETTERS, FAILING, LOSS, build_finding, make_chat
 from tests.support.builders import make_user
-from tests.support.pages import signed_in
+from tests.support.pages import Page, signed_in
 
 pytestmark = pytest.mark.slow
 
@@ -253,3 +253,14 @@ def test_lone_failure_group_is_named_after_its_source_except_for_webhooks(scene)
             "chat": [f"{prefix}: New (pay.a on shop)"],
             "on-call": [f"{prefix}: New (pay.dlq.a on shop)"],
         }
+
+
+@pytest.mark.parametrize("place", [{}, {"kind": "vhost", "name": "/", "queues": (("/", "pay.a"),)}])
+def test_deleted_queues_page_shows_its_loss(scene, place):
+    scene.delete_queue()
+    scene.report(replace(LOSS, is_event=True, since_ms=scene.clock.now_ms, detail="500 were lost.", **place))
+    scene.run(60, 60)
+    client = signed_in(make_user("ada", Role.OPERATOR))
+    text = Page.open(client, f"/brokers/{scene.broker.pk}/queue", vhost="/", name="pay.a").text
+    assert "500 were lost. Acknowledge" in text
+    assert "The queue was deleted or expired" in text
