@@ -8,11 +8,13 @@ from django.db.models.functions import Concat
 from brokers.problems.finding import Finding
 from brokers.problems.models import Occurrence
 
+ACKNOWLEDGED_BY = "Acknowledged by "
+
 
 def close_acknowledged_events(broker_id: int) -> bool:
     """Return whether any were closed. If so, call `invalidate_current_findings`."""
     rows = Occurrence.objects.filter(broker_id=broker_id, ended_ms=None, is_event=True).exclude(acknowledged_ms=None)
-    ending = Concat(Value("Acknowledged by "), "acknowledged_by", Value("."))
+    ending = Concat(Value(ACKNOWLEDGED_BY), "acknowledged_by", Value("."))
     return bool(rows.update(ended_ms=F("acknowledged_ms"), ending=ending))
 
 

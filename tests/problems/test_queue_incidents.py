@@ -227,3 +227,11 @@ def test_lone_failure_group_is_named_after_its_source_except_in_the_api(scene):
     scene.add_failure_group(2, "")
     assert {row.title: row.object for row in list_problem_rows()} == {"Group 1": "refund", "Group 2": "dead"}
     assert [one["name"] for one in scene.client.get("/api/v1/problems").json()["items"]] == ["dead", "dead"]
+
+
+def test_closed_event_names_its_acknowledgment_once(scene):
+    scene.detect(build_finding("purged", is_event=True, since_ms=now_ms()))
+    [row] = list_problem_rows()
+    scene.acknowledge()
+    for url in (row.url, "/problems?status=resolved"):
+        assert Page.open(scene.client, url).text.count("Acknowledged by mara") == 1

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from brokers.alerts.models import AlertPhase, Silence
 from brokers.incidents.acknowledgments import Acknowledgment
 from brokers.incidents.problem import Problem, ProblemStatus
+from brokers.problems.events import ACKNOWLEDGED_BY
 from brokers.severity import Severity
 from brokers.teams.models import Team
 from brokers.text import formats
@@ -79,6 +80,10 @@ class ProblemRow:
     def detected_problem(self) -> Problem:
         """The problem that "This is expected" applies to."""
         return next((problem for problem in self.problems if problem.finding), self.problem)
+
+    @property
+    def is_closed_by_acknowledgment(self) -> bool:
+        return self.acknowledgment is not None and self.ending.startswith(ACKNOWLEDGED_BY)
 
     @property
     def kind_label(self) -> str:
