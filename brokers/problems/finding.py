@@ -56,6 +56,8 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     unit: str = ""
     # Messages were destroyed. Acknowledging another problem never covers this one.
     is_loss: bool = False
+    # When the last message was lost. A loss stays open for a while after that, in case it continues.
+    last_loss_ms: int | None = None
     # The fault is over and can't recover, such as a deletion.
     is_event: bool = False
     # It keeps an ended problem listed. That problem sent the notifications, so this one sends none.

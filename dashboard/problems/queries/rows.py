@@ -12,7 +12,7 @@ from brokers.alerts.links import get_problem_url
 from brokers.alerts.models import Alert, Silence
 from brokers.alerts.recurring import WITHIN_MS, RecurringAlertDetector, can_mute_as_recurring
 from brokers.alerts.templates import GENERIC_NOTES
-from brokers.clock import DAY_MS
+from brokers.clock import DAY_MS, MINUTE_MS
 from brokers.collect.state import Condition
 from brokers.detection.detector import Schedule
 from brokers.detection.detectors.consumers import CONSUMER_STATES
@@ -111,6 +111,8 @@ def _build_row(
     title, detail = describe_problem(facts, problem, occurrence)
     if _is_outdated(facts, problem):
         detail = f"No current data. At the last check: {detail}" if detail else "No current data."
+    elif finding and finding.last_loss_ms and (minutes := (now_ms - finding.last_loss_ms) // MINUTE_MS) > 0:
+        detail += f" The last confirmed loss was {formats.format_duration(60 * minutes)} ago."
     notes = [alert.rule.note.strip() for alert in filter(None, (problem.alert, *problem.alerts))]
     if problem.detection:  # it has more specific advice
         notes = [note for note in notes if note not in GENERIC_NOTES]

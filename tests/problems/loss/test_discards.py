@@ -39,6 +39,8 @@ def test_sporadic_loss_is_one_problem_whose_ending_has_the_count(shop: ScriptedB
     assert (finding.name, finding.code, finding.messages) == ("refunds", "delivery_limit_loss", 2)
     assert not finding.may_be_intended
     assert len(starts) == 1
+    page = signed_in(make_user("maya", Role.VIEWER)).get(build_queue_url(shop.row.pk, "v", "refunds")).text
+    assert "The last confirmed loss was 3 min ago." in page
     assert [(one.title, one.messages) for one in shop.run(17).findings] == [("Messages lost", 2)]
     assert shop.endings == ["The loss has stopped. About 2 messages were lost."]
 

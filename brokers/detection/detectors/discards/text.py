@@ -74,6 +74,7 @@ def build_broker_finding(broker_id: int, episode: Episode, queues: list[KnownObj
         level=round(episode.per_minute, 1),
         unit=_UNIT,
         is_loss=True,
+        last_loss_ms=episode.last_ms,
         may_be_intended=episode.reason in _BY_LIMITS,
     )
 
@@ -102,6 +103,7 @@ def build_queue_finding(snapshot: LatestSnapshot, episode: Episode, queue: Known
         level=round(episode.per_minute, 1),
         unit=_UNIT,
         is_loss=True,
+        last_loss_ms=episode.last_ms,
         may_be_intended=reason is not Reason.DELIVERY_LIMIT and not is_broken,
         first_evidence_ms=episode.since_ms + _START_ERROR_MS if reason is Reason.REJECTED else None,
         weight=60 + int(math.log10(1 + episode.per_minute / 60)),
