@@ -106,7 +106,13 @@ class FiringMessageBuilder:
         parts += [describe_firing_alerts(own, self._now_ms) for own in messages.split_by_rule(alerts)]
         subjects = messages.join_subjects(parts, rows)
         path = get_problem_url(entries[0].evidence.problem.fault) if len(subjects.queues) == 1 else subjects.path
-        return dataclasses.replace(subjects, title=_get_title(entries[0]), path=path)
+        title = _get_title(entries[0])
+        row, evidence = entries[0]
+        # Users get the row's title, such as "No consumers, full in 5 min". Webhooks have no source queue.
+        is_one_queue = bool(row.source_queue) and (len(entries) == 1 or len(subjects.queues) == 1)
+        if is_one_queue and evidence.finding and evidence.finding.code == Code.FILLING:
+            title, _ = self._describe_detection(evidence.problem)
+        return dataclasses.replace(subjects, title=title, path=path)
 
     def _build_plain(self, entries: Sequence[Entry]) -> Message:
         rows = [entry.row for entry in entries]

@@ -33,7 +33,7 @@ def build_resolved_message(
         messages.describe_alerts(own, words.describe_resolved_alert, history) for own in messages.split_by_rule(alerts)
     ]
     subjects = messages.join_subjects(parts, rows)
-    if subjects.queues:
+    if subjects.queues or (len(rows) == 1 and _was_sent_alone(rows[0])):
         last = max(rows, key=lambda row: row.sent_ms or 0).notification
         subjects = replace(subjects, title=last.message["rule"] if last else subjects.title)
     # A row that has ended is only waiting for another one.
@@ -47,6 +47,12 @@ def build_resolved_message(
         prefix = "Partly resolved" if is_partial else "Resolved"
     more = [_describe_others(subjects, rows, others)] if others else []
     return messages.build_message(Notification.Kind.RESOLVED, prefix, subjects, more, now_ms)
+
+
+def _was_sent_alone(row: Recipient) -> bool:
+    """Return whether a queue's detected problem had its own notification, whose title the resolution repeats."""
+    sent = row.notification if row.source_queue else None
+    return sent is not None and [one["alert"] for one in sent.message.get("objects", ())] == [-row.pk]
 
 
 def _list_open_symptoms(rows: Sequence[Recipient], others: Sequence[Recipient]) -> list[str]:

@@ -53,9 +53,12 @@ class ExpectForm(WorkPatternForm):
     seen = fields.Text()
     similar = fields.Checkbox()
 
-    def __init__(self, finding: Finding, data: Mapping[str, Any] | None) -> None:
+    def __init__(self, finding: Finding, included: Finding | None, data: Mapping[str, Any] | None) -> None:
         super().__init__(data)
         self.fault = f"{finding.code} {finding.detected_severity} {finding.is_event and finding.since_ms}"
+        self.included = included
+        if included:
+            self.fault += f" {included.code}"
         self.options = _list_options(finding)
         self.fields["when"] = fields.Choice(choices={value: label for value, label, _ in self.options}, required=True)
         self.initial = {

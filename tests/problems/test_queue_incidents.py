@@ -235,3 +235,12 @@ def test_closed_event_names_its_acknowledgment_once(scene):
     scene.acknowledge()
     for url in (row.url, "/problems?status=resolved"):
         assert Page.open(scene.client, url).text.count("Acknowledged by mara") == 1
+
+
+def test_expected_dialog_names_the_incidents_alert_that_keeps_firing(scene):
+    scene.fire("Lag")
+    scene.fire("Mail lag", "mail")
+    scene.detect(FAILING)
+    url = get_problem_url(FAILING.get_identity(scene.broker.pk))
+    dialog = Page.open(scene.client, url).follow("This is expected…")
+    assert "This marks “Failing”, which Warren detected. The alert “Lag” keeps firing." in dialog.text

@@ -16,16 +16,20 @@ from brokers.incidents.problem import Problem
 from brokers.problems.current import get_current_findings, invalidate_current_findings
 from brokers.problems.expectations import Origin, build_expectation, can_recur
 from brokers.problems.finding import Finding
-from brokers.problems.levels import WAITING, format_level
+from brokers.problems.levels import format_level
 from brokers.registry.models import Broker
-from brokers.severity import Severity
 from brokers.teams.models import QueueProfile
 from brokers.teams.storage import update_queue_profile
 from brokers.teams.work_overrides import apply_work_overrides
 from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
 from dashboard.accounts.rights import Role
 from dashboard.common.queues.visible_queue import VisibleQueue
-from dashboard.problems.queries.expectations import has_work_pattern, is_for_operators, select_unused_mark
+from dashboard.problems.queries.expectations import (
+    build_no_consumer_finding,
+    has_work_pattern,
+    is_for_operators,
+    select_unused_mark,
+)
 from dashboard.problems.queries.open_problems import clear_problem_count_cache
 
 
@@ -42,6 +46,8 @@ class Terms:
     reason: str
     recurring: bool
     up_to: float | Literal["default"] | None = "default"
+    # Another fault that the problem's title names. It is expected this time only, at its default level.
+    included: Finding | None = None
 
 
 def get_finding(problem: Problem) -> Finding:
@@ -64,6 +70,8 @@ def mark_as_expected(actor: Actor, broker: Broker, finding: Finding, terms: Term
     with _audit(actor, "problem.expect", broker, row):
         _validate(finding, terms)
         replace_expectation(row)
+    if terms.included:
+        mark_as_expected(actor, broker, terms.included, Terms(reason=terms.reason, recurring=False))
     clear_problem_count_cache()
     return row
 
@@ -129,17 +137,7 @@ def _hide_until_pattern_applies(actor: Actor, broker: Broker, vhost: str, name: 
 
 def mark_as_unused(actor: Actor, broker: Broker, queue: VisibleQueue, reason: str) -> None:
     """Expect a queue to have no consumers, whether or not that is a problem yet."""
-    ready = queue.get_metric("ready")
-    finding = Finding(
-        code=Code.NO_CONSUMER,
-        kind="queue",
-        vhost=queue.vhost,
-        name=queue.name,
-        severity=Severity.WARNING,
-        title="No consumers",
-        level=ready if ready > 0 else 0.0,
-        unit=WAITING,
-    )
+    finding = build_no_consumer_finding(queue.vhost, queue.name, queue.get_metric("ready"))
     mark_as_expected(actor, broker, finding, Terms(reason=reason, recurring=True))
 
 

@@ -18,7 +18,12 @@ from dashboard.alerts.queries.visible_alerts import get_visible_brokers
 from dashboard.core.api.errors import ProblemError
 from dashboard.core.api.schemas import Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
 from dashboard.problems.actions import expectations as acting
-from dashboard.problems.queries.expectations import ExpectationRow, get_expectation_or_404, list_expectations
+from dashboard.problems.queries.expectations import (
+    ExpectationRow,
+    find_included_fault,
+    get_expectation_or_404,
+    list_expectations,
+)
 from dashboard.problems.queries.open_problems import find_problem
 
 router = Router(tags=["problems"])
@@ -97,6 +102,7 @@ def expect_problem(request: HttpRequest, broker_id: int, key: str, body: NewExpe
         reason=body.reason,
         recurring=recurs_by_default(finding) if body.recurring is None else body.recurring,
         up_to=body.up_to if "up_to" in body.model_fields_set else "default",
+        included=find_included_fault(broker_id, finding),
     )
     try:
         row = acting.mark_as_expected(get_api_actor(request), broker, finding, terms)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
@@ -20,8 +20,11 @@ from brokers.problems.current import get_current_findings
 from brokers.problems.expectations import Origin, describe_author, find_redundant_questions
 from brokers.problems.faults import FINDING_PREFIX
 from brokers.problems.finding import Finding
-from brokers.problems.levels import format_level
+from brokers.problems.levels import WAITING, format_level
 from brokers.registry.models import Broker
+from brokers.series.latest_snapshot import get_latest_snapshot
+from brokers.series.metrics import Kind
+from brokers.severity import Severity
 from brokers.teams.expected import ExpectedDocument
 from brokers.teams.models import QueueProfile, Team
 from brokers.teams.ownership import load_owners
@@ -182,8 +185,31 @@ def list_similar_questions(broker_id: int, finding: Finding) -> list[Finding]:
     ]
 
 
+def build_no_consumer_finding(vhost: str, name: str, waiting: float) -> Finding:
+    """Return the finding to mark before a detector reports it."""
+    return Finding(
+        code=Code.NO_CONSUMER,
+        kind="queue",
+        vhost=vhost,
+        name=name,
+        severity=Severity.WARNING,
+        title="No consumers",
+        level=waiting if waiting > 0 else 0.0,
+        unit=WAITING,
+    )
+
+
+def find_included_fault(broker_id: int, finding: Finding) -> Finding | None:
+    """Return the other fault in "No consumers, full in 5 min", which is reported once the filling is expected."""
+    snapshot = get_latest_snapshot(broker_id) if finding.code == Code.FILLING else None
+    if snapshot is None or finding.slot is None or snapshot.table(Kind.QUEUE).get_value(finding.slot, "consumers") != 0:
+        return None
+    included = build_no_consumer_finding(finding.vhost, finding.name, finding.messages or 0)
+    return None if load_expectations(broker_id).covers(*included.target) else included
+
+
 def list_other_members(rights: Rights, problem: Problem, now_ms: int) -> list[Problem]:
-    """Return the other detected problems of a problem's incident that the user may mark."""
+    """Return the other problems of a problem's incident on which the user is an operator."""
     listed = list_open_problems(rights, problem.broker.pk, None, now_ms, live=True).active
     incident = next((one.incident for one in listed if one.fault == problem.fault), None)
     if incident is None:
@@ -192,7 +218,11 @@ def list_other_members(rights: Rights, problem: Problem, now_ms: int) -> list[Pr
     return [
         one
         for one in members
-        if one.finding
-        and one.fault != problem.fault
-        and rights.has_role(Role.OPERATOR, one.broker.pk, one.fault.vhost or None)
+        if one.fault != problem.fault and rights.has_role(Role.OPERATOR, one.broker.pk, one.fault.vhost or None)
     ]
+
+
+def list_rules_that_keep_firing(problems: Iterable[Problem]) -> list[str]:
+    """Return the names of the problems' firing rules. Only a rule on drops skips what is expected."""
+    alerts = (alert for one in problems if one.fault.code != Code.LOSING_MESSAGES for alert in one.alerts)
+    return sorted({alert.rule.name for alert in alerts if not alert.is_pending})

@@ -16,11 +16,13 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 
 from brokers import clock
 from brokers.incidents.problem import Problem
+from brokers.incidents.wording import describe_finding
 from brokers.nul_characters import replace_nul_characters
 from brokers.problems.expectations import can_be_declared
 from brokers.problems.finding import Finding
 from brokers.problems.levels import format_level
 from brokers.registry.models import Broker
+from brokers.series.latest_snapshot import get_latest_snapshot
 from brokers.teams.expected import OUTAGES
 from brokers.teams.models import QueueProfile
 from brokers.text.queue_links import build_queue_url
@@ -69,8 +71,10 @@ def expect(request: HttpRequest, broker_id: int, key: str) -> HttpResponse:
     except ActionRefusedError as error:
         messages.info(request, str(error))
         return redirect(back)
-    members = queries.list_other_members(rights, problem, clock.now_ms())
-    form = ExpectForm(finding, request.POST if request.method == "POST" else None)
+    others = queries.list_other_members(rights, problem, clock.now_ms())
+    members = [one for one in others if one.finding]
+    included = queries.find_included_fault(broker_id, finding)
+    form = ExpectForm(finding, included, request.POST if request.method == "POST" else None)
     if form.is_valid():
         try:
             _save_expectation(get_request_actor(request), problem.broker, finding, form)
@@ -81,7 +85,8 @@ def expect(request: HttpRequest, broker_id: int, key: str) -> HttpResponse:
             messages.success(request, "Marked as expected. You can undo this under Problems › Expected.")
             return redirect(back)
     facts = [(finding.kind.capitalize(), problem.subject)] if finding.name and finding.kind != "vhost" else []
-    facts.append(("Problem", finding.title))
+    title, _ = describe_finding(get_latest_snapshot(broker_id), finding)
+    facts.append(("Problem", title))
     if finding.level is not None:
         facts.append(("Level", format_level(finding.level, finding.unit)))
     context = {
@@ -89,6 +94,8 @@ def expect(request: HttpRequest, broker_id: int, key: str) -> HttpResponse:
         "problem": problem,
         "finding": finding,
         "facts": facts,
+        "problem_title": title,
+        "firing_rules": queries.list_rules_that_keep_firing([problem, *others]),
         "similar_count": len(queries.list_similar_questions(broker_id, finding)),
         "members": members[:_MEMBERS_SHOWN],
         "unlisted_count": len(members[_MEMBERS_SHOWN:]),
@@ -109,7 +116,7 @@ def _save_expectation(actor: Actor, broker: Broker, finding: Finding, form: Expe
     similar = queries.list_similar_questions(broker.pk, finding) if data["similar"] else []
     # The fault may have had no level when the form was opened.
     up_to = data.get("up_to", terms.up_to) if "up_to" in form.data else terms.up_to
-    acting.mark_as_expected(actor, broker, finding, replace(terms, up_to=up_to))
+    acting.mark_as_expected(actor, broker, finding, replace(terms, up_to=up_to, included=form.included))
     for other in similar:
         acting.mark_as_expected(actor, broker, other, terms)
 

@@ -18,7 +18,8 @@ from brokers.teams.models import QueueProfile, Team
 from brokers.teams.teams_file import dump_teams, read_teams
 from dashboard.accounts.models import AuditEntry
 from dashboard.accounts.rights import Role
-from tests.alerts.rows import make_rule
+from tests.alerts.rows import make_rule, make_webhook
+from tests.problems.notifications.scene import make_chat
 from tests.problems.outage import store_node_outage
 from tests.shell.api.conftest import make_api_client
 from tests.support.builders import make_user
@@ -301,4 +302,29 @@ def test_editing_a_teams_entry_keeps_the_first_level(shop, apply_file, level_at_
     assert Expectation.objects.values_list("reason", "up_to").get() == ("Known", 40)
     assert len(shop.list_problems()) == 1
     apply_file("- {name: A, expected: [{problem: odd, vhost: /, up_to: 6000}]}")
+    assert shop.list_problems() == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("uses_api", [False, True])
+def test_filling_queue_without_consumers_has_one_title_and_closes_with_one_mark(shop, uses_api):
+    make_chat()
+    make_webhook("hook", fallback=True)
+    shop.max_length = 2500
+    shop.ready = 2000
+    shop.publish_rate = 1
+    shop.consumers = 0
+    sent = shop.run(210)
+    title = sent["chat"][-1].rule
+    assert title.startswith("No consumers, full in")
+    assert sent["hook"][-1].rule == "Filling up"
+    [problem] = shop.list_problems()
+    if uses_api:
+        shop.api.call("POST", f"/brokers/{shop.broker.pk}/problems/{problem['key']}/expect", {})
+    else:
+        dialog = shop.open_dialog()
+        assert problem["title"] in dialog.text
+        dialog.press(MARK)
+    assert dict(Expectation.objects.values_list("code", "recurring")) == {"filling": False, "no_consumer": False}
+    assert shop.run_for_titles(120)["chat"] == [f"Ended: {title} (work on shop)"]
     assert shop.list_problems() == []
