@@ -14,6 +14,7 @@ from brokers.alerts.failure_text import find_scanned_group
 from brokers.clock import DAY_MS
 from brokers.detection.detector import Context, Detector, Result
 from brokers.detection.failures.source_queues import SourceQueueFinder
+from brokers.large_tables import Unindexed, match_unindexed
 from brokers.messages.models import FailureGroup, GroupEvent, GroupState, Scan, ScanGroup
 from brokers.problems.faults import FAILURE_PREFIX, parse_failure_group_id
 from brokers.problems.finding import Finding
@@ -35,7 +36,7 @@ _ADVICE = "Fix the cause and replay the messages, or mark the group as resolved.
 
 def find_failure_groups(context: Context, scan: Scan | None = None) -> Result:
     """Pass a `scan` that has just finished, to update the counts of its groups."""
-    scope = Q(broker=context.broker)
+    scope = match_unindexed("broker_id", context.broker.pk)
     groups = FailureGroup.objects.filter(scope, stored_state__in=_TITLES)
     if not context.previous and not groups.exists():
         return Result()
@@ -45,7 +46,7 @@ def find_failure_groups(context: Context, scan: Scan | None = None) -> Result:
     # Only a scan's job may wait for the broker.
     sources = SourceQueueFinder(may_query=scan is not None)
     result = Result(every_ms=_EVERY_MS)
-    for group in groups.filter(silenced=False).order_by("pk"):
+    for group in groups.filter(silenced=False).order_by(Unindexed("pk")):
         finding = previous.pop(group.pk, None)
         if finding is None:
             finding = _build_finding(group, sources, "", context.now_ms)
