@@ -6,6 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from brokers.collect.fetching.capability_cache import CachedCapabilities, encode_capabilities
+from brokers.collect.models import PollState
 from brokers.detection.detectors import disappearances
 from brokers.timeline.models import ObservedChange
 from brokers.topology.models import DefinitionsCopy
@@ -61,6 +63,23 @@ def test_wiped_broker_is_one_event(shop: ScriptedBroker, clock, outage_s: int) -
     shop.declare("redeclared")
     [finding] = shop.run(4).findings
     assert (finding.kind, finding.title, finding.messages) == ("broker", "Broker lost its data", 500_070)
+
+
+@pytest.mark.parametrize(("cluster_id", "misses", "is_wipe"), [("old", 0, False), ("new", 0, True), ("old", 1, True)])
+def test_unchanged_cluster_id_rules_out_a_wipe(shop: ScriptedBroker, cluster_id, misses, is_wipe) -> None:
+    def identify(**values):
+        cached = CachedCapabilities("4.3.6", {"rabbit@a": "url"}, located_ms=1, entered="url", **values)
+        PollState.objects.filter(broker=shop.row).update(capabilities=encode_capabilities(cached))
+
+    identify(cluster_id="old")
+    for name in "ab":
+        shop.declare(name)
+    shop.run(1)
+    for name in "ab":
+        shop.delete(name)
+    shop.uptime_s = 0
+    identify(cluster_id=cluster_id, misses=misses)
+    assert [one.title for one in shop.run(11).findings] == ["Broker lost its data"] * is_wipe
 
 
 def test_wipe_of_empty_queues_is_reported(shop: ScriptedBroker) -> None:

@@ -9,6 +9,7 @@ import msgspec
 import numpy as np
 
 from brokers.clock import DAY_MS, MINUTE_MS
+from brokers.collect.fetching.capability_cache import decode_capabilities
 from brokers.collect.models import PollState
 from brokers.detection.detector import Context, Detector, Result
 from brokers.detection.detectors.disappearances.events import Cause, Event, build_finding, merge_events
@@ -51,6 +52,13 @@ class State(msgspec.Struct):
     drops: list[Drop] = []
     restart: Restart | None = None
     events: list[Event] = []
+    # RabbitMQ generates this ID with a new database, and never imports it. Only Prometheus reports it.
+    cluster_id: str = ""
+    cluster_id_since_ms: int = 0
+    is_cluster_id_current: bool = False
+
+    def has_same_database(self, since_ms: int) -> bool:
+        return self.is_cluster_id_current and self.cluster_id_since_ms <= since_ms
 
 
 def detect_disappearances(context: Context) -> Result:
@@ -60,6 +68,7 @@ def detect_disappearances(context: Context) -> Result:
     if state.url != url or state.at_ms > snapshot.at_ms:
         state = State(url, snapshot.at_ms, snapshot.at_ms + bool(state.url), events=state.events)
     margin_ms = get_margin_ms(snapshot)
+    _follow_cluster_id(snapshot, state)
     _follow_drops(snapshot, state, margin_ms)
     new = list(_judge_drops(context, state, margin_ms))
     _attribute_to_wipe(context, state, new)
@@ -70,6 +79,17 @@ def detect_disappearances(context: Context) -> Result:
         return Result(list(context.previous), state=state, every_ms=_EVERY_MS)
     state.events = merge_events(recent, new)[:_MOST_EVENTS]
     return Result([build_finding(snapshot.broker_id, event) for event in state.events], state=state, every_ms=_EVERY_MS)
+
+
+def _follow_cluster_id(snapshot: LatestSnapshot, state: State) -> None:
+    stored = PollState.objects.filter(broker_id=snapshot.broker_id).values_list("capabilities", flat=True).first()
+    cached = decode_capabilities(stored or b"")
+    # The cache keeps the last ID while no endpoint responds.
+    cluster_id = cached.cluster_id if cached and cached.prometheus and not cached.misses else ""
+    state.is_cluster_id_current = bool(cluster_id)
+    if cluster_id and cluster_id != state.cluster_id:
+        state.cluster_id = cluster_id
+        state.cluster_id_since_ms = snapshot.at_ms
 
 
 def _follow_drops(snapshot: LatestSnapshot, state: State, margin_ms: int) -> None:
@@ -130,6 +150,8 @@ def _judge_drops(context: Context, state: State, margin_ms: int) -> Iterator[Eve
         if not messages or get_own_changes(drop.seen_ms - 3 * margin_ms).has_emptied(queue.vhost, queue.name):
             continue
         cause = _find_cause(snapshot, drop, queue, own, margin_ms)
+        if cause is Cause.WIPED and state.has_same_database(drop.seen_ms):
+            cause = Cause.RESTART
         if cause is not Cause.VHOST_DELETED or _can_list_all_vhosts(snapshot.broker_id):
             listed = [(messages, queue.vhost, queue.name)]
             yield Event(cause, "queue", queue.vhost, queue.name, drop.seen_ms, context.now_ms, messages, listed)
@@ -206,7 +228,7 @@ def _find_wipe(context: Context, state: State) -> list[Event]:
     if snapshot.at_ms - restart.noticed_ms < _WIPE_CHECK_MS[1] and not polled.exists():
         return []
     state.restart = None
-    if not _are_most_queues_gone(context, restart.seen_ms):
+    if not _looks_wiped(context, state, restart.seen_ms):
         return []
     since_ms = next(
         (one.since_ms for one in state.events if one.kind == "broker" and one.found_ms > restart.seen_ms),
@@ -223,16 +245,16 @@ def _attribute_to_wipe(context: Context, state: State, new: Sequence[Event]) -> 
         return
     seen_ms = min(event.since_ms for event in gone)
     is_known = any(event.cause is Cause.WIPED and event.found_ms > seen_ms for event in (*state.events, *new))
-    if is_known or _are_most_queues_gone(context, seen_ms):
+    if is_known or _looks_wiped(context, state, seen_ms):
         for event in gone:
             event.cause = Cause.WIPED
 
 
-def _are_most_queues_gone(context: Context, seen_ms: int) -> bool:
+def _looks_wiped(context: Context, state: State, seen_ms: int) -> bool:
     """Return whether all nodes have restarted since `seen_ms`, and most durable queues are gone."""
     snapshot = context.snapshot
     # Every node has all definitions.
-    if _list_nodes_up_since(snapshot, seen_ms - BEAT_MS):
+    if state.has_same_database(seen_ms) or _list_nodes_up_since(snapshot, seen_ms - BEAT_MS):
         return False
     own_changes = OwnChanges(context.broker, seen_ms - _WIPE_CHECK_MS[1])
     gone = sum(
