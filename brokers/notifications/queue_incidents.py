@@ -8,6 +8,7 @@ from functools import cached_property
 
 from brokers.alerts.models import Hold, Recipient
 from brokers.incidents.endings import STOPPAGES
+from brokers.incidents.problem import ProblemStatus
 from brokers.incidents.queue_incidents import RELATED_MS
 from brokers.notifications.recipients import Entry
 from brokers.problems.models import Occurrence
@@ -55,6 +56,9 @@ class NotifiedQueues:
         later_ms = row.began_ms - (other.first_sent_ms or 0)
         if row.is_loss:
             return other.is_loss and later_ms <= _SAME_LOSS_MS and not self._is_acknowledged(other)
+        # Whoever acknowledged the incident doesn't know that it needs attention again.
+        if evidence.problem.status is ProblemStatus.OPEN and self._is_acknowledged(other):
+            return False
         if not evidence.alert and evidence.problem.failed_health_check in STOPPAGES:
             return later_ms <= 0
         return _is_recent(other, row)
@@ -67,7 +71,7 @@ class NotifiedQueues:
     @cached_property
     def _acknowledged_ms(self) -> dict[str, int]:
         """When each problem was last acknowledged. The row of a problem that has ended no longer shows that."""
-        keys = Recipient.objects.filter(broker_id=self._broker_id, closed_ms=None, is_loss=True)
+        keys = Recipient.objects.filter(broker_id=self._broker_id, closed_ms=None)
         rows = Occurrence.objects.filter(key__in=keys.values("problem_key")).order_by("pk")
         return {key: at_ms for key, at_ms in rows.values_list("key", "acknowledged_ms") if at_ms}
 

@@ -76,6 +76,20 @@ def test_later_rule_notifies_its_own_channel_once_after_an_acknowledgment(scene,
     assert scene.run(60) == {}
 
 
+def test_alert_that_reopens_an_acknowledged_incident_notifies_again(scene):
+    make_rule("Long", measure="ready", above=100, for_ms=0, severity="critical", notify=["chat"])
+    scene.report(FAILING)
+    assert len(list_titles(scene)) == 1
+    scene.values["ready"] = 500
+    assert list_titles(scene, 120) == ["Critical: Long (pay.a on shop)"]
+    post(scene, build_finding("no_consumer", "No consumers"), "acknowledge")
+    scene.run(30)
+    scene.values["ready"] = 0
+    scene.run(180, 60)
+    scene.values["ready"] = 500
+    assert list_titles(scene, 360) == ["Critical: Long (pay.a on shop)"]
+
+
 def test_single_failure_group_links_users_to_the_incident(scene):
     make_webhook("program", fallback=True)
     group = replace(DEAD_LETTERS, code="failure.1", queues=(("/", "pay.a"),), links=(("Group", "/group"),), delay_ms=0)
