@@ -244,7 +244,8 @@ class MessageMover:
         allowed = self._throttle.count_messages_allowed_now(self.counts.total(), in_flight)
         if self._throttle.waits_for != waited_for:
             self._saved()
-        room = min(BATCH_SIZE if self.flight.proved else FIRST_BATCH_SIZE, allowed)
+        is_target_proved = self.flight.proved or self._preparer.deletes
+        room = min(BATCH_SIZE if is_target_proved else FIRST_BATCH_SIZE, allowed)
         if self._limits.may_fail is not None:
             # Never have more messages in flight than may still fail.
             room = min(room, self._limits.may_fail - self.failed_count - in_flight)
