@@ -11,6 +11,7 @@ from collections.abc import Callable
 from django.db import DatabaseError, connection
 
 from brokers import clock
+from brokers.older_releases import PROCESS_SUFFIX
 from dashboard.core.config.keys.fingerprints import list_own_fingerprints
 from dashboard.core.config.keys.models import ProcessKeys
 
@@ -26,7 +27,7 @@ class KeyReporter(threading.Thread):
     def __init__(self) -> None:
         super().__init__(name="key reporter", daemon=True)
         self._stopping = threading.Event()
-        self._process = f"process {os.getpid()} on {socket.gethostname()}"
+        self._process = f"process {os.getpid()} on {socket.gethostname()}{PROCESS_SUFFIX}"
 
     def run(self) -> None:
         self._update_row()
