@@ -1,4 +1,4 @@
-"""Models for the rules and the state of automatic scans. Times are Unix milliseconds."""
+"""Models for the rules and the state of automatic scans and collecting. Times are Unix milliseconds."""
 
 from __future__ import annotations
 
@@ -10,12 +10,21 @@ from django.db import models
 from brokers.registry.models import Broker
 
 
+class FollowMode(models.TextChoices):
+    SCAN = "scan", "Leave messages in the queue"
+    COLLECT = "collect", "Collect them in Warren"
+
+
 class AutoScanRule(models.Model):
-    """Enables automatic scans for a broker's dead-letter queues. `vhost` and `queue` are glob patterns."""
+    """Makes Warren follow a broker's dead-letter queues. `vhost` and `queue` are glob patterns.
+
+    In either mode, a matching queue is scanned unless it has a `CollectedQueue` row.
+    """
 
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="auto_scan_rules")
     vhost = models.CharField(max_length=255, default="*")
     queue = models.CharField(max_length=255, default="*")
+    mode = models.CharField(max_length=10, choices=FollowMode.choices, default="scan", db_default="scan")
     # Accepts `safety.DELIVERY_COUNT_RISK`.
     raise_delivery_counts = models.BooleanField(default=False, db_default=False)
 
@@ -37,7 +46,7 @@ class AutoScanSchedule(models.Model):
 
 
 class AutoScanQueue(models.Model):
-    """A dead-letter queue that a rule covers."""
+    """A dead-letter queue that a rule covers, and that is not collected."""
 
     broker = models.ForeignKey(Broker, on_delete=models.CASCADE, related_name="auto_scan_queues")
     vhost = models.CharField(max_length=255)
@@ -61,4 +70,39 @@ class AutoScanQueue(models.Model):
     class Meta:
         constraints: ClassVar[list[models.BaseConstraint]] = [
             models.UniqueConstraint(fields=["broker", "vhost", "queue"], name="auto_scan_queue"),
+        ]
+
+
+class CollectedQueue(models.Model):
+    """An administrator's confirmation that Warren collects a queue, and the state of that collecting.
+
+    1.1 deletes `AutoScanQueue` rows as it likes, and doesn't know this table. It can delete a row's rule or broker, so
+    query through `collected.get_collected_queues`.
+    """
+
+    broker = models.ForeignKey(Broker, on_delete=models.CASCADE, db_constraint=False, related_name="+")
+    rule = models.ForeignKey(AutoScanRule, on_delete=models.CASCADE, db_constraint=False, related_name="collected")
+    vhost = models.CharField(max_length=255)
+    queue = models.CharField(max_length=255)
+    confirmed_ms = models.BigIntegerField(default=0)
+    # The queue's message TTL when it was last checked.
+    ttl_ms = models.BigIntegerField(null=True)
+    # When the queue last had its turn. 0 requests a turn at once.
+    attempted_ms = models.BigIntegerField(default=0)
+    # Every message that was ready at this time has been collected.
+    drained_ms = models.BigIntegerField(default=0)
+    # How many reads in a row have not ended cleanly. Each may have raised delivery counts.
+    interruptions = models.PositiveIntegerField(default=0)
+    # Why collecting has stopped, and what would change that.
+    reason = models.TextField(blank=True, default="")
+    remedy = models.TextField(blank=True, default="")
+    # As in `AutoScanQueue`.
+    held_ms = models.BigIntegerField(default=0)
+    needed_ms = models.BigIntegerField(default=0)
+    claim = models.CharField(max_length=16, blank=True, default="")
+    claimed_until_ms = models.BigIntegerField(default=0)
+
+    class Meta:
+        constraints: ClassVar[list[models.BaseConstraint]] = [
+            models.UniqueConstraint(fields=["broker", "vhost", "queue"], name="collected_queue"),
         ]
