@@ -51,14 +51,16 @@ class RunningJob:
     - `counts`: the totals that are shown to users.
     - `progress`: the state that another worker needs to resume the job.
     - `detail`: the result message for the job's page.
+    - `paced`: set this if the job mostly waits, so that it no longer keeps another job from starting.
     """
 
-    def __init__(self, job: Job, lease: Lease, ending: threading.Event) -> None:
+    def __init__(self, job: Job, lease: Lease, ending: threading.Event, paced: threading.Event | None = None) -> None:
         self.job = job
         self.params: Mapping[str, Any] = job.params
         self.counts: dict[str, Any] = dict(job.counts)
         self.progress: dict[str, Any] = dict(job.progress)
         self.detail = ""
+        self.paced = paced or threading.Event()
         self._lease = lease
         self._ending = ending
         self._request = ""
@@ -143,7 +145,6 @@ class RunningJob:
             while not over.wait(self._lease.span_ms / 4000):
                 if clock.monotonic() - self._checked_at <= longest_step_s:
                     self._renew_lease()
-            connections.close_all()
 
         thread = threading.Thread(target=renew_periodically, name=f"lease of job {self.job.pk}", daemon=True)
         thread.start()
@@ -158,6 +159,8 @@ class RunningJob:
             self._lost = not self._lease.renew()
         except (DatabaseError, InterfaceError) as error:
             logger.warning("Could not renew the lease of job %s: %s. Retrying.", self.job.pk, error)
+        finally:
+            # Otherwise, each job would use two of the database's connections.
             connections.close_all()
 
     def _sync_with_database(self) -> None:

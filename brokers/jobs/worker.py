@@ -14,6 +14,7 @@ from brokers.jobs import kinds
 from brokers.jobs.models import ACTIVE, SUPERSEDED, Job, JobRequest, JobState, WorkerLook
 from brokers.jobs.running_job import JobFailedError, Reason, RunningJob, StopJob
 from brokers.jobs.services import end_job
+from brokers.jobs.slots import JOBS_AT_ONCE, Pool, Slot, has_free_slot
 from brokers.large_tables import match_unindexed
 from brokers.leases import Lease
 
@@ -21,9 +22,6 @@ logger = logging.getLogger(__name__)
 
 # Another worker takes over a dead worker's jobs after this time.
 LEASE_MS = 15_000
-JOBS_AT_ONCE = 4
-# Automatic jobs have their own slots. With two, one slow broker doesn't hold up the others.
-AUTOMATIC_JOBS_AT_ONCE = 2
 # A job with more consecutive interruptions and no progress may be what is crashing the workers.
 MOST_INTERRUPTIONS = 5
 
@@ -33,8 +31,7 @@ class Worker:
 
     def __init__(self, jobs_at_once: int = JOBS_AT_ONCE) -> None:
         self._jobs_at_once = jobs_at_once
-        # Each thread, and whether its job is automatic.
-        self._threads: dict[threading.Thread, bool] = {}
+        self._threads: dict[threading.Thread, Slot] = {}
         self._looking = threading.Lock()
         self._ending = threading.Event()
 
@@ -42,15 +39,14 @@ class Worker:
         """Start waiting jobs, oldest first, up to the concurrency limit. Return the number started."""
         with self._looking:
             WorkerLook.objects.update_or_create(pk=1, defaults={"at_ms": clock.now_ms()})
-            self._threads = {thread: flag for thread, flag in self._threads.items() if thread.is_alive()}
+            self._threads = {thread: slot for thread, slot in self._threads.items() if thread.is_alive()}
             taken = 0
-            for job_id, is_automatic in _list_waiting_jobs():
-                slots = AUTOMATIC_JOBS_AT_ONCE if is_automatic else self._jobs_at_once
-                if list(self._threads.values()).count(is_automatic) >= slots or self._ending.is_set():
+            for job_id, pool in _list_waiting_jobs():
+                if self._ending.is_set() or not has_free_slot(pool, self._threads.values(), self._jobs_at_once):
                     continue
                 lease = _acquire_job_lease(job_id)
                 if lease is not None:
-                    self._start_job_thread(job_id, lease, is_automatic=is_automatic)
+                    self._start_job_thread(job_id, lease, Slot(pool))
                     taken += 1
             return taken
 
@@ -61,7 +57,7 @@ class Worker:
         """
         lease = _acquire_job_lease(job_id)
         if lease is not None:
-            transaction.on_commit(lambda: self._start_job_thread(job_id, lease))
+            transaction.on_commit(lambda: self._start_job_thread(job_id, lease, Slot(pool=None)))
 
     def request_shutdown(self) -> None:
         """Ask all running jobs to stop, so that another worker can resume them."""
@@ -73,14 +69,14 @@ class Worker:
             thread.join(seconds)
         return not any(thread.is_alive() for thread in self._threads)
 
-    def _start_job_thread(self, job_id: int, lease: Lease, *, is_automatic: bool = False) -> None:
-        thread = threading.Thread(target=self._run_job_in_thread, args=(job_id, lease), name=f"job {job_id}")
-        self._threads[thread] = is_automatic
+    def _start_job_thread(self, job_id: int, lease: Lease, slot: Slot) -> None:
+        thread = threading.Thread(target=self._run_job_in_thread, args=(job_id, lease, slot), name=f"job {job_id}")
+        self._threads[thread] = slot
         thread.start()
 
-    def _run_job_in_thread(self, job_id: int, lease: Lease) -> None:
+    def _run_job_in_thread(self, job_id: int, lease: Lease, slot: Slot) -> None:
         try:
-            run_job(job_id, lease, self._ending)
+            run_job(job_id, lease, self._ending, slot.paced)
         except (OperationalError, InterfaceError) as error:
             # The lease will expire, and the next worker will resume from the saved progress.
             logger.warning("Job %s is waiting for the database: %s", job_id, error)
@@ -94,7 +90,7 @@ def run_job_now(job_id: int) -> None:
         run_job(job_id, lease, threading.Event())
 
 
-def run_job(job_id: int, lease: Lease, ending: threading.Event) -> None:
+def run_job(job_id: int, lease: Lease, ending: threading.Event, paced: threading.Event | None = None) -> None:
     """Run a job that this worker has claimed, and save the outcome.
 
     Raises OperationalError if the database is down.
@@ -108,7 +104,7 @@ def run_job(job_id: int, lease: Lease, ending: threading.Event) -> None:
         _save_outcome(job_id, lease, JobState.FAILED, detail)
         return
     kind = kinds.get_job_kind(job.kind)
-    running = RunningJob(job, lease, ending)
+    running = RunningJob(job, lease, ending, paced)
     with running.keep_lease_alive(kind.longest_step_s):
         try:
             kind.run(running)
@@ -136,13 +132,17 @@ _STOPPED = {
 }
 
 
-def _list_waiting_jobs() -> list[tuple[int, bool]]:
-    """Return the ID of each unclaimed job that this process can run now, and whether the job is automatic."""
+def _list_waiting_jobs() -> list[tuple[int, Pool]]:
+    """Return the ID and pool of each unclaimed job that this process can run now."""
     free = leases.build_available_lease_filter(clock.now_ms(), LEASE_MS)
     rows = Job.objects.filter(free, match_unindexed("kind", *kinds.list_kind_names()), state__in=ACTIVE)
-    waiting = list(rows.order_by("id").values_list("id", "source", "params__automatic"))
+    waiting = list(rows.order_by("id").values_list("id", "source", "kind", "params__automatic", "params__archive"))
     in_use = set(Job.objects.filter(state__in=ACTIVE).values_list("source", flat=True))
-    return [(pk, bool(automatic)) for pk, source, automatic in waiting if SUPERSEDED + source not in in_use]
+    return [
+        (pk, Pool(kind, bool(automatic), bool(archive)))
+        for pk, source, kind, automatic, archive in waiting
+        if SUPERSEDED + source not in in_use
+    ]
 
 
 def _acquire_job_lease(job_id: int) -> Lease | None:
@@ -153,6 +153,7 @@ def _acquire_job_lease(job_id: int) -> Lease | None:
         LEASE_MS,
         where=Q(state__in=ACTIVE),
         state=JobState.RUNNING,
+        claim_count=F("claim_count") + 1,
         interruptions=F("interruptions") + died,
         started_ms=Coalesce(F("started_ms"), Value(clock.now_ms())),
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from dataclasses import dataclass
 
 from brokers import clock
@@ -55,11 +56,19 @@ class Throttle:
 
     limiter: ReplayRateLimiter
     monitor: ReplayMonitor
+    # See `RunningJob.paced`.
+    paced: threading.Event
     disk_write: SourceWriteWait | None = None
     waits_for: str = ""
 
     def count_messages_allowed_now(self, handled: int, in_flight: int) -> int:
         """Return how many more messages may be sent now. Raises BrokerError."""
+        allowed = self._apply_limits(handled, in_flight)
+        if self.limiter.rate is not None or not (allowed or in_flight):
+            self.paced.set()
+        return allowed
+
+    def _apply_limits(self, handled: int, in_flight: int) -> int:
         # Measuring the source queue would keep it from going idle, so the monitor waits too.
         if self.disk_write is not None and self.disk_write.is_waiting(handled, self.limiter.rate):
             self.waits_for = "RabbitMQ is writing the queue’s newest messages to disk."

@@ -53,7 +53,7 @@ class ReplayAttempt:
         self.pace = pace
         self.target_vhost = spec.target_vhost
         self.monitor = ReplayMonitor(running, spec, target)
-        self._throttle = Throttle(pace, self.monitor)
+        self._throttle = Throttle(pace, self.monitor, running.paced)
         # Progress resets the time that the replay waits for a failed broker.
         self.moved_at = clock.monotonic()
         self._name = f"Warren: replay {running.job.pk}"

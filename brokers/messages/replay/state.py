@@ -68,5 +68,7 @@ def edit_state(running: RunningJob, *, durable: bool = False) -> Iterator[Replay
 
 
 def report_stall(running: RunningJob, reason: str) -> None:
+    if reason:
+        running.paced.set()
     with edit_state(running) as state:
         state.stall_reason = reason

@@ -1,0 +1,47 @@
+"""Tests for which waiting jobs a worker starts."""
+
+import pytest
+
+from brokers import leases
+from brokers.jobs import kinds, services, slots
+from brokers.jobs.models import Job, JobState
+from tests.brokers.jobs.test_lifecycle import count_until_stopped, wait_for
+from tests.support.waiting import wait_until
+
+
+def test_job_does_not_wait_for_background_work_or_another_kind(runs, make_worker):
+    runs(count_until_stopped)
+    kinds.register_job_kind("other", count_until_stopped)
+    worker = make_worker(jobs_at_once=1)
+    for _ in range(3):
+        services.create_job("test", title="Background", params={"automatic": 1})
+        services.create_job("other", title="Other")
+    assert worker.start_waiting_jobs() == 3
+    job = services.create_job("test", title="User")
+    assert worker.start_waiting_jobs() == 1
+    wait_for(job, JobState.RUNNING)
+
+
+def test_paced_jobs_free_their_slots_up_to_a_limit(runs, make_worker, monkeypatch):
+    def run(running):
+        running.paced.set()
+        count_until_stopped(running)
+
+    runs(run)
+    monkeypatch.setattr(slots, "PACED_JOBS_AT_ONCE", 2)
+    worker = make_worker(jobs_at_once=1)
+    for _ in range(3):
+        services.create_job("test", title="Paced")
+        assert worker.start_waiting_jobs() == 1
+        wait_until(lambda: all(job.counts for job in Job.objects.all()), 20, "the job is paced")
+    services.create_job("test", title="Too many")
+    assert worker.start_waiting_jobs() == 0
+
+
+@pytest.mark.django_db
+def test_older_release_can_claim_only_its_own_jobs():
+    # SQLite drops the trigger if a later migration rebuilds the table.
+    newer = services.create_job("test", title="Newer")
+    older = Job.objects.create(kind="test", title="Older", created_ms=0)
+    assert leases.acquire_lease(Job.objects.filter(pk=newer.pk), 1000) is None
+    assert leases.acquire_lease(Job.objects.filter(pk=older.pk), 1000) is not None
