@@ -20,6 +20,7 @@ from brokers.messages import facts, peeking, queue_lock
 from brokers.messages.archive_storage import read_delivery_count
 from brokers.messages.memory_budget import MemoryLimit, SharedMemoryBudget
 from brokers.messages.peek_planning import RequeueMethod, build_peek_plan
+from brokers.messages.queue_counts import wait_for_requeue
 from brokers.messages.replay.replay_job import build_queue_lock_key
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import Connection, connect
@@ -128,7 +129,7 @@ class _Read:
         finally:
             if connection.error is None:
                 channel.close()
-                peeking.wait_for_requeue(connection, self._queue, ready)
+                wait_for_requeue(connection, self._queue, ready)
             self._lease.renew(held_ms=clock.now_ms())
 
     def _compute_size_limit(self, info: facts.QueueInfo, count: int) -> int:

@@ -35,6 +35,7 @@ from brokers.messages.peek_planning import CrashProtection, PeekMethod, PeekPlan
 from brokers.messages.peek_planning import build_peek_plan as plan_of
 from brokers.messages.publish import PublishStatus, publish_messages
 from brokers.messages.queue_limits import QueueFullError, fetch_queue_capacity
+from brokers.messages.read_decision import PeekRefusedError, apply_temporary_policy, prepare_peek, refresh_queue_counts
 from brokers.messages.reader import Reader
 from brokers.messages.replay.departures import load_redelivery_tracker
 from brokers.messages.replay.ledger import MessageOutcome
@@ -81,10 +82,10 @@ def archive_messages(
     can't be read. May also raise QueueBusyError or BrokerError.
     """
     with queue_lock.lock_queue(broker, vhost, queue) as hold:
-        info, plan = peeking.prepare_peek(broker, vhost, queue, max_count, raise_limit=True)
+        info, plan = prepare_peek(broker, vhost, queue, max_count, raise_limit=True)
         if plan.method in {PeekMethod.REFUSE, PeekMethod.OFFSET}:
-            raise peeking.PeekRefusedError(plan, info.facts, queue)
-        info, plan = peeking.apply_temporary_policy(hold, info, plan)
+            raise PeekRefusedError(plan, info.facts, queue)
+        info, plan = apply_temporary_policy(hold, info, plan)
         archiver = _Archiver(broker, vhost, queue, by_whom, info, plan, hold)
         with connect(facts.get_queue_amqp_address(broker, vhost, info), "Warren: archive") as connection:
             archiver.run(connection, at_most_s)
@@ -288,7 +289,7 @@ class _Archiver:
     def run(self, connection: Connection, at_most_s: float | None) -> None:
         """Archive messages until the requested number is reached. Raises BrokerError or QueueBusyError."""
         result, began = self.result, clock.monotonic()
-        result.facts = peeking.refresh_queue_counts(connection, self._queue, self._info).facts
+        result.facts = refresh_queue_counts(connection, self._queue, self._info).facts
         ready = result.facts.ready
         count = result.facts.wanted if ready is None else min(result.facts.wanted, ready)
         window = peeking.compute_prefetch(result.plan, self._info)

@@ -7,7 +7,6 @@ requeuing would destroy it.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -15,16 +14,12 @@ from functools import cached_property
 from brokers import clock
 from brokers.messages import archive_storage, facts, queue_lock
 from brokers.messages.consumer_channel import ConsumerChannel
-from brokers.messages.errors import MessagesError
 from brokers.messages.identity import COUNT_HEADERS, hash_message
-from brokers.messages.memory_budget import ORDER_SHARE, PEEK_SHARE, REORDERED, MemoryLimit, count_messages_that_fit
-from brokers.messages.peek_descriptions import describe_peek
+from brokers.messages.memory_budget import PEEK_SHARE, REORDERED, MemoryLimit
 from brokers.messages.peek_planning import (
     HELD_AT_MOST_S,
     ONE_BY_ONE_AT_MOST,
-    ArchiveReason,
     CrashProtection,
-    Note,
     PeekMethod,
     PeekPlan,
     PeekSideEffects,
@@ -33,41 +28,30 @@ from brokers.messages.peek_planning import (
     can_requeue_safely,
 )
 from brokers.messages.peek_planning import build_peek_plan as plan_of
+from brokers.messages.queue_counts import (
+    wait_for_requeue,
+)
+from brokers.messages.read_decision import (
+    PeekRefusedError,
+    apply_temporary_policy,
+    choose_peek_plan,
+    prepare_peek,
+    refresh_queue_counts,
+)
 from brokers.messages.reader import WINDOW, Reader
-from brokers.messages.requeue_rules import get_requeue_rules
 from brokers.messages.streams import Start, read_stream
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.amqp.properties import edit_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from brokers.rabbitmq.errors import BrokerError, ForbiddenError
 from brokers.registry.models import Broker
-
-logger = logging.getLogger(__name__)
 
 # The maximum total size of the bodies that a peek keeps in memory.
 BYTES_AT_MOST = 64 << 20
-# The time limit includes the time needed to requeue the messages.
-_COUNT_WITHIN_S = 3.0
 _READ_AT_MOST_S = HELD_AT_MOST_S * 0.75
 # The time limit for a job that can be canceled, if no consumer is waiting for the messages.
 _JOB_READ_AT_MOST_S = 600
-# Up to this many messages are read one at a time, to avoid setting a policy on the broker.
-_FEW = 100
-# How long to wait for the next requeued message. A quorum queue counts them after a short delay.
-_BACK_WITHIN_S = 2.0
-# The management API counts messages with a delay of up to 10 s.
-_COUNTED_AFTER_MS = 15_000
 _COUNTED_BY_QUEUE = COUNT_HEADERS | {b"x-stream-offset"}
-
-
-class PeekRefusedError(MessagesError):
-    """The queue can't be peeked at, or its messages can only be read by archiving them."""
-
-    def __init__(self, plan: PeekPlan, facts: QueueProperties, queue: str) -> None:
-        wording = describe_peek(plan, facts, queue)
-        super().__init__(wording.title, wording.detail)
-        self.plan = plan
 
 
 @dataclass(frozen=True)
@@ -121,25 +105,6 @@ class PeekReport:
     def side_effects(self) -> PeekSideEffects:
         """The side effects that the peek had on the messages, such as higher delivery counts."""
         return replace(self.plan.changes, order=self.plan.changes.order and self.order_kept)
-
-
-def plan_peek(
-    broker: Broker, vhost: str, queue: str, max_count: int, *, raise_limit: bool = False
-) -> tuple[QueueProperties, PeekPlan]:
-    """Return a queue's details and a plan for peeking at it, without reading any messages.
-
-    If `raise_limit` is true, the plan may use a temporary policy to raise the queue's delivery limit. Raises
-    BrokerError.
-    """
-    info, plan = prepare_peek(broker, vhost, queue, max_count, raise_limit=raise_limit)
-    if Note.CONSUMERS in plan.notes:
-        info = fetch_live_counts(broker, vhost, queue, info)
-        plan = plan_of(info.facts)
-    requeued = min(queue_lock.load_queue_hold(broker, vhost, queue).returned, info.record.messages or 0)
-    is_too_slow = plan.guard is CrashProtection.ONE_AT_A_TIME and requeued > ONE_BY_ONE_AT_MOST
-    if is_too_slow or count_messages_that_fit(broker, info, requeued, ORDER_SHARE) < requeued:
-        plan = replace(plan, changes=replace(plan.changes, order=False))
-    return info.facts, plan
 
 
 def peek_queue(
@@ -213,7 +178,7 @@ def _peek_locked_queue(
         # The delivery counts are read from the messages themselves.
         info = replace(info, facts=replace(info.facts, highest_count=None))
         info, plan = apply_temporary_policy(
-            hold, *_choose_peek_plan(broker, info, hold.requeued_count, raise_limit=raise_limit)
+            hold, *choose_peek_plan(broker, info, hold.requeued_count, raise_limit=raise_limit)
         )
         if plan.method is not PeekMethod.RETURN:
             raise PeekRefusedError(plan, info.facts, queue)
@@ -230,20 +195,6 @@ def _peek_locked_queue(
     return report
 
 
-def apply_temporary_policy(
-    hold: queue_lock.QueueLock, info: facts.QueueInfo, plan: PeekPlan
-) -> tuple[facts.QueueInfo, PeekPlan]:
-    """Create a temporary policy to protect the queue's messages during a peek, if `plan` requires one.
-
-    Return the queue details and the plan to follow. If the broker refuses the policy, this is a new plan that doesn't
-    need one.
-    """
-    if hold.create_temporary_policy(plan.guard, info.policy):
-        return info, plan
-    info = replace(info, facts=replace(info.facts, may_write_policies=False))
-    return info, plan_of(info.facts)
-
-
 def compute_prefetch(plan: PeekPlan, info: facts.QueueInfo) -> int:
     """Return the prefetch count for a peek.
 
@@ -253,37 +204,6 @@ def compute_prefetch(plan: PeekPlan, info: facts.QueueInfo) -> int:
     if plan.guard in {CrashProtection.ONE_AT_A_TIME, CrashProtection.HEAD_FIRST}:
         return 1
     return max(1, min(WINDOW, BYTES_AT_MOST // max(1, info.mean_size or 1)))
-
-
-def prepare_peek(
-    broker: Broker, vhost: str, queue: str, max_count: int, *, raise_limit: bool
-) -> tuple[facts.QueueInfo, PeekPlan]:
-    """Fetch a queue's details and return them with a plan for reading it. Raises BrokerError."""
-    info = facts.fetch_queue_info(broker, vhost, queue, max_count)
-    before = queue_lock.load_queue_hold(broker, vhost, queue)
-    settled = clock.now_ms() - (before.peeked_ms or 0) > _COUNTED_AFTER_MS
-    gone = settled and (info.facts.ready or 0) < (before.there or 0)
-    if not get_requeue_rules(info.facts.version).carries_count and not gone:
-        # Reuse the last peek's delivery count, unless messages have left the queue since.
-        info = replace(info, facts=replace(info.facts, highest_count=before.head_count))
-    info, plan = _choose_peek_plan(broker, info, before.returned, raise_limit=raise_limit)
-    if plan.archive_reason is ArchiveReason.OVER_LIMIT and facts.is_new_queue_without_sources(broker, vhost, queue):
-        info = replace(info, facts=replace(info.facts, sources=()))
-        return _choose_peek_plan(broker, info, before.returned, raise_limit=raise_limit)
-    return info, plan
-
-
-def _choose_peek_plan(
-    broker: Broker, info: facts.QueueInfo, returned: int, *, raise_limit: bool
-) -> tuple[facts.QueueInfo, PeekPlan]:
-    """Plan a peek. The plan may use a temporary policy if `raise_limit` is set or if that is much faster."""
-    plan = plan_of(info.facts)
-    if plan.guard is CrashProtection.ONE_AT_A_TIME and not info.facts.may_write_policies:
-        many = plan.method is PeekMethod.ARCHIVE or max(plan.messages, returned) > _FEW
-        if (many or raise_limit) and facts.can_set_policies(broker):
-            info = replace(info, facts=replace(info.facts, may_write_policies=True, may_raise_limit=raise_limit))
-            plan = plan_of(info.facts)
-    return info, plan
 
 
 class _PeekRun:
@@ -426,7 +346,7 @@ class _PeekRun:
         if not self.has_tried_safety_queue:
             self.has_tried_safety_queue = True
             info = replace(self.info, facts=replace(self.info.facts, highest_count=times))
-            _, plan = apply_temporary_policy(self.hold, *_choose_peek_plan(self.broker, info, 0, raise_limit=False))
+            _, plan = apply_temporary_policy(self.hold, *choose_peek_plan(self.broker, info, 0, raise_limit=False))
             if plan.guard is CrashProtection.SAFETY_QUEUE:
                 self.report.plan, self.guard, self.head_count = plan, plan.guard, self.head_count or 0
                 reader.set_prefetch(compute_prefetch(plan, self.info))
@@ -460,61 +380,6 @@ class _PeekRun:
         if reader.left > 0 and self.report.count < self.to_show:
             self.report.fewer = why
         reader.stop()
-
-
-def refresh_queue_counts(connection: Connection, queue: str, info: facts.QueueInfo) -> facts.QueueInfo:
-    """Return `info` with current message and consumer counts, fetched over AMQP.
-
-    The counts from the management API can be several seconds old. Raises PeekRefusedError if a consumer has since
-    subscribed and prevents peeking.
-    """
-    ready, consumers = fetch_queue_counts(connection, queue)
-    now = replace(info.facts, ready=ready, consumers=info.facts.consumers if ready is None else consumers)
-    plan = plan_of(now)
-    if plan.method is PeekMethod.REFUSE:
-        raise PeekRefusedError(plan, now, queue)
-    return replace(info, facts=now)
-
-
-def fetch_queue_counts(connection: Connection, queue: str) -> tuple[int | None, int]:
-    """Return a queue's number of ready messages and number of consumers, or (None, 0) if access is denied."""
-    try:
-        return connection.get_request_channel().fetch_queue_counts(queue.encode())
-    except ForbiddenError:
-        return None, 0  # RabbitMQ 4.2.6 and 4.3.0 require the configure permission for a passive declare
-
-
-def fetch_live_counts(broker: Broker, vhost: str, queue: str, info: facts.QueueInfo) -> facts.QueueInfo:
-    """Return `info` with the queue's current message and consumer counts, fetched over a new AMQP connection.
-
-    If that fails, return `info` unchanged, with its slightly older counts from the management API.
-    """
-    try:
-        address = facts.get_queue_amqp_address(broker, vhost, info)
-        with connect(address, "Warren: count messages", timeout=_COUNT_WITHIN_S) as connection:
-            ready, consumers = fetch_queue_counts(connection, queue)
-    except BrokerError as error:
-        logger.info("Could not count the messages in %s: %s", queue, error.detail)
-        return info
-    return info if ready is None else replace(info, facts=replace(info.facts, ready=ready, consumers=consumers))
-
-
-def wait_for_requeue(connection: Connection, queue: str, expected: int) -> None:
-    """Wait until the queue has `expected` ready messages again after a requeue.
-
-    Give up if the number of ready messages stops rising.
-    """
-    back, since = -1, clock.monotonic()
-    try:
-        channel = connection.get_request_channel()
-        while (ready := channel.fetch_queue_counts(queue.encode())[0]) < expected:
-            if ready > back:
-                back, since = ready, clock.monotonic()
-            elif clock.monotonic() - since > _BACK_WITHIN_S:
-                return
-            clock.sleep(0.01)
-    except BrokerError as error:
-        logger.info("Could not verify that the messages were requeued to %s: %s", queue, error.detail)
 
 
 def build_peeked_message(

@@ -12,10 +12,11 @@ from dataclasses import dataclass
 from django.db.models import QuerySet, Sum
 from django.db.models.functions import Length
 
-from brokers.messages import facts, peeking
+from brokers.messages import facts
 from brokers.messages.errors import MessagesError
 from brokers.messages.facts import QueueInfo
 from brokers.messages.models import ArchivedMessage
+from brokers.messages.queue_counts import fetch_queue_counts
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.rabbitmq.errors import NotFoundError
@@ -124,7 +125,7 @@ class QueueCapacity:
         """Return the queue's current message count and estimated bytes, or an empty dict if unknown."""
         record = self.info.record
         with connect(facts.get_queue_amqp_address(self.broker, self.vhost, self.info), "Warren: archive") as connection:
-            ready, consumers = peeking.fetch_queue_counts(connection, self.queue)
+            ready, consumers = fetch_queue_counts(connection, self.queue)
         if ready is None:
             ready, consumers = record.messages_ready, record.consumers or 0
         if ready is None:

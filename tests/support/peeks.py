@@ -14,7 +14,7 @@ from brokers.messages.peek_planning import (
     build_peek_plan,
     can_requeue_safely,
 )
-from brokers.messages.peeking import fetch_queue_counts
+from brokers.messages.queue_counts import fetch_queue_counts
 from brokers.rabbitmq.amqp.address import Address, build_address_from_url
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import Connection, connect

@@ -12,8 +12,10 @@ from collections import defaultdict
 from brokers.messages import peeking
 from brokers.messages.memory_budget import count_messages_that_fit
 from brokers.messages.peek_planning import CrashProtection, PeekMethod
-from brokers.messages.peeking import PeekedMessage, PeekRefusedError
+from brokers.messages.peeking import PeekedMessage
+from brokers.messages.queue_counts import fetch_live_counts
 from brokers.messages.queue_lock import QueueBusyError
+from brokers.messages.read_decision import PeekRefusedError, prepare_peek
 from brokers.messages.replay import ledger
 from brokers.messages.replay.doubt_log import TargetSearchResult
 from brokers.messages.replay.ledger import LoggedMessage, MessageOutcome, Repeat
@@ -91,9 +93,9 @@ def _find_reason_to_skip_search(target: Broker, vhost: str, queues: tuple[str, .
     if len(queues) != 1:
         return TargetSearchResult.SEVERAL_QUEUES if queues else TargetSearchResult.NO_QUEUE
     [queue] = queues
-    info, plan = peeking.prepare_peek(target, vhost, queue, _READ_AT_MOST, raise_limit=False)
+    info, plan = prepare_peek(target, vhost, queue, _READ_AT_MOST, raise_limit=False)
     # The management API reports a consumer seconds late, and "not found" only counts if there is none.
-    facts = peeking.fetch_live_counts(target, vhost, queue, info).facts
+    facts = fetch_live_counts(target, vhost, queue, info).facts
     free = facts.delivery_limit is None or not plan.changes.delivery_count
     returned = plan.method is PeekMethod.RETURN and plan.guard is CrashProtection.NONE and plan.changes.order
     if facts.consumers:

@@ -2,29 +2,24 @@
 
 from __future__ import annotations
 
-import math
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import msgspec
 
 from brokers.messages import peeking
 from brokers.messages.content import load_content_reader
 from brokers.messages.errors import ReplayError
-from brokers.messages.facts import get_api_as_management_user
 from brokers.messages.groups.former_keys import load_key_versions
 from brokers.messages.identity import hash_message
 from brokers.messages.memory_budget import REORDERED
 from brokers.messages.peek_planning import PeekMethod
-from brokers.messages.queue_limits import (
-    describe_overflow,
-    get_limits_that_drop_messages,
-    get_limits_that_reject_messages,
-)
-from brokers.messages.replay.changes import Change, ChangeCounter, KeptHeader
+from brokers.messages.read_decision import prepare_peek
+from brokers.messages.replay.changes import ChangeCounter
 from brokers.messages.replay.departures import RedeliveryTracker, load_possibly_sent_messages, load_redelivery_tracker
+from brokers.messages.replay.dry_run_report import OTHER_KEYS, DryRun, Duplicates, HeldBackCount, Way
 from brokers.messages.replay.exchanges import TargetExchanges
 from brokers.messages.replay.outgoing import MessagePreparer, Outgoing
 from brokers.messages.replay.paths import MessagePaths
@@ -37,16 +32,21 @@ from brokers.messages.replay.selection_filter import ReplayFilter
 from brokers.messages.replay.sources import load_source_finder
 from brokers.messages.replay.spec import MessageSelection, Spec
 from brokers.messages.replay.target_forecast import forecast_unsendable_messages
+from brokers.messages.replay.target_warnings import (
+    add_overflow_warnings,
+    describe_dead_end,
+    describe_rejection_risk,
+    predict_overflow_from_message_count,
+)
 from brokers.messages.unacked import count_messages_held_by_consumers
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from brokers.rabbitmq.errors import ForbiddenError, NotFoundError, UnreachableError
-from brokers.rabbitmq.structs import Queue
+from brokers.rabbitmq.errors import UnreachableError
 from brokers.registry.connections import get_amqp_address
 from brokers.registry.models import Broker
-from brokers.topology.reading import Topology, fetch_topology
+from brokers.topology.reading import fetch_topology
 
 # The sample size. The remaining messages are assumed to be similar.
 EXAMINED_AT_MOST = 5000
@@ -54,84 +54,10 @@ EXAMINED_AT_MOST = 5000
 SEARCHED_AT_MOST = 50_000
 _IN_ARCHIVE = "Archived: the message had reached its delivery limit, so requeuing would have destroyed it."
 
-# The maximum number of queues whose length limit is checked.
-ASKED_AT_MOST = 20
 _MAX_KEYS_LISTED = 50
-OTHER_KEYS = "(other keys)"
 
 # An exchange, a routing key and the queues that they route to.
 _WayKey = tuple[str, str, tuple[str, ...]]
-
-
-@dataclass(frozen=True, slots=True)
-class Way:
-    """An exchange and routing key, with the queues they route to and the number of messages using them."""
-
-    exchange: str
-    routing_key: str
-    queues: tuple[str, ...]
-    count: int
-
-
-@dataclass(frozen=True, slots=True)
-class HeldBackCount:
-    """The number of messages that a replay would not send for a particular reason."""
-
-    reason: str
-    count: int
-
-
-@dataclass(frozen=True, slots=True)
-class Duplicates:
-    """The number of unwanted copies that a replay would deliver to a queue.
-
-    Copies arise when a message is replayed to its original exchange, which also routes it to queues where it never
-    failed.
-    """
-
-    queue: str
-    count: int
-
-
-@dataclass(frozen=True, slots=True)
-class DryRun:
-    """The predicted result of a replay, based on a sample of the queue's messages.
-
-    - `total` is the number of ready messages in the queue.
-    - `examined` is the size of the sample.
-    - `why` explains why no sample was read, if reading was unsafe.
-    - `lost_if_rejected` warns that the target queue would lose messages that its consumers reject.
-    - `full` holds a warning for each queue that would overflow.
-    - `size` is the average body size in bytes.
-    - `died_in` names the queues in which the messages originally failed.
-    - `gone` names the original queues that no longer exist.
-    - `held_by_consumers` is the number of unacked messages, which can't be replayed.
-    """
-
-    total: int
-    examined: int
-    chosen: int = 0
-    why: str = ""
-    go: tuple[Way, ...] = ()
-    stay: tuple[HeldBackCount, ...] = ()
-    left_off: tuple[str, ...] = ()
-    lost_if_rejected: str = ""
-    full: tuple[str, ...] = ()
-    size: float = 0
-    duplicates: tuple[Duplicates, ...] = ()
-    died_in: tuple[str, ...] = ()
-    gone: tuple[str, ...] = ()
-    held_by_consumers: int = 0
-    # Why fewer messages were read than a dry run normally reads.
-    stopped_early: str = ""
-    last_name_rule: int = 0
-    # These two have message content, masked by the current rules.
-    changes: tuple[Change, ...] = ()
-    kept_headers: tuple[KeptHeader, ...] = ()
-    # Warren's exchanges that the replay would publish through, declaring them if necessary.
-    replay_exchanges: tuple[str, ...] = ()
-    # How many messages would be sent without reaching their source queue, and so get a safety copy.
-    safety_copies: int = 0
 
 
 def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_whom: str = "") -> DryRun:
@@ -141,7 +67,7 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
     that message is archived, because requeuing would destroy it. Raises BrokerError or ReplayError.
     """
     max_count = min(spec.first or EXAMINED_AT_MOST, EXAMINED_AT_MOST) if spec.select.selects_all else EXAMINED_AT_MOST
-    info, plan = peeking.prepare_peek(broker, spec.vhost, spec.queue, max_count, raise_limit=False)
+    info, plan = prepare_peek(broker, spec.vhost, spec.queue, max_count, raise_limit=False)
     facts = info.facts
     total = facts.ready or 0
     refusal = describe_replay_refusal(plan, facts, spec.queue)
@@ -188,7 +114,7 @@ def forecast_replay_without_reading(spec: Spec, where: tuple[Broker, str], total
     lost = ""
     if spec.target.kind == "queue" and not spec.target.keep_routing_key:
         lost = describe_rejection_risk(spec.target.queue, fetch_topology(*where))
-    full = _predict_overflow_from_message_count(spec, total, *where)
+    full = predict_overflow_from_message_count(spec, total, *where)
     return DryRun(total, 0, why=why, lost_if_rejected=lost, full=full)
 
 
@@ -326,7 +252,7 @@ class _Forecast:
             gone=tuple(sorted(self._gone)),
             last_name_rule=self._reader.settings.last_name_rule,
         )
-        return _add_overflow_warnings(report, spec, topology, broker, vhost)
+        return add_overflow_warnings(report, spec, topology, broker, vhost)
 
     def _exclude_unavailable_targets(self, broker: Broker, vhost: str) -> None:
         """Update the prediction so that messages for a down or full queue count as not sent.
@@ -361,7 +287,7 @@ class _Forecast:
         if self._spec.target.kind == "origin" and source_queue:
             self._duplicates.update({(way, queue): count for queue in queues if queue != source_queue})
         if self._spec.target.kind in {"queue", "own_queue"} and not self._rejection_risk:
-            self._rejection_risk = _describe_dead_end(self._paths, queues[0], outgoing.routing_key, key)
+            self._rejection_risk = describe_dead_end(self._paths, queues[0], outgoing.routing_key, key)
         if outgoing.destination.uses_replay_exchange:
             self._replay_exchanges.add(exchange)
         if outgoing.destination.safety_note:
@@ -404,82 +330,3 @@ def _list_ways(ways: Counter[_WayKey]) -> tuple[Way, ...]:
     for (exchange, key, queues), count in ordered[_MAX_KEYS_LISTED:]:
         listed[exchange, OTHER_KEYS if exchange else key, queues] += count
     return tuple(Way(*way, count) for way, count in listed.items())
-
-
-def _add_overflow_warnings(report: DryRun, spec: Spec, topology: Topology, broker: Broker, vhost: str) -> DryRun:
-    """Add a warning to the report for each target queue that would overflow. Raises BrokerError."""
-    # Assume that the unexamined messages take the same routes.
-    scale = report.total / report.examined if report.examined else 1
-    for most in (spec.first, len(spec.select.digests)):
-        if most and report.chosen:
-            scale = min(scale, most / report.chosen)
-    reached = [
-        (topology.queues[name], round(way.count * max(1, scale)))
-        for way in report.go
-        for name in way.queues
-        if name in topology.queues
-    ]
-    return replace(report, full=describe_overflows(broker, vhost, reached, report.size))
-
-
-def _predict_overflow_from_message_count(spec: Spec, total: int, broker: Broker, vhost: str) -> tuple[str, ...]:
-    """Return a warning if `total` messages would overflow the target queue.
-
-    A dry run uses this check when it can't read the messages and knows only their number. Raises BrokerError.
-    """
-    queue = fetch_topology(broker, vhost).queues.get(spec.target.queue) if spec.target.kind == "queue" else None
-    return () if queue is None else describe_overflows(broker, vhost, [(queue, min(total, spec.first or total))], 0)
-
-
-def describe_rejection_risk(name: str, topology: Topology) -> str:
-    """Return a warning if a queue would lose a rejected message whose routing key is the queue's name."""
-    return _describe_dead_end(MessagePaths(topology), name, name.encode(), name)
-
-
-def _describe_dead_end(paths: MessagePaths, queue: str, routing_key: bytes, masked_key: str) -> str:
-    dead_end = paths.find_dead_end(queue, routing_key)
-    if dead_end is None:
-        return ""
-    name, (exchange, last_key) = dead_end
-    key = masked_key if last_key == routing_key else last_key.decode(errors="replace")
-    where = f"exchange {exchange.decode()}" if exchange else "the default exchange"
-    remedy = "Bind a queue to the exchange with this key first." if exchange else f"Declare a queue named {key} first."
-    return f"{name} dead-letters to {where}, which has no binding for the routing key {key or '(empty)'}. {remedy}"
-
-
-def describe_overflows(
-    broker: Broker, vhost: str, reached: Iterable[tuple[Queue, int]], size: float
-) -> tuple[str, ...]:
-    """Return a warning for each queue that would drop messages to make room for replayed ones.
-
-    `reached` holds (queue, number of replayed messages) pairs, and `size` is the average message size in bytes. Raises
-    BrokerError.
-    """
-    more: Counter[str] = Counter()
-    for queue, count in reached:
-        if queue.type != "stream" and (queue.declared_arguments or queue.policy or queue.operator_policy):
-            more[queue.name] += count
-    management, details = get_api_as_management_user(broker), []
-    for name, count in more.most_common(ASKED_AT_MOST):
-        try:
-            record = management.fetch_queue(vhost, name)
-        except (ForbiddenError, NotFoundError):
-            continue
-        if get_limits_that_reject_messages(record):
-            # It drops nothing, and `forecast_unsendable_messages` covers the copies that it would dead-letter.
-            continue
-        limits = get_limits_that_drop_messages(record)
-        if not limits:
-            continue
-        # The statistics are seconds old, and a new queue has none yet.
-        with connect(get_amqp_address(broker, vhost), "Warren: dry run") as connection:
-            ready, _ = peeking.fetch_queue_counts(connection, name)
-        counted = record.messages or 0
-        length = counted if ready is None else ready + (record.messages_unacknowledged or 0)
-        mean_size = (record.message_bytes or 0) / counted if counted else size
-        current = {"max-length": length, "max-length-bytes": round(length * mean_size)}
-        detail = describe_overflow(
-            name, limits, current, {"max-length": count, "max-length-bytes": math.ceil(count * size)}
-        )
-        details += [detail] if detail else []
-    return tuple(details)

@@ -7,8 +7,9 @@ from functools import partial
 
 from brokers import clock
 from brokers.jobs.running_job import RunningJob, StopJob
-from brokers.messages import facts, peeking, unacked
+from brokers.messages import facts, unacked
 from brokers.messages.errors import ReplayError
+from brokers.messages.queue_counts import fetch_queue_counts
 from brokers.messages.queue_lock import QueueBusyError
 from brokers.messages.replay import dead_lettered_again, ledger
 from brokers.messages.replay.crash_loss import can_lose_dead_letters
@@ -248,7 +249,7 @@ class QueueReplayAttempt(ReplayAttempt):
         """
         at_start = self._state.unacked_at_start
         end = clock.monotonic() + unacked.STATS_LAG_S
-        ready, consumers = peeking.fetch_queue_counts(reading, source.queue)
+        ready, consumers = fetch_queue_counts(reading, source.queue)
         held = 0
         while consumers or at_start or self._may_have_stranded_messages(source):
             held = unacked.count_unacked_messages(
@@ -324,7 +325,7 @@ class QueueReplayAttempt(ReplayAttempt):
     def _count_messages_and_start_monitor(self, source: QueueSource, reading: Connection, redeliveries: int) -> None:
         """Measure the queue before reading it. The first pass also fixes how many messages the replay covers."""
         running, spec = self.running, self.spec
-        live, _ = peeking.fetch_queue_counts(reading, source.queue)
+        live, _ = fetch_queue_counts(reading, source.queue)
         ready = (source.info.facts.ready or 0) if live is None else live
         if self._state.ready_at_start is None:
             with edit_state(running, durable=True) as state:
@@ -372,7 +373,7 @@ class QueueReplayAttempt(ReplayAttempt):
         Deliveries can pause if a broken connection still holds messages, or if a quorum queue has no leader.
         """
         while clock.monotonic() - max(self._broke_at, self._began_at, self.moved_at) < _HELD_AT_MOST_S:
-            ready, _ = peeking.fetch_queue_counts(reading, source.queue)
+            ready, _ = fetch_queue_counts(reading, source.queue)
             if (ready or 0) > source.kept:
                 return True
             record = facts.fetch_queue_info(self.source, self.spec.vhost, self.spec.queue, 0).record

@@ -23,6 +23,7 @@ from brokers.messages.peek_planning import (
     can_requeue_safely,
 )
 from brokers.messages.peek_planning import build_peek_plan as plan_of
+from brokers.messages.read_decision import apply_temporary_policy
 from brokers.messages.reader import Reader
 from brokers.messages.replay.batch import NOT_CHOSEN, NOT_SENT, Batch, ReplayMessage, SourceMessage
 from brokers.messages.replay.ledger import MessageOutcome
@@ -268,7 +269,7 @@ class QueueSource:
         info = replace(
             self.info, facts=replace(self.info.facts, highest_count=archive_storage.read_delivery_count(message) or 0)
         )
-        self.info, self.plan = peeking.apply_temporary_policy(self.hold, *_plan_how_to_read_queue(self._broker, info))
+        self.info, self.plan = apply_temporary_policy(self.hold, *_plan_how_to_read_queue(self._broker, info))
         self.reader.set_prefetch(self.prefetch_count)
 
     def _hold_or_archive_messages(self, consumer: ConsumerChannel, messages: Sequence[Delivery], why: str) -> None:
@@ -355,7 +356,7 @@ def lock_source_queue(
         refusal = describe_replay_refusal(plan, info.facts, queue)
         if refusal:
             raise ReplayError(refusal)
-        info, plan = peeking.apply_temporary_policy(hold, info, plan)
+        info, plan = apply_temporary_policy(hold, info, plan)
         yield QueueSource(broker, vhost, queue, by_whom, info, plan, hold, archives=archives)
 
 

@@ -11,7 +11,8 @@ from brokers.messages.facts import fetch_queue_info
 from brokers.messages.memory_budget import count_messages_that_fit
 from brokers.messages.peek_descriptions import describe_peek
 from brokers.messages.peek_planning import PeekMethod
-from brokers.messages.peeking import PeekReport, fetch_live_counts
+from brokers.messages.peeking import PeekReport
+from brokers.messages.queue_counts import fetch_live_counts
 from brokers.rabbitmq.errors import NotFoundError
 from brokers.rabbitmq.http import BrokerResponse
 from brokers.registry.models import Broker

@@ -14,7 +14,7 @@ from typing import Final
 from django.urls import reverse
 
 from brokers.jobs.services import JobError
-from brokers.messages.replay.dry_run import DryRun
+from brokers.messages.replay.dry_run_report import DryRun
 from brokers.messages.replay.spec import MessageSelection
 from brokers.messages.unacked import describe_unacked_messages
 from brokers.rabbitmq.errors import BrokerError

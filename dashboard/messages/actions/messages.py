@@ -21,11 +21,12 @@ from brokers.messages.export import ExportReport
 from brokers.messages.export import export_messages as exporting
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.peek_planning import PeekPlan, QueueProperties
-from brokers.messages.peeking import PeekRefusedError, PeekReport, plan_peek
+from brokers.messages.peeking import PeekReport
 from brokers.messages.peeking import peek_queue as run_peek
 from brokers.messages.publish import PublishOutcome, PublishStatus
 from brokers.messages.queue_limits import QueueFullError
 from brokers.messages.queue_lock import QueueBusyError
+from brokers.messages.read_decision import PeekRefusedError, plan_peek
 from brokers.messages.safety_copies import describe_new_copies
 from brokers.messages.spool import Spool
 from brokers.messages.streams import Start

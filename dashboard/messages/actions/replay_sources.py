@@ -14,8 +14,9 @@ import numpy as np
 from django.http import QueryDict
 
 from brokers.messages.content import load_content_reader
-from brokers.messages.peeking import prepare_peek
-from brokers.messages.replay.dry_run import DryRun, forecast_replay_without_reading
+from brokers.messages.read_decision import prepare_peek
+from brokers.messages.replay.dry_run import forecast_replay_without_reading
+from brokers.messages.replay.dry_run_report import DryRun
 from brokers.messages.replay.queue_source import describe_replay_refusal
 from brokers.messages.replay.selection_filter import ReplayFilter
 from brokers.messages.scans.segments import iter_messages

@@ -19,18 +19,18 @@ from brokers.messages.archive_notes import (
 )
 from brokers.messages.archiving import get_archived_messages
 from brokers.messages.errors import ReplayError
-from brokers.messages.peeking import PeekRefusedError
 from brokers.messages.queue_lock import QueueBusyError
+from brokers.messages.read_decision import PeekRefusedError
 from brokers.messages.replay.archive_source import row_to_delivery
 from brokers.messages.replay.doubt_decisions import start_job_for_unconfirmed_messages
 from brokers.messages.replay.dry_run import (
     EXAMINED_AT_MOST,
     SEARCHED_AT_MOST,
-    DryRun,
     dry_run_replay,
     forecast_replay_from_scan,
     forecast_replay_of_messages,
 )
+from brokers.messages.replay.dry_run_report import DryRun
 from brokers.messages.replay.replay_job import build_queue_lock_key, describe_target, start_replay
 from brokers.messages.replay.spec import parse_replay_spec
 from brokers.registry.models import Broker

@@ -12,10 +12,10 @@ from ninja import Query, Router
 from brokers.messages import archiving
 from brokers.messages.content import load_content_reader, validate_message_is_unmasked
 from brokers.messages.models import ArchivedMessage, Place
-from brokers.messages.peeking import PeekRefusedError
 from brokers.messages.publish import PublishOutcome as Told
 from brokers.messages.publish import PublishStatus
 from brokers.messages.queue_lock import find_leftover_temporary_policy
+from brokers.messages.read_decision import PeekRefusedError
 from brokers.messages.streams import InvalidOffsetError, parse_stream_offset
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage, message_from_json

@@ -8,7 +8,8 @@ from typing import Final
 from brokers.messages.peek_descriptions import describe_peek, is_peek_harmless
 from brokers.messages.peek_planning import PeekMethod, PeekPlan, QueueProperties
 from brokers.messages.peek_planning import build_peek_plan as plan_of
-from brokers.messages.peeking import fetch_live_counts, prepare_peek
+from brokers.messages.queue_counts import fetch_live_counts
+from brokers.messages.read_decision import prepare_peek
 from brokers.messages.unacked import HOW_TO_FREE, count_messages_held_by_consumers, describe_unacked_messages
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker

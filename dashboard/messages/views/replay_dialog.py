@@ -17,7 +17,7 @@ from django.views.decorators.http import require_http_methods
 from brokers import clock
 from brokers.jobs.services import JobError
 from brokers.messages.groups.titles import find_group_title
-from brokers.messages.replay.dry_run import DryRun
+from brokers.messages.replay.dry_run_report import DryRun
 from brokers.messages.scans.store import MAX_MESSAGES, ScanUnavailableError
 from brokers.registry.models import Broker
 from brokers.text.queue_links import build_dead_letters_url, build_queue_url

@@ -7,7 +7,8 @@ import pytest
 
 from brokers.content.models import FailureMapping
 from brokers.jobs.models import Job
-from brokers.messages.replay.dry_run import Duplicates, dry_run_replay
+from brokers.messages.replay.dry_run import dry_run_replay
+from brokers.messages.replay.dry_run_report import Duplicates
 from brokers.messages.replay.spec import Spec, Target
 from brokers.registry.models import Broker
 from dashboard.accounts.models import Role

@@ -2,7 +2,7 @@
 
 import pytest
 
-from brokers.messages import peeking
+from brokers.messages import queue_counts
 from brokers.messages.replay import disk_write
 
 
@@ -16,4 +16,4 @@ def quick_starts(request, monkeypatch):
 @pytest.fixture(autouse=True)
 def patient_peeks(monkeypatch):
     """Allow more time for requeued messages to return, as a quorum queue needs on a busy disk."""
-    monkeypatch.setattr(peeking, "_BACK_WITHIN_S", 20.0)
+    monkeypatch.setattr(queue_counts, "_BACK_WITHIN_S", 20.0)

@@ -14,6 +14,8 @@ from brokers.messages.consumer_channel import ConsumerChannel
 from brokers.messages.models import ArchivedMessage, Place, QueueHold
 from brokers.messages.peek_planning import CrashProtection, PeekMethod
 from brokers.messages.publish import PublishOutcome, PublishStatus
+from brokers.messages.queue_counts import wait_for_requeue
+from brokers.messages.read_decision import PeekRefusedError
 from brokers.messages.reader import Reader
 from brokers.rabbitmq.amqp.address import Address
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
@@ -65,7 +67,7 @@ def test_messages_over_the_delivery_limit_can_be_archived(broker: TestBroker, vh
     dead_letter_by_delivery_limit(address, "quorum")
     here = register_test_broker(broker)
     if broker.release >= (4, 3):
-        with pytest.raises(peeking.PeekRefusedError) as refused:
+        with pytest.raises(PeekRefusedError) as refused:
             peeking.peek_queue(here, vhost, "dlq", 10)
         assert refused.value.plan.method is PeekMethod.ARCHIVE
     assert len(archiving.archive_messages(here, vhost, "dlq", 10, "").ids) == 3
@@ -118,7 +120,7 @@ def test_message_archived_twice_is_flagged_as_a_possible_duplicate(
         with pytest.raises(KeyboardInterrupt):
             archiving.archive_messages(here, vhost, "dlq", 1, "")
     with connect(address, "Warren tests") as connection:
-        peeking.wait_for_requeue(connection, "dlq", 3)
+        wait_for_requeue(connection, "dlq", 3)
     peeking.peek_queue(here, vhost, "dlq", 1)
     first, second = ArchivedMessage.objects.order_by("id")
     assert (bytes(first.body), bytes(second.body)) == (b"0", b"0")
@@ -199,7 +201,7 @@ def _crash_while_archiving(
             archiving.archive_messages(here, vhost, "dlq", 100, "")
     # The first messages can arrive alone: always from a quorum queue on 4.0, and sometimes on a busy machine.
     with connect(address, "Warren tests") as connection:
-        peeking.wait_for_requeue(connection, "dlq", 300 - len(acknowledged))
+        wait_for_requeue(connection, "dlq", 300 - len(acknowledged))
         # Only the broker knows which acks it applied before the crash.
         gone = 300 - connection.channel().fetch_queue_counts(b"dlq")[0]
     assert gone <= len(acknowledged)
@@ -223,7 +225,7 @@ def test_temporary_objects_are_removed_after_a_crash(broker: TestBroker, vhost: 
         receive_unacked(killed, "dlq", 2)
         killed.abort()
         with connect(address, "Warren tests") as connection:
-            peeking.wait_for_requeue(connection, policy["definition"]["dead-letter-routing-key"], 2)
+            wait_for_requeue(connection, policy["definition"]["dead-letter-routing-key"], 2)
         # Simulate a crash, so that the lock is never released.
         hold.release = lambda: None
     assert queue_lock.release_abandoned_locks() == 0

@@ -11,7 +11,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule, run_stat
 
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job, JobState
-from brokers.messages import archiving, facts, peeking, queue_lock, reader
+from brokers.messages import archiving, facts, peeking, queue_counts, queue_lock, reader
 from brokers.messages.identity import hash_message
 from brokers.messages.models import ArchivedMessage, Place, QueueHold
 from brokers.messages.peek_planning import QueueProperties
@@ -194,7 +194,7 @@ def model(monkeypatch):
     monkeypatch.setattr(preparation, "_has_impersonator_tag", lambda _: False)
     monkeypatch.setattr(run, "_sleep_interruptibly", lambda running, _: running.raise_if_stop_requested())
     monkeypatch.setattr(reader, "_SILENCE_S", 0.0)
-    monkeypatch.setattr(peeking, "_BACK_WITHIN_S", 0.0)
+    monkeypatch.setattr(queue_counts, "_BACK_WITHIN_S", 0.0)
     monkeypatch.setattr(queue_pass, "_COUNTING_S", 0.0)
     return made
 

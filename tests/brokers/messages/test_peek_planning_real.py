@@ -15,7 +15,8 @@ from brokers.messages.peek_planning import (
     build_peek_plan,
     compute_delivery_limit,
 )
-from brokers.messages.peeking import peek_queue, plan_peek
+from brokers.messages.peeking import peek_queue
+from brokers.messages.read_decision import plan_peek
 from brokers.messages.safety_net import build_temporary_policy
 from brokers.rabbitmq.amqp.address import Address
 from brokers.rabbitmq.amqp.connection import connect

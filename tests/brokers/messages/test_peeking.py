@@ -16,6 +16,7 @@ from django.db import connections
 from brokers.messages import archiving, peeking, queue_lock
 from brokers.messages.models import ArchivedMessage, QueueHold
 from brokers.messages.peek_planning import ArchiveReason, Refusal
+from brokers.messages.read_decision import PeekRefusedError, plan_peek
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.amqp.properties import decode_headers
@@ -73,7 +74,7 @@ def test_repeated_peeks_have_the_predicted_effects(
     returns = (limit or 20) if counted and broker.release < (4, 3) else None
     counts = 0
     for number in range(PEEKS if returns is None else min(returns, PEEKS)):
-        plan = peeking.plan_peek(here, vhost, "dlq", 12)[1]
+        plan = plan_peek(here, vhost, "dlq", 12)[1]
         assert plan.returns_left == (None if returns is None else returns - number)
         found = peeking.peek_queue(here, vhost, "dlq", 12)
         assert [one.raw.body for one in found.messages] == BODIES[:12]
@@ -83,7 +84,7 @@ def test_repeated_peeks_have_the_predicted_effects(
         assert not found.archived
         counts += found.side_effects.delivery_count
     if returns is not None and returns < PEEKS:
-        with pytest.raises(peeking.PeekRefusedError) as refused:
+        with pytest.raises(PeekRefusedError) as refused:
             peeking.peek_queue(here, vhost, "dlq", 12)
         assert refused.value.plan.archive_reason is ArchiveReason.NO_RETURNS_LEFT
     with connect(build_amqp_address(broker, vhost), "Warren tests") as connection:
@@ -155,7 +156,7 @@ def test_detects_newly_connected_single_active_consumer(
     for body in ("0", "1"):
         channel.basic_publish("", "dlq", body)
     for read in (peeking.peek_queue, lambda *asked: archiving.archive_messages(*asked, "ada")):
-        with pytest.raises(peeking.PeekRefusedError) as refused:
+        with pytest.raises(PeekRefusedError) as refused:
             read(here, vhost, "dlq", 2)
         assert refused.value.plan.refusal is Refusal.SINGLE_ACTIVE_CONSUMER
 

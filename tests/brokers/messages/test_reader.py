@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from brokers.messages import consumer_channel
 from brokers.messages.consumer_channel import ConsumerChannel
 from brokers.messages.memory_budget import MemoryBudget, MemoryLimit
-from brokers.messages.peeking import wait_for_requeue
+from brokers.messages.queue_counts import wait_for_requeue
 from brokers.messages.reader import Reader
 from brokers.rabbitmq.amqp.connection import connect
 from tests.support.peeks import build_amqp_address, declare_and_fill, string_field

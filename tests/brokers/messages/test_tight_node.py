@@ -10,8 +10,9 @@ from brokers.messages import memory_budget, peeking
 from brokers.messages.facts import fetch_queue_record
 from brokers.messages.memory_budget import ARCHIVE_ADVICE
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.peeking import peek_queue, plan_peek
+from brokers.messages.peeking import peek_queue
 from brokers.messages.prefetch import PrefetchPlanner
+from brokers.messages.read_decision import plan_peek
 from brokers.messages.replay import arrivals
 from brokers.messages.replay.doubt_log import TargetSearchResult
 from brokers.messages.replay.spec import MessageSelection, Target

@@ -10,6 +10,7 @@ import pytest
 from brokers.messages import peeking, queue_lock
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.peek_planning import CrashProtection, PeekMethod
+from brokers.messages.read_decision import PeekRefusedError
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.structs import Policy, Queue
 from brokers.rabbitmq.vhost_policies import VhostPolicies
@@ -77,7 +78,7 @@ def test_peek_ignores_an_outdated_delivery_limit(broker: TestBroker, vhost: str)
     with queue_lock.lock_queue(here, vhost, "dlq") as hold:
         hold.create_temporary_policy(CrashProtection.RAISED_LIMIT, None)
         _wait_for_reported_limit(broker, vhost, 1_000_000)
-    with pytest.raises(peeking.PeekRefusedError) as refused:
+    with pytest.raises(PeekRefusedError) as refused:
         peeking.peek_queue(here, vhost, "dlq", 10)
     assert refused.value.plan.method is PeekMethod.ARCHIVE
     with connect(build_amqp_address(broker, vhost), "Warren tests") as connection:
@@ -97,7 +98,7 @@ def test_peek_loses_nothing_right_after_limit_is_lowered(broker: TestBroker, vho
     _wait_for_reported_limit(broker, vhost, 9)
     broker.api("PUT", f"policies/{vhost}/limit", {**limited, "definition": {"delivery-limit": 2}})
     here = register_test_broker(broker)
-    with suppress(peeking.PeekRefusedError):
+    with suppress(PeekRefusedError):
         peeking.peek_queue(here, vhost, "dlq", 2)
     with connect(address, "Warren tests") as connection:
         left = receive_unacked(connection, "dlq", 2 - ArchivedMessage.objects.count())[1]

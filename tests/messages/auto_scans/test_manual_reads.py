@@ -10,6 +10,7 @@ from brokers.jobs import running_job, worker
 from brokers.jobs.running_job import Reason, RunningJob, StopJob
 from brokers.jobs.services import cancel_job
 from brokers.messages import peeking
+from brokers.messages.read_decision import PeekRefusedError
 from brokers.messages.scans.job import start_scan
 from brokers.messages.scans.queue_read import read_queue
 from tests.messages.auto_scans.site import Site
@@ -56,7 +57,7 @@ def test_a_peek_does_not_delete_an_auto_delete_queue(any_broker, site: Site):
     site.channel.queue_declare("a.dlq", durable=True, auto_delete=True)
     site.publish("a.dlq", 3)
     site.wait_until_ready("a.dlq")
-    with pytest.raises(peeking.PeekRefusedError, match="auto-delete"):
+    with pytest.raises(PeekRefusedError, match="auto-delete"):
         peeking.peek_queue(site.broker, site.vhost, "a.dlq", 1)
     assert "auto-delete" in replay(site.broker, site.vhost, "a.dlq").detail
     site.assert_intact("a.dlq")

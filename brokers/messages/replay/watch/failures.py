@@ -13,6 +13,7 @@ from brokers.libraries.failures import hash_body_id
 from brokers.messages import peeking
 from brokers.messages.identity import hash_message
 from brokers.messages.peek_planning import CrashProtection, PeekMethod
+from brokers.messages.read_decision import PeekRefusedError, prepare_peek
 from brokers.messages.replay import ledger
 from brokers.messages.replay.dead_lettered_again import read_replay_id
 from brokers.messages.replay.spec import parse_replay_spec
@@ -104,7 +105,7 @@ def is_harmless_to_read(broker: Broker, vhost: str, queue: str, depth: int, *, r
     """
     if depth > MAX_DEPTH:
         return False
-    info, plan = peeking.prepare_peek(broker, vhost, queue, depth, raise_limit=raise_limit)
+    info, plan = prepare_peek(broker, vhost, queue, depth, raise_limit=raise_limit)
     return (
         (info.facts.queue_type != "quorum" or depth <= MAX_QUORUM_DEPTH)
         and plan.method is PeekMethod.RETURN
@@ -131,7 +132,7 @@ def read_failure_queue(
                 by_whom=counter.sent.job.by_whom,
                 raise_limit=raise_limit,
             )
-    except (ForbiddenError, peeking.PeekRefusedError) as error:
+    except (ForbiddenError, PeekRefusedError) as error:
         logger.info("Can't check %s for replayed messages: %s", name, error.detail)
     queue.peeks, queue.peeked_ms = queue.peeks + 1, clock.now_ms()
     queue.is_readable = counter.position == counter.depth

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Final, Literal
 
 from brokers import clock
-from brokers.messages.replay.dry_run import DryRun
+from brokers.messages.replay.dry_run_report import DryRun
 from brokers.messages.replay.spec import HOLD_AFTER
 from brokers.messages.scans.index import Route
 from brokers.metrics.current_values import get_metric_value

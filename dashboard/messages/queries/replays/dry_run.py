@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 
 from brokers.messages.content import MASK, ContentReader
-from brokers.messages.replay.dry_run import DryRun
+from brokers.messages.replay.dry_run_report import DryRun
 from brokers.messages.unacked import describe_unacked_messages
 from brokers.text import formats
 from brokers.text.wording import format_quantity

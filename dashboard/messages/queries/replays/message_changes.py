@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from brokers.messages.replay.changes import Change
-from brokers.messages.replay.dry_run import DryRun
+from brokers.messages.replay.dry_run_report import DryRun
 from brokers.text.wording import format_quantity
 from dashboard.messages.queries.replays.header_paths import build_header_field_name, is_editable_header
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from brokers.messages import peeking
 from brokers.messages.peek_descriptions import describe_redelivery_cost
+from brokers.messages.queue_counts import fetch_live_counts
+from brokers.messages.read_decision import prepare_peek
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 
@@ -13,12 +14,12 @@ _UNKNOWN = "Warren could not check whether this action uses up redeliveries of t
 def fetch_redelivery_warning(broker: Broker, vhost: str, queue: str, removed_count: int = 0) -> str:
     """Return the warning for an action that removes `removed_count` messages, or "" if no others are affected."""
     try:
-        info, plan = peeking.prepare_peek(broker, vhost, queue, 1, raise_limit=True)
+        info, plan = prepare_peek(broker, vhost, queue, 1, raise_limit=True)
     except BrokerError:
         # The error can name the broker's host, which not every user may see.
         return _UNKNOWN
     warning = describe_redelivery_cost(plan, info.facts)
     if not warning:
         return ""
-    ready = peeking.fetch_live_counts(broker, vhost, queue, info).facts.ready
+    ready = fetch_live_counts(broker, vhost, queue, info).facts.ready
     return warning if ready is None or ready > removed_count else ""

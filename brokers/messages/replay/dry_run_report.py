@@ -1,0 +1,80 @@
+"""The result of a replay's dry run."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from brokers.messages.replay.changes import Change, KeptHeader
+
+OTHER_KEYS = "(other keys)"
+
+
+@dataclass(frozen=True, slots=True)
+class Way:
+    """An exchange and routing key, with the queues they route to and the number of messages using them."""
+
+    exchange: str
+    routing_key: str
+    queues: tuple[str, ...]
+    count: int
+
+
+@dataclass(frozen=True, slots=True)
+class HeldBackCount:
+    """The number of messages that a replay would not send for a particular reason."""
+
+    reason: str
+    count: int
+
+
+@dataclass(frozen=True, slots=True)
+class Duplicates:
+    """The number of unwanted copies that a replay would deliver to a queue.
+
+    Copies arise when a message is replayed to its original exchange, which also routes it to queues where it never
+    failed.
+    """
+
+    queue: str
+    count: int
+
+
+@dataclass(frozen=True, slots=True)
+class DryRun:
+    """The predicted result of a replay, based on a sample of the queue's messages.
+
+    - `total` is the number of ready messages in the queue.
+    - `examined` is the size of the sample.
+    - `why` explains why no sample was read, if reading was unsafe.
+    - `lost_if_rejected` warns that the target queue would lose messages that its consumers reject.
+    - `full` holds a warning for each queue that would overflow.
+    - `size` is the average body size in bytes.
+    - `died_in` names the queues in which the messages originally failed.
+    - `gone` names the original queues that no longer exist.
+    - `held_by_consumers` is the number of unacked messages, which can't be replayed.
+    """
+
+    total: int
+    examined: int
+    chosen: int = 0
+    why: str = ""
+    go: tuple[Way, ...] = ()
+    stay: tuple[HeldBackCount, ...] = ()
+    left_off: tuple[str, ...] = ()
+    lost_if_rejected: str = ""
+    full: tuple[str, ...] = ()
+    size: float = 0
+    duplicates: tuple[Duplicates, ...] = ()
+    died_in: tuple[str, ...] = ()
+    gone: tuple[str, ...] = ()
+    held_by_consumers: int = 0
+    # Why fewer messages were read than a dry run normally reads.
+    stopped_early: str = ""
+    last_name_rule: int = 0
+    # These two have message content, masked by the current rules.
+    changes: tuple[Change, ...] = ()
+    kept_headers: tuple[KeptHeader, ...] = ()
+    # Warren's exchanges that the replay would publish through, declaring them if necessary.
+    replay_exchanges: tuple[str, ...] = ()
+    # How many messages would be sent without reaching their source queue, and so get a safety copy.
+    safety_copies: int = 0
