@@ -7,9 +7,8 @@ safety copy. If it has no ID, it is archived again and marked as a possible dupl
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass
 from functools import cache
 
 from django.db import DatabaseError, transaction
@@ -19,28 +18,19 @@ from django.db.models.expressions import RawSQL
 from brokers import clock
 from brokers.disk_full import is_disk_full
 from brokers.libraries import records_origin
-from brokers.messages import archive_storage, facts, peeking, queue_lock, safety_copies
-from brokers.messages.archive_notes import ArchiveNote, Doubt
-from brokers.messages.consumer_channel import ConsumerChannel
+from brokers.messages import archive_storage, facts, queue_lock
+from brokers.messages.archiver import Archiver, ArchiveResult
 from brokers.messages.content import load_content_reader
 from brokers.messages.durable_commits import durable_commits
 from brokers.messages.errors import DiskFullError
-from brokers.messages.facts import QueueInfo
 from brokers.messages.groups import VERSION, compute_group
 from brokers.messages.groups.former_keys import load_key_versions
-from brokers.messages.identity import hash_message
-from brokers.messages.memory_budget import REPLAY_SHARE
 from brokers.messages.models import ArchivedMessage, FailureGroup, Place
-from brokers.messages.peek_planning import CrashProtection, PeekMethod, PeekPlan, QueueProperties
-from brokers.messages.peek_planning import build_peek_plan as plan_of
+from brokers.messages.peek_planning import PeekMethod
 from brokers.messages.publish import PublishStatus, publish_messages
 from brokers.messages.queue_limits import QueueFullError, fetch_queue_capacity
-from brokers.messages.read_decision import PeekRefusedError, apply_temporary_policy, prepare_peek, refresh_queue_counts
-from brokers.messages.reader import Reader
-from brokers.messages.replay.departures import load_redelivery_tracker
-from brokers.messages.replay.ledger import MessageOutcome
-from brokers.rabbitmq.amqp.channel import Delivery
-from brokers.rabbitmq.amqp.connection import Connection, connect
+from brokers.messages.read_decision import PeekRefusedError, apply_temporary_policy, prepare_peek
+from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.properties import edit_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
@@ -48,29 +38,9 @@ from brokers.rabbitmq.deaths import FAILED_IN, build_origin_headers
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 
-# The maximum number of messages and bytes per commit.
-_BATCH, _BATCH_BYTES = 250, 8 << 20
 _BACK_AT_ONCE = 100
 # The CC and BCC queues already received their copies.
 _COPIES = frozenset({b"CC", b"BCC"})
-
-
-@dataclass(slots=True)
-class ArchiveResult:
-    """The result of archiving messages.
-
-    - `ids` holds the IDs of the newly archived messages, in queue order.
-    - `again` is the number of redelivered messages that seem to have been handled before, and are now safety copies.
-    - `doubtful` is the number of newly archived messages that may be duplicates.
-    - `fewer` is an explanation for the user if fewer messages were archived than requested.
-    """
-
-    facts: QueueProperties
-    plan: PeekPlan
-    ids: list[int] = field(default_factory=list)
-    again: int = 0
-    doubtful: int = 0
-    fewer: str = ""
 
 
 def archive_messages(
@@ -86,7 +56,7 @@ def archive_messages(
         if plan.method in {PeekMethod.REFUSE, PeekMethod.OFFSET}:
             raise PeekRefusedError(plan, info.facts, queue)
         info, plan = apply_temporary_policy(hold, info, plan)
-        archiver = _Archiver(broker, vhost, queue, by_whom, info, plan, hold)
+        archiver = Archiver(broker, vhost, queue, by_whom, info, plan, hold)
         with connect(facts.get_queue_amqp_address(broker, vhost, info), "Warren: archive") as connection:
             archiver.run(connection, at_most_s)
     return archiver.result
@@ -264,98 +234,3 @@ def discard_messages(messages: QuerySet[ArchivedMessage], by_whom: str = "") -> 
         here = ArchivedMessage.objects.filter(pk__in=ids[first : first + 500], place=Place.HERE)
         gone += here.update(place=Place.DISCARDED, **_describe_departure(by_whom))
     return gone
-
-
-class _Archiver:
-    def __init__(
-        self,
-        broker: Broker,
-        vhost: str,
-        queue: str,
-        by_whom: str,
-        info: QueueInfo,
-        plan: PeekPlan,
-        hold: queue_lock.QueueLock,
-    ) -> None:
-        self.result = ArchiveResult(info.facts, plan)
-        self._broker, self._vhost, self._queue, self._by_whom = broker, vhost, queue, by_whom
-        self._info = info
-        self._hold = hold
-        self._departures = load_redelivery_tracker(broker, vhost, queue)
-        # Messages waiting to be stored, each with its note.
-        self._ready: deque[tuple[ConsumerChannel, Delivery, ArchiveNote]] = deque()
-        self._redelivered: list[Delivery] = []
-
-    def run(self, connection: Connection, at_most_s: float | None) -> None:
-        """Archive messages until the requested number is reached. Raises BrokerError or QueueBusyError."""
-        result, began = self.result, clock.monotonic()
-        result.facts = refresh_queue_counts(connection, self._queue, self._info).facts
-        ready = result.facts.ready
-        count = result.facts.wanted if ready is None else min(result.facts.wanted, ready)
-        window = peeking.compute_prefetch(result.plan, self._info)
-        budget, parks = (
-            self._hold.open_memory_budget(self._info, REPLAY_SHARE),
-            result.facts.is_unsafe_to_cancel_consumer,
-        )
-        reader = Reader(connection, self._queue.encode(), count, window, parks=parks, budget=budget)
-        while not reader.exhausted:
-            came = reader.read()
-            if came is None:
-                connection.process_events(0.02)
-            else:
-                for message in came[1]:
-                    self._handle_delivered_message(reader, came[0], message)
-                self._store_and_ack_safety_copies(reader, came[0])
-            self._store_and_ack_messages(reader)
-            if at_most_s is not None and clock.monotonic() - began > at_most_s and reader.left > 0:
-                result.fewer = (
-                    f"Archiving stopped after {at_most_s:.0f} s. The remaining messages are still in the queue."
-                )
-                reader.stop()
-            self._hold.renew_if_due()
-        reader.requeue_held_messages()
-        self._hold.record_requeued_messages(max(0, self._hold.requeued_count - len(result.ids) - result.again))
-        if ready is not None and len(result.ids) + result.again >= ready:
-            rows = archive_storage.get_unacknowledged_messages(self._broker, self._vhost, self._queue)
-            archive_storage.update_in_batches(rows.filter(read_since=True), acknowledged=True)
-
-    def _handle_delivered_message(self, reader: Reader, consumer: ConsumerChannel, message: Delivery) -> None:
-        times = archive_storage.read_delivery_count(message)
-        if self.result.plan.guard is CrashProtection.HEAD_FIRST:
-            # The first message's delivery count determines how many can safely be read at once.
-            self.result.plan = plan_of(replace(self._info.facts, highest_count=times or 0))
-            reader.set_prefetch(peeking.compute_prefetch(self.result.plan, self._info))
-        verdict = self._departures.classify(message, hash_message(message))
-        if verdict.outcome in {MessageOutcome.SENT, MessageOutcome.SENT_BEFORE}:
-            # Probably only the ack was lost, but this may also be another message with the same ID.
-            reader.request_more_messages(1)
-            self._redelivered.append(message)
-            return
-        doubt = Doubt.NONE
-        if verdict.outcome is not None:
-            self.result.doubtful += 1
-            doubt = Doubt.SENT if verdict.outcome is MessageOutcome.HELD else Doubt.ARCHIVED_BEFORE
-        self._ready.append((consumer, message, ArchiveNote(doubt=doubt)))
-
-    def _store_and_ack_safety_copies(self, reader: Reader, consumer: ConsumerChannel) -> None:
-        if not self._redelivered:
-            return
-        copies = [(message, safety_copies.REDELIVERED) for message in self._redelivered]
-        safety_copies.store_safety_copies(self._broker, self._vhost, self._queue, copies, self._by_whom)
-        self.result.again += len(copies)
-        reader.acknowledge(consumer, [message.tag for message in self._redelivered])
-        self._redelivered = []
-
-    def _store_and_ack_messages(self, reader: Reader) -> None:
-        while self._ready:
-            consumer, size = self._ready[0][0], 0
-            batch: list[tuple[ConsumerChannel, Delivery, ArchiveNote]] = []
-            while self._ready and self._ready[0][0] is consumer and len(batch) < _BATCH and size < _BATCH_BYTES:
-                batch.append(self._ready.popleft())
-                size += batch[-1][1].size
-            messages, notes = [message for _, message, _ in batch], [note for _, _, note in batch]
-            rows = archive_storage.store_messages(
-                self._broker, self._vhost, self._queue, messages, self._by_whom, notes
-            )
-            self.result.ids += [row.pk for row in rows]
-            reader.acknowledge(consumer, [message.tag for message in messages])

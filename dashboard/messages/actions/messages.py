@@ -16,6 +16,7 @@ from django.db.models import QuerySet
 from brokers.messages import archiving
 from brokers.messages import publish as publishing
 from brokers.messages import scan as scanning
+from brokers.messages.archiver import ArchiveResult
 from brokers.messages.errors import DiskFullError
 from brokers.messages.export import ExportReport
 from brokers.messages.export import export_messages as exporting
@@ -90,7 +91,7 @@ def scan_messages(
 
 def archive_messages(
     actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, *, at_most_s: float | None = None
-) -> archiving.ArchiveResult:
+) -> ArchiveResult:
     """Move a queue's first messages to the archive. Requires the peek permission."""
     with _audit_message_action(actor, "take", Permission.PEEK, broker, vhost, queue, letters=max_count) as done:
         check_no_active_replay(broker, vhost, queue)
