@@ -8,7 +8,7 @@ from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay import dead_lettered_again, ledger
 from brokers.messages.replay.archive_source import ArchiveSource
 from brokers.messages.replay.departures import RedeliveryTracker, load_possibly_sent_messages
-from brokers.messages.replay.mover import ReplayLimits
+from brokers.messages.replay.intake import ReplayLimits
 from brokers.messages.replay.replay_pass import ReplayAttempt, require_no_resource_alarm
 from brokers.messages.replay.state import edit_state, load_state
 from brokers.rabbitmq.amqp.connection import connect
@@ -55,6 +55,6 @@ class ArchiveReplayAttempt(ReplayAttempt):
         self._enforce_failure_limit(mover)
         if self.monitor.must_stop or mover.has_reached_time_limit:
             return False
-        if canary and written + mover.taken >= spec.canary and spec.canary < total:
+        if canary and written + mover.intake.taken >= spec.canary and spec.canary < total:
             running.require_confirmation(dead_lettered_again.describe_test_batch(running.counts))
         return True

@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
@@ -21,20 +20,14 @@ from brokers.messages.errors import ReplayError
 from brokers.messages.replay import doubt_log, ledger
 from brokers.messages.replay.batch import (
     GONE,
-    NOT_CHOSEN,
     NOT_SENT,
     Batch,
-    MessageSource,
     ReplayMessage,
-    SourceMessage,
 )
 from brokers.messages.replay.batch_publisher import BatchPublisher
-from brokers.messages.replay.departures import RedeliveryCheckResult, RedeliveryTracker
-from brokers.messages.replay.exchanges import TargetExchanges
-from brokers.messages.replay.ledger import Entry, MessageOutcome, Repeat
-from brokers.messages.replay.outgoing import MessagePreparer, Outgoing
+from brokers.messages.replay.intake import MessageIntake
+from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.pace import Throttle
-from brokers.messages.replay.selection_filter import PreviousReplayKeys, ReplayFilter
 from brokers.messages.replay.state import edit_state, report_stall
 from brokers.messages.replay.target_gate import TargetAvailabilityGuard
 from brokers.rabbitmq.amqp.channel import Delivery
@@ -46,28 +39,11 @@ from brokers.rabbitmq.errors import BrokerError
 BATCH_SIZE = 200
 # The first batch is small, so that a blocked or rejecting target affects few messages.
 FIRST_BATCH_SIZE = 20
-# A body this large is sent alone, because the broker closes the channel if it is too big.
-LARGE = 1 << 20
 # After this long, held messages are requeued and read again. RabbitMQ's acknowledgment timeout is 30 minutes.
 PASS_AT_MOST_S = 600.0
 _CONFIRMED_WITHIN_S = 60.0
 _LINGER_S = 5.0
 FAILED: Final = frozenset({MessageOutcome.UNROUTABLE, MessageOutcome.REFUSED})
-
-
-@dataclass(frozen=True, slots=True)
-class ReplayLimits:
-    """The limits at which a replay stops reading and requeues the messages that it has not sent.
-
-    - `wanted` is the maximum number of messages to replay.
-    - `may_fail` is the maximum number of delivery failures.
-    - If `reads_all` is true, reaching `wanted` stops only the sending. Reading continues in order to find redelivered
-      messages.
-    """
-
-    wanted: int
-    may_fail: int | None = None
-    reads_all: bool = False
 
 
 class MessageMover:
@@ -81,51 +57,33 @@ class MessageMover:
     def __init__(
         self,
         running: RunningJob,
-        source: MessageSource,
+        intake: MessageIntake,
         flight: BatchPublisher,
         gate: TargetAvailabilityGuard,
         reading: Connection,
-        preparer: MessagePreparer,
-        choice: tuple[ReplayFilter, PreviousReplayKeys],
-        departures: RedeliveryTracker,
-        limits: ReplayLimits,
         throttle: Throttle,
-        exchanges: TargetExchanges,
         saved: Callable[[], None],
         store_copies: Callable[[list[tuple[Delivery, str]]], None],
     ) -> None:
         self.running = running
-        self.source = source
+        self.intake = intake
+        self.source = intake.source
         self.flight = flight
+        self.gate = gate
         self.counts: Counter[MessageOutcome] = ledger.count_outcomes(running.job.pk)
-        # The numbers of new messages selected, and of all new messages read.
-        self.taken = 0
-        self.examined = 0
-        # The number of redelivered messages that got a second ledger line.
-        self.came_again = 0
         # When the last message was confirmed.
         self.sent_at: float | None = None
         self._connections = (reading, flight.connection)
-        self.gate = gate
-        self._preparer = preparer
-        self._filter, self._keys = choice
-        self._departures = departures
-        self._limits = limits
-        self._throttle, self._monitor = throttle, throttle.monitor
-        self._exchanges = exchanges
+        self._limits = intake.limits
+        self._ready = intake.ready
+        self._throttle = throttle
+        self._monitor = throttle.monitor
         self._saved = saved
         self._store_copies = store_copies
         self._job_id = running.job.pk
-        # The number of this pass's first batch, which makes its publish IDs unique.
-        self._first = self._number = ledger.get_next_batch_number(self._job_id)
-        self._keys_made = 0
-        self._ready: deque[ReplayMessage] = deque()
+        self._number = ledger.get_next_batch_number(self._job_id)
         # The batches in flight, oldest first.
         self._batches: deque[Batch] = deque()
-        # In-doubt messages that were found at their target. They are recorded as sent, then removed from the source.
-        self._arrived: dict[tuple[int, int], SourceMessage] = {}
-        # Messages that seem to have been sent already. They get a safety copy, then are removed from the source.
-        self._redelivered: list[SourceMessage] = []
         self._began_at = clock.monotonic()
 
     def run(self) -> None:
@@ -171,11 +129,7 @@ class MessageMover:
 
     @property
     def _has_reached_any_limit(self) -> bool:
-        return (
-            self.has_reached_time_limit
-            or self._has_too_many_failures
-            or (self.taken >= self._limits.wanted and not self._limits.reads_all)
-        )
+        return self.has_reached_time_limit or self._has_too_many_failures or self.intake.has_read_enough
 
     @property
     def _has_too_many_failures(self) -> bool:
@@ -187,7 +141,7 @@ class MessageMover:
 
     @property
     def _has_uncommitted_messages(self) -> bool:
-        return bool(self._batches or self._arrived or self._redelivered)
+        return bool(self._batches or self.intake.arrived or self.intake.redelivered)
 
     @property
     def _is_done_sending(self) -> bool:
@@ -211,8 +165,9 @@ class MessageMover:
             came = self.source.read()
             if not came:
                 break
+            is_stopping = self.has_reached_time_limit or self._has_too_many_failures
             for message in came:
-                self._process_incoming_message(message)
+                self.intake.add(message, is_stopping=is_stopping)
         return [self._ready.popleft() for _ in self._select_sendable_messages(room)]
 
     def _select_sendable_messages(self, room: int) -> list[ReplayMessage]:
@@ -244,107 +199,12 @@ class MessageMover:
         allowed = self._throttle.count_messages_allowed_now(self.counts.total(), in_flight)
         if self._throttle.waits_for != waited_for:
             self._saved()
-        is_target_proved = self.flight.proved or self._preparer.deletes
+        is_target_proved = self.flight.proved or self.intake.preparer.deletes
         room = min(BATCH_SIZE if is_target_proved else FIRST_BATCH_SIZE, allowed)
         if self._limits.may_fail is not None:
             # Never have more messages in flight than may still fail.
             room = min(room, self._limits.may_fail - self.failed_count - in_flight)
         return max(0, room)
-
-    def _process_incoming_message(self, incoming: SourceMessage) -> None:
-        """Process a message read from the source, adding it to the send buffer if it should be replayed."""
-        if self._preparer.has_sent(incoming.raw):
-            # It failed again. A quorum queue can put the requeued originals behind it.
-            self.source.keep_messages((incoming,), NOT_CHOSEN)
-            if not self._has_reached_any_limit:
-                self.source.read_one_more()
-            return
-        if not self._filter.is_selected(incoming.raw, incoming.row.group_key if incoming.row else ""):
-            self.examined += 1
-            self.source.keep_messages((incoming,), NOT_CHOSEN)
-            return
-        verdict = self._departures.classify(incoming.raw, incoming.digest)
-        outcome = verdict.outcome
-        if verdict.line is not None:
-            # The ledger already lists it as in doubt, undelivered or held back.
-            if outcome is MessageOutcome.FOUND:
-                self._arrived[verdict.line] = incoming
-            else:
-                self.source.keep_messages(
-                    (incoming,), verdict.note or f"Replay {self._job_id}: {MessageOutcome(outcome or 0).description}"
-                )
-            return
-        if outcome is MessageOutcome.SENT:
-            # Probably only the ack was lost, but so may be the dead letter of a repeated failure.
-            self._redelivered.append(incoming)
-            return
-        if verdict.repeat is Repeat.REDELIVERED:
-            self.came_again += 1
-        elif not self._accept_message_if_selected(incoming):
-            return
-        if outcome is None and incoming.doubt:
-            verdict = RedeliveryCheckResult(MessageOutcome.DOUBT, incoming.doubt, Repeat.HANDLED_EARLIER)
-        self._ready.append(self._prepare_message_for_batch(incoming, verdict))
-
-    def _accept_message_if_selected(self, incoming: SourceMessage) -> bool:
-        """Return whether to replay a message, and update the counters.
-
-        If the message is not selected or enough messages have been accepted already, it stays in the source.
-        """
-        self.examined += 1
-        if self.taken >= self._limits.wanted or not self._filter.try_claim_digest(incoming.digest):
-            self.source.keep_messages((incoming,), NOT_CHOSEN)
-            return False
-        self.taken += 1
-        if self.taken == self._limits.wanted and not self._limits.reads_all:
-            # Otherwise, each ack would trigger another delivery.
-            self.source.stop()
-        return True
-
-    def _prepare_message_for_batch(self, incoming: SourceMessage, verdict: RedeliveryCheckResult) -> ReplayMessage:
-        outcome = verdict.outcome
-        note = verdict.note
-        self._keys_made += 1
-        key = self._keys.pop_key(incoming.digest)
-        outgoing = self._preparer.prepare(incoming.raw, f"{self._first}-{self._keys_made}", key)
-        if outcome is None:
-            outcome, note = self._get_initial_outcome(outgoing)
-        masked_id = self._filter.mask_message_id(incoming.raw, outgoing.message_id)
-        entry = Entry(
-            incoming.digest,
-            outgoing.exchange,
-            outgoing.routing_key,
-            len(incoming.raw.body),
-            incoming.raw.redelivered,
-            outgoing.delivery_count,
-            outgoing.replays,
-            note=note,
-            key=outgoing.key,
-            message_id=masked_id,
-            lasting=self.source.get_stable_digest(incoming),
-            masked_key=self._filter.mask_routing_key(incoming.raw, outgoing.routing_key) if outgoing.exchange else None,
-            last_name_rule=self._filter.last_name_rule,
-            publish_id=outgoing.publish_id,
-            repeat=verdict.repeat,
-            body_id=outgoing.body_id,
-            unmasked_id=None if masked_id == outgoing.message_id else outgoing.message_id,
-        )
-        body = incoming.raw.body if outgoing.edited_body is None else outgoing.edited_body
-        return ReplayMessage(incoming, entry, outgoing, outcome, body, len(body) >= LARGE)
-
-    def _get_initial_outcome(self, outgoing: Outgoing) -> tuple[MessageOutcome, str]:
-        if self._preparer.deletes:
-            return MessageOutcome.DELETED, ""
-        if outgoing.held:
-            return MessageOutcome.HELD, outgoing.held
-        if not self.flight.channel.can_publish(outgoing.properties):
-            return MessageOutcome.HELD, "The headers would exceed RabbitMQ's limit once the replay headers are added."
-        if outgoing.destination.uses_replay_exchange:
-            if not self._exchanges.set_up_replay_exchange(outgoing.destination.queue):
-                return MessageOutcome.UNROUTABLE, "The target queue does not exist, or is exclusive."
-        elif not self._exchanges.exists(outgoing.exchange):
-            return MessageOutcome.UNROUTABLE, "The exchange does not exist."
-        return MessageOutcome.INTENT, ""
 
     # Writing and sending
 
@@ -377,8 +237,8 @@ class MessageMover:
         Both steps are first recorded in the replay's log, in a single transaction.
         """
         done = [batch for batch in self._batches if not self.flight.is_awaiting_confirms(batch)]
-        arrived = self._arrived
-        unconfirmed = [*arrived.values(), *self._redelivered]
+        arrived = self.intake.arrived
+        unconfirmed = [*arrived.values(), *self.intake.redelivered]
         if not done and not coming and not unconfirmed:
             return
         self._monitor.add_targets(coming)
@@ -396,12 +256,12 @@ class MessageMover:
                 ledger.update_message_outcomes(self._job_id, dict.fromkeys(arrived, MessageOutcome.SENT))
             if copies := list(self._iter_safety_copies(done)):
                 self._store_copies(copies)
-            if self._redelivered:
+            if self.intake.redelivered:
                 with edit_state(self.running, durable=True) as state:
                     state.has_copied_redeliveries = True
         self._batches = deque(batch for batch in self._batches if batch not in done)
-        self._arrived = {}
-        self._redelivered = []
+        self.intake.arrived = {}
+        self.intake.redelivered = []
         if coming:
             self._batches.append(following)
             self._number += 1
@@ -416,9 +276,9 @@ class MessageMover:
 
     def _iter_safety_copies(self, done: list[Batch]) -> Iterator[tuple[Delivery, str]]:
         """Yield the messages that are about to be removed, although no confirm shows that their queue has them."""
-        for incoming in self._arrived.values():
+        for incoming in self.intake.arrived.values():
             yield incoming.raw, safety_copies.FOUND_AT_TARGET
-        for incoming in self._redelivered:
+        for incoming in self.intake.redelivered:
             yield incoming.raw, safety_copies.REDELIVERED
         for batch in done:
             for message in batch.messages:

@@ -19,7 +19,8 @@ from brokers.messages.replay.departures import (
     load_redelivery_tracker,
 )
 from brokers.messages.replay.disk_write import DiskWriteWait, SourceWriteWait, delays_writes
-from brokers.messages.replay.mover import PASS_AT_MOST_S, MessageMover, ReplayLimits
+from brokers.messages.replay.intake import ReplayLimits
+from brokers.messages.replay.mover import PASS_AT_MOST_S, MessageMover
 from brokers.messages.replay.pace import ReplayRateLimiter
 from brokers.messages.replay.pass_plan import PassPlan, count_covered_messages, plan_pass
 from brokers.messages.replay.queue_source import QueueSource, lock_source_queue
@@ -167,17 +168,19 @@ class QueueReplayAttempt(ReplayAttempt):
             return False
         if mover.has_reached_time_limit:
             self._require_deliveries(source)
-            return not mover.examined
-        if mover.taken < plan.to_send_now:
+            return not mover.intake.examined
+        if mover.intake.taken < plan.to_send_now:
             source.require_complete_read()
         if not broke_lately and not source.reader.memory_limit:
             # Messages held by a broken connection have been requeued and read by now.
             self._record_that_broker_received_acks()
-        if plan.to_send_now <= mover.taken < plan.to_send:
-            return not mover.examined
-        if _has_read_too_few(source, plan, mover.taken, redeliveries) and self._wait_for_more_messages(source, reading):
+        if plan.to_send_now <= mover.intake.taken < plan.to_send:
+            return not mover.intake.examined
+        if _has_read_too_few(source, plan, mover.intake.taken, redeliveries) and self._wait_for_more_messages(
+            source, reading
+        ):
             return False
-        self._pause_after_test_batch(plan, mover.taken)
+        self._pause_after_test_batch(plan, mover.intake.taken)
         self._account_for_unread_messages(source, reading, plan, mover)
         return True
 
@@ -228,8 +231,8 @@ class QueueReplayAttempt(ReplayAttempt):
                 f"Warren lost its connection, and RabbitMQ still counts {newly_held:,} of the queue’s messages as "
                 f"unacked. They are not lost. {unacked.HOW_TO_FREE} Then replay them again."
             )
-        missing = plan.expected - mover.examined - newly_held
-        if missing > 0 and mover.taken < plan.to_send_now:
+        missing = plan.expected - mover.intake.examined - newly_held
+        if missing > 0 and mover.intake.taken < plan.to_send_now:
             self._record_disappeared_messages(source, missing)
 
     def _may_have_stranded_messages(self, source: QueueSource) -> bool:

@@ -15,8 +15,9 @@ from brokers.messages.replay.batch_publisher import BatchPublisher
 from brokers.messages.replay.departures import RedeliveryTracker
 from brokers.messages.replay.doubt_log import Cause
 from brokers.messages.replay.exchanges import TargetExchanges
+from brokers.messages.replay.intake import MessageIntake, ReplayLimits
 from brokers.messages.replay.ledger import MessageOutcome, Repeat
-from brokers.messages.replay.mover import MessageMover, ReplayLimits
+from brokers.messages.replay.mover import MessageMover
 from brokers.messages.replay.pace import ReplayRateLimiter, Throttle
 from brokers.messages.replay.preparation import build_message_preparer
 from brokers.messages.replay.routes import Routes
@@ -116,18 +117,16 @@ class ReplayAttempt:
                 state.stall_reason = gate.waits_for or self._throttle.waits_for
                 state.is_waiting_for_consumers = bool(self.monitor.waits_for)
 
+        preparer = build_message_preparer(self.spec, self.target, self._sources, exchanges, self._attachment.edit)
         mover = MessageMover(
             running,
-            source,
+            MessageIntake(
+                running.job.pk, source, preparer, message_filter, keys, departed, limits, exchanges, publisher
+            ),
             BatchPublisher(publisher, gate.classify_nack),
             gate,
             connections[0],
-            build_message_preparer(self.spec, self.target, self._sources, exchanges, self._attachment.edit),
-            (message_filter, keys),
-            departed,
-            limits,
             self._throttle,
-            exchanges,
             save_counts,
             self._store_safety_copies,
         )
@@ -195,7 +194,7 @@ class ReplayAttempt:
         if self._safety_copy_count:
             counts["safety_copies"] = self._safety_copy_count
         return counts | {
-            "total": total + mover.came_again,
+            "total": total + mover.intake.came_again,
             "sent": sum(by[outcome] for outcome in ledger.ARRIVED),
             "in_doubt": by[MessageOutcome.DOUBT],
             "unroutable": mover.failed_count,

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pika
 import pytest
 
-from brokers.messages.replay import mover
+from brokers.messages.replay import intake
 from brokers.messages.replay.batch import Batch, ReplayMessage
 from brokers.messages.replay.batch_publisher import BatchPublisher
 from brokers.messages.replay.ledger import MessageOutcome
@@ -51,7 +51,7 @@ def test_large_message_is_published_alone(broker, vhost, monkeypatch):
             alone.append(len(flight) + len(batch.messages))
         return publish(flight, batch)
 
-    monkeypatch.setattr(mover, "LARGE", 500)
+    monkeypatch.setattr(intake, "LARGE", 500)
     monkeypatch.setattr(BatchPublisher, "publish", watch)
     assert counts(replay(register_test_broker(broker), vhost)) == SENT | {"sent": 300}
     assert alone == [1, 1]
