@@ -29,7 +29,7 @@ from brokers.messages.models import ArchivedMessage, FailureGroup, Place
 from brokers.messages.peek_planning import PeekMethod
 from brokers.messages.publish import PublishStatus, publish_messages
 from brokers.messages.queue_limits import QueueFullError, fetch_queue_capacity
-from brokers.messages.read_decision import PeekRefusedError, apply_temporary_policy, prepare_peek
+from brokers.messages.read_decision import PeekRefusedError, apply_temporary_policy, decide_read
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.rabbitmq.amqp.properties import edit_properties
@@ -52,7 +52,7 @@ def archive_messages(
     can't be read. May also raise QueueBusyError or BrokerError.
     """
     with queue_lock.lock_queue(broker, vhost, queue) as hold:
-        info, plan = prepare_peek(broker, vhost, queue, max_count, raise_limit=True)
+        info, plan = decide_read(broker, vhost, queue, max_count, allow_policy=True)
         if plan.method in {PeekMethod.REFUSE, PeekMethod.OFFSET}:
             raise PeekRefusedError(plan, info.facts, queue)
         info, plan = apply_temporary_policy(hold, info, plan)

@@ -35,7 +35,7 @@ from brokers.messages.read_decision import (
     PeekRefusedError,
     apply_temporary_policy,
     choose_peek_plan,
-    prepare_peek,
+    decide_read,
     refresh_queue_counts,
 )
 from brokers.messages.reader import WINDOW, Reader
@@ -115,7 +115,7 @@ def peek_queue(
     offset: Start = None,
     *,
     by_whom: str = "",
-    raise_limit: bool = False,
+    allow_policy: bool = False,
     each: Callable[[PeekedMessage], None] | None = None,
     job_id: int | None = None,
     is_canceled: Callable[[], bool] | None = None,
@@ -135,10 +135,10 @@ def peek_queue(
     """
     # Lock the queue before planning, because other peeks and their guard policies change the facts.
     with queue_lock.lock_queue(broker, vhost, queue, job_id=job_id) as hold:
-        info, plan = prepare_peek(broker, vhost, queue, max_count, raise_limit=raise_limit)
+        info, plan = decide_read(broker, vhost, queue, max_count, allow_policy=allow_policy)
         if plan.method is not PeekMethod.OFFSET:
             return _peek_locked_queue(
-                broker, vhost, queue, info, plan, hold, by_whom, each, is_canceled, raise_limit=raise_limit
+                broker, vhost, queue, info, plan, hold, by_whom, each, is_canceled, allow_policy=allow_policy
             )
     report = PeekReport(info.facts, plan)
     add = each or report.messages.append
@@ -164,7 +164,7 @@ def _peek_locked_queue(
     each: Callable[[PeekedMessage], None] | None,
     is_canceled: Callable[[], bool] | None,
     *,
-    raise_limit: bool,
+    allow_policy: bool,
 ) -> PeekReport:
     """Peek at a classic or quorum queue that the caller has already locked.
 
@@ -178,7 +178,7 @@ def _peek_locked_queue(
         # The delivery counts are read from the messages themselves.
         info = replace(info, facts=replace(info.facts, highest_count=None))
         info, plan = apply_temporary_policy(
-            hold, *choose_peek_plan(broker, info, hold.requeued_count, raise_limit=raise_limit)
+            hold, *choose_peek_plan(broker, info, hold.requeued_count, allow_policy=allow_policy)
         )
         if plan.method is not PeekMethod.RETURN:
             raise PeekRefusedError(plan, info.facts, queue)
@@ -346,7 +346,7 @@ class _PeekRun:
         if not self.has_tried_safety_queue:
             self.has_tried_safety_queue = True
             info = replace(self.info, facts=replace(self.info.facts, highest_count=times))
-            _, plan = apply_temporary_policy(self.hold, *choose_peek_plan(self.broker, info, 0, raise_limit=False))
+            _, plan = apply_temporary_policy(self.hold, *choose_peek_plan(self.broker, info, 0, allow_policy=False))
             if plan.guard is CrashProtection.SAFETY_QUEUE:
                 self.report.plan, self.guard, self.head_count = plan, plan.guard, self.head_count or 0
                 reader.set_prefetch(compute_prefetch(plan, self.info))

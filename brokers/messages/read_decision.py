@@ -43,14 +43,14 @@ class PeekRefusedError(MessagesError):
 
 
 def plan_peek(
-    broker: Broker, vhost: str, queue: str, max_count: int, *, raise_limit: bool = False
+    broker: Broker, vhost: str, queue: str, max_count: int, *, allow_policy: bool = False
 ) -> tuple[QueueProperties, PeekPlan]:
     """Return a queue's details and a plan for peeking at it, without reading any messages.
 
-    If `raise_limit` is true, the plan may use a temporary policy to raise the queue's delivery limit. Raises
+    If `allow_policy` is true, the plan may use a temporary policy to raise the queue's delivery limit. Raises
     BrokerError.
     """
-    info, plan = prepare_peek(broker, vhost, queue, max_count, raise_limit=raise_limit)
+    info, plan = decide_read(broker, vhost, queue, max_count, allow_policy=allow_policy)
     if Note.CONSUMERS in plan.notes:
         info = fetch_live_counts(broker, vhost, queue, info)
         plan = plan_of(info.facts)
@@ -75,8 +75,8 @@ def apply_temporary_policy(
     return info, plan_of(info.facts)
 
 
-def prepare_peek(
-    broker: Broker, vhost: str, queue: str, max_count: int, *, raise_limit: bool
+def decide_read(
+    broker: Broker, vhost: str, queue: str, max_count: int, *, allow_policy: bool
 ) -> tuple[facts.QueueInfo, PeekPlan]:
     """Fetch a queue's details and return them with a plan for reading it. Raises BrokerError."""
     info = facts.fetch_queue_info(broker, vhost, queue, max_count)
@@ -86,22 +86,22 @@ def prepare_peek(
     if not get_requeue_rules(info.facts.version).carries_count and not gone:
         # Reuse the last peek's delivery count, unless messages have left the queue since.
         info = replace(info, facts=replace(info.facts, highest_count=before.head_count))
-    info, plan = choose_peek_plan(broker, info, before.returned, raise_limit=raise_limit)
+    info, plan = choose_peek_plan(broker, info, before.returned, allow_policy=allow_policy)
     if plan.archive_reason is ArchiveReason.OVER_LIMIT and facts.is_new_queue_without_sources(broker, vhost, queue):
         info = replace(info, facts=replace(info.facts, sources=()))
-        return choose_peek_plan(broker, info, before.returned, raise_limit=raise_limit)
+        return choose_peek_plan(broker, info, before.returned, allow_policy=allow_policy)
     return info, plan
 
 
 def choose_peek_plan(
-    broker: Broker, info: facts.QueueInfo, returned: int, *, raise_limit: bool
+    broker: Broker, info: facts.QueueInfo, returned: int, *, allow_policy: bool
 ) -> tuple[facts.QueueInfo, PeekPlan]:
-    """Plan a peek. The plan may use a temporary policy if `raise_limit` is set or if that is much faster."""
+    """Plan a peek. The plan may use a temporary policy if `allow_policy` is set or if that is much faster."""
     plan = plan_of(info.facts)
     if plan.guard is CrashProtection.ONE_AT_A_TIME and not info.facts.may_write_policies:
         many = plan.method is PeekMethod.ARCHIVE or max(plan.messages, returned) > _FEW
-        if (many or raise_limit) and facts.can_set_policies(broker):
-            info = replace(info, facts=replace(info.facts, may_write_policies=True, may_raise_limit=raise_limit))
+        if (many or allow_policy) and facts.can_set_policies(broker):
+            info = replace(info, facts=replace(info.facts, may_write_policies=True, may_raise_limit=allow_policy))
             plan = plan_of(info.facts)
     return info, plan
 

@@ -111,7 +111,7 @@ def peek_and_group_messages(
     *,
     which: PeekFilter | None = None,
     by_whom: str = "",
-    raise_limit: bool = False,
+    allow_policy: bool = False,
 ) -> Scan:
     """Peek at a queue, group the matching messages by how they failed, and return one page of them.
 
@@ -125,7 +125,7 @@ def peek_and_group_messages(
         scanner.add(message)
 
     peek = peek_queue(
-        broker, vhost, queue, max_count, offset, by_whom=by_whom, raise_limit=raise_limit, each=add_message
+        broker, vhost, queue, max_count, offset, by_whom=by_whom, allow_policy=allow_policy, each=add_message
     )
     # Tell earlier replays which of their messages have failed again.
     dead_lettered_again.record_repeated_failure_counts(sent_by, broker.pk, vhost, queue)

@@ -15,7 +15,7 @@ from brokers.messages.peek_planning import CrashProtection, PeekMethod
 from brokers.messages.peeking import PeekedMessage
 from brokers.messages.queue_counts import fetch_live_counts
 from brokers.messages.queue_lock import QueueBusyError
-from brokers.messages.read_decision import PeekRefusedError, prepare_peek
+from brokers.messages.read_decision import PeekRefusedError, decide_read
 from brokers.messages.replay import ledger
 from brokers.messages.replay.doubt_log import TargetSearchResult
 from brokers.messages.replay.ledger import LoggedMessage, MessageOutcome, Repeat
@@ -93,7 +93,7 @@ def _find_reason_to_skip_search(target: Broker, vhost: str, queues: tuple[str, .
     if len(queues) != 1:
         return TargetSearchResult.SEVERAL_QUEUES if queues else TargetSearchResult.NO_QUEUE
     [queue] = queues
-    info, plan = prepare_peek(target, vhost, queue, _READ_AT_MOST, raise_limit=False)
+    info, plan = decide_read(target, vhost, queue, _READ_AT_MOST, allow_policy=False)
     # The management API reports a consumer seconds late, and "not found" only counts if there is none.
     facts = fetch_live_counts(target, vhost, queue, info).facts
     free = facts.delivery_limit is None or not plan.changes.delivery_count

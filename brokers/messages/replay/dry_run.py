@@ -16,7 +16,7 @@ from brokers.messages.groups.former_keys import load_key_versions
 from brokers.messages.identity import hash_message
 from brokers.messages.memory_budget import REORDERED
 from brokers.messages.peek_planning import PeekMethod
-from brokers.messages.read_decision import prepare_peek
+from brokers.messages.read_decision import decide_read
 from brokers.messages.replay.changes import ChangeCounter
 from brokers.messages.replay.departures import RedeliveryTracker, load_possibly_sent_messages, load_redelivery_tracker
 from brokers.messages.replay.dry_run_report import OTHER_KEYS, DryRun, Duplicates, HeldBackCount, Way
@@ -67,7 +67,7 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
     that message is archived, because requeuing would destroy it. Raises BrokerError or ReplayError.
     """
     max_count = min(spec.first or EXAMINED_AT_MOST, EXAMINED_AT_MOST) if spec.select.selects_all else EXAMINED_AT_MOST
-    info, plan = prepare_peek(broker, spec.vhost, spec.queue, max_count, raise_limit=False)
+    info, plan = decide_read(broker, spec.vhost, spec.queue, max_count, allow_policy=False)
     facts = info.facts
     total = facts.ready or 0
     refusal = describe_replay_refusal(plan, facts, spec.queue)

@@ -44,7 +44,7 @@ from dashboard.messages.actions.replay_request import LONGEST_NAME, TOO_LONG
 
 
 def choose_peek_method(
-    actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, *, raise_limit: bool = False
+    actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, *, allow_policy: bool = False
 ) -> tuple[QueueProperties, PeekPlan]:
     """Return a queue's properties and a plan for how to peek at its messages.
 
@@ -52,7 +52,7 @@ def choose_peek_method(
     """
     require_permission(actor.rights, Permission.PEEK, broker, vhost)
     with failures.convert_broker_errors(actor.rights, broker):
-        return plan_peek(broker, vhost, queue, max_count, raise_limit=raise_limit)
+        return plan_peek(broker, vhost, queue, max_count, allow_policy=allow_policy)
 
 
 def peek_at_messages(
@@ -63,11 +63,11 @@ def peek_at_messages(
     max_count: int,
     offset: Start = None,
     *,
-    raise_limit: bool = False,
+    allow_policy: bool = False,
 ) -> PeekReport:
     """Peek at a queue's first messages. Raises RefusedError without the peek permission."""
     with _audit_message_action(actor, "look", Permission.PEEK, broker, vhost, queue, letters=max_count) as done:
-        report = run_peek(broker, vhost, queue, max_count, offset, by_whom=actor.who, raise_limit=raise_limit)
+        report = run_peek(broker, vhost, queue, max_count, offset, by_whom=actor.who, allow_policy=allow_policy)
         done.detail = _describe_read_and_archived_counts(report.count, report.archived)
     return report
 
@@ -83,7 +83,7 @@ def scan_messages(
         # On RabbitMQ 4.3, requeuing a quorum queue's messages safely needs a temporary policy. The page says so next to
         # the button.
         report = scanning.peek_and_group_messages(
-            broker, vhost, queue, max_count, which=which, by_whom=actor.who, raise_limit=True
+            broker, vhost, queue, max_count, which=which, by_whom=actor.who, allow_policy=True
         )
         done.detail = _describe_read_and_archived_counts(report.peek.count, report.peek.archived)
     return report

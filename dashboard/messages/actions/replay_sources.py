@@ -14,7 +14,7 @@ import numpy as np
 from django.http import QueryDict
 
 from brokers.messages.content import load_content_reader
-from brokers.messages.read_decision import prepare_peek
+from brokers.messages.read_decision import decide_read
 from brokers.messages.replay.dry_run import forecast_replay_without_reading
 from brokers.messages.replay.dry_run_report import DryRun
 from brokers.messages.replay.queue_source import describe_replay_refusal
@@ -87,7 +87,7 @@ def find_replay_source(rights: Rights, broker: Broker, params: QueryDict) -> Rep
     request.validate()
     with convert_broker_errors(rights, broker):
         ready = check_source_and_target(rights, broker, request)
-        info, plan = prepare_peek(broker, request.vhost, request.queue, 1, raise_limit=False)
+        info, plan = decide_read(broker, request.vhost, request.queue, 1, allow_policy=False)
     if refusal := describe_replay_refusal(plan, info.facts, request.queue):
         raise ActionRefusedError(refusal)
     if ready is None:

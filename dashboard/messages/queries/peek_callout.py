@@ -9,7 +9,7 @@ from brokers.messages.peek_descriptions import describe_peek, is_peek_harmless
 from brokers.messages.peek_planning import PeekMethod, PeekPlan, QueueProperties
 from brokers.messages.peek_planning import build_peek_plan as plan_of
 from brokers.messages.queue_counts import fetch_live_counts
-from brokers.messages.read_decision import prepare_peek
+from brokers.messages.read_decision import decide_read
 from brokers.messages.unacked import HOW_TO_FREE, count_messages_held_by_consumers, describe_unacked_messages
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
@@ -89,7 +89,7 @@ def fetch_peek_notice(
     reveal a host name.
     """
     try:
-        info, plan = prepare_peek(broker, vhost, queue, number, raise_limit=True)
+        info, plan = decide_read(broker, vhost, queue, number, allow_policy=True)
     except BrokerError as error:
         title, detail = (error.detail, error.remedy) if sees_all_vhosts else (f"Could not query {broker.name}.", "")
         return PeekNotice("critical", title, detail, number, why_no_peek=title, why_no_archive=title, unasked=True)

@@ -91,7 +91,7 @@ def check_failure_queues(
             with suppress(queue_lock.QueueBusyError):
                 counter = FailureCounter(queue, SentMessages(job, watch), depth, depth + removed)
                 read_failure_queue(
-                    broker, vhost, name, counter, is_running=is_running, raise_limit=name == source_queue
+                    broker, vhost, name, counter, is_running=is_running, allow_policy=name == source_queue
                 )
 
 

@@ -13,7 +13,7 @@ from brokers.libraries.failures import hash_body_id
 from brokers.messages import peeking
 from brokers.messages.identity import hash_message
 from brokers.messages.peek_planning import CrashProtection, PeekMethod
-from brokers.messages.read_decision import PeekRefusedError, prepare_peek
+from brokers.messages.read_decision import PeekRefusedError, decide_read
 from brokers.messages.replay import ledger
 from brokers.messages.replay.dead_lettered_again import read_replay_id
 from brokers.messages.replay.spec import parse_replay_spec
@@ -98,14 +98,14 @@ class FailureCounter:
         queue.verified_ms = at_ms
 
 
-def is_harmless_to_read(broker: Broker, vhost: str, queue: str, depth: int, *, raise_limit: bool = False) -> bool:
+def is_harmless_to_read(broker: Broker, vhost: str, queue: str, depth: int, *, allow_policy: bool = False) -> bool:
     """Return whether Warren may peek at a whole queue unasked: no redelivery used, order kept.
 
-    The peek sets no policy, unless `raise_limit` allows a temporary delivery limit.
+    The peek sets no policy, unless `allow_policy` allows a temporary delivery limit.
     """
     if depth > MAX_DEPTH:
         return False
-    info, plan = prepare_peek(broker, vhost, queue, depth, raise_limit=raise_limit)
+    info, plan = decide_read(broker, vhost, queue, depth, allow_policy=allow_policy)
     return (
         (info.facts.queue_type != "quorum" or depth <= MAX_QUORUM_DEPTH)
         and plan.method is PeekMethod.RETURN
@@ -116,12 +116,12 @@ def is_harmless_to_read(broker: Broker, vhost: str, queue: str, depth: int, *, r
 
 
 def read_failure_queue(
-    broker: Broker, vhost: str, name: str, counter: FailureCounter, *, is_running: bool, raise_limit: bool
+    broker: Broker, vhost: str, name: str, counter: FailureCounter, *, is_running: bool, allow_policy: bool
 ) -> None:
     """Classify a failure queue's messages, or mark the queue as unreadable. Raises BrokerError or QueueBusyError."""
     queue, began_ms = counter.queue, clock.now_ms()
     try:
-        if counter.depth and is_harmless_to_read(broker, vhost, name, counter.depth, raise_limit=raise_limit):
+        if counter.depth and is_harmless_to_read(broker, vhost, name, counter.depth, allow_policy=allow_policy):
             peeking.peek_queue(
                 broker,
                 vhost,
@@ -130,7 +130,7 @@ def read_failure_queue(
                 each=lambda one: counter.add(one.raw),
                 job_id=counter.sent.job.pk if is_running else None,
                 by_whom=counter.sent.job.by_whom,
-                raise_limit=raise_limit,
+                allow_policy=allow_policy,
             )
     except (ForbiddenError, PeekRefusedError) as error:
         logger.info("Can't check %s for replayed messages: %s", name, error.detail)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from brokers.messages.peek_descriptions import describe_redelivery_cost
 from brokers.messages.queue_counts import fetch_live_counts
-from brokers.messages.read_decision import prepare_peek
+from brokers.messages.read_decision import decide_read
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 
@@ -14,7 +14,7 @@ _UNKNOWN = "Warren could not check whether this action uses up redeliveries of t
 def fetch_redelivery_warning(broker: Broker, vhost: str, queue: str, removed_count: int = 0) -> str:
     """Return the warning for an action that removes `removed_count` messages, or "" if no others are affected."""
     try:
-        info, plan = prepare_peek(broker, vhost, queue, 1, raise_limit=True)
+        info, plan = decide_read(broker, vhost, queue, 1, allow_policy=True)
     except BrokerError:
         # The error can name the broker's host, which not every user may see.
         return _UNKNOWN
