@@ -151,7 +151,7 @@ def _time_scan(broker: TestBroker, setup: Setup) -> tuple[float, float]:
 
     def run_scan(vhost: str) -> None:
         found = peek_and_group_messages(
-            _get_or_add_broker(broker), vhost, "dead", setup.count, which=PeekFilter(keep=100), allow_policy=True
+            _get_or_add_broker(broker), vhost, "dead", setup.count, which=PeekFilter(keep=100)
         )
         assert sum(group.count for group in found.groups) == setup.count, found.peek.fewer
 

@@ -13,6 +13,7 @@ from brokers.messages.peek_planning import (
     STOPPED_STATES,
     DeadLetterSourceQueue,
     QueueProperties,
+    can_policy_raise_limit,
     compute_delivery_limit,
 )
 from brokers.rabbitmq.amqp.address import Address, find_amqp_address
@@ -24,7 +25,7 @@ from brokers.rabbitmq.management import UNNAMEABLE, Management
 from brokers.rabbitmq.policy import get_effective_value
 from brokers.rabbitmq.response_errors import build_missing_object_error
 from brokers.rabbitmq.structs import AUTO_SCAN_TAG, Overview, Policy, Queue
-from brokers.rabbitmq.vhost_policies import VhostPolicies, is_temporary_policy
+from brokers.rabbitmq.vhost_policies import LIMIT_POLICY_PREFIX, VhostPolicies, is_temporary_policy
 from brokers.registry.connections import get_http_clients, get_management_user_client
 from brokers.registry.details import NodeDetail, QueueDetail
 from brokers.registry.models import Broker, BrokerObject
@@ -52,6 +53,7 @@ class QueueInfo:
     mean_size: int | None = None
     overview: Overview = field(default_factory=Overview)
     record: Queue = field(default_factory=Queue)
+    policies: VhostPolicies = field(default_factory=lambda: VhostPolicies((), ()))
 
     @property
     def consumer_timeout_s(self) -> int:
@@ -98,18 +100,18 @@ def fetch_reported_queue_info(broker: Broker, vhost: str, queue: str, max_count:
     arguments, policy = record.declared_arguments, record.effective_policy or {}
     kind = record.type or str(arguments.get("x-queue-type", "classic"))
     retry = policy.get("delayed-retry-type", arguments.get("x-delayed-retry-type", ""))
+    is_capped = is_limit_capped(reported, policies, version)
+    limit = _compute_effective_delivery_limit(kind, version, arguments, policy)
+    # Warren's permanent policy is known to apply at once, although the broker reports the old limit for some seconds.
+    if is_capped or not (record.policy or "").startswith(LIMIT_POLICY_PREFIX):
+        limit = _pick_lowest_limit(limit, _get_reported_delivery_limit(reported, kind, version))
     facts = QueueProperties(
         version=version,
         queue_type=kind,
         wanted=max_count,
         ready=record.messages_ready,
-        delivery_limit=_pick_lowest_limit(
-            _compute_effective_delivery_limit(kind, version, arguments, policy),
-            _get_reported_delivery_limit(reported, kind, version),
-        ),
-        limit_fixed="x-delivery-limit" in arguments
-        or bool(record.operator_policy or reported.operator_policy)
-        or is_delivery_limit_disabled(policy.get(DELIVERY_LIMIT)),
+        delivery_limit=limit,
+        limit_fixed=is_capped or is_delivery_limit_disabled(policy.get(DELIVERY_LIMIT)),
         sources=_load_dead_letter_source_queues(broker, vhost, queue, version, policies) if kind == "quorum" else (),
         consumers=record.consumers or 0,
         exclusive_queue=record.exclusive is True,
@@ -125,7 +127,17 @@ def fetch_reported_queue_info(broker: Broker, vhost: str, queue: str, max_count:
         has_dead_letter_name=is_named_like_dead_letter_queue(queue),
     )
     size = _compute_mean_size(record)
-    return QueueInfo(facts, record.leader or record.node, policies.find_policy(reported), size, overview, record)
+    return QueueInfo(
+        facts, record.leader or record.node, policies.find_policy(reported), size, overview, record, policies
+    )
+
+
+def is_limit_capped(queue: Queue, policies: VhostPolicies, version: str) -> bool:
+    """Return whether an argument or operator policy keeps every policy from raising a queue's delivery limit."""
+    operator = policies.find_operator_policy(queue)
+    if operator is None and queue.operator_policy:
+        return True  # its definition is unknown
+    return not can_policy_raise_limit(version, queue.declared_arguments, operator.keys if operator else {})
 
 
 def fetch_queue_record(broker: Broker, vhost: str, queue: str) -> Queue:

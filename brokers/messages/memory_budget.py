@@ -29,7 +29,7 @@ logger = logging.getLogger(__name__)
 # Every read may use this much, so that a queue can be sampled and drained even during an alarm.
 MINIMUM: Final = 4 << 20
 # The headroom to assume for a node that doesn't report its memory.
-_ASSUMED_HEADROOM: Final = 100 << 20
+ASSUMED_HEADROOM: Final = 100 << 20
 # The shares of the headroom. A node keeps memory for a while after a peek, and a replay must still read as far.
 PEEK_SHARE: Final = 1 / 3
 REPLAY_SHARE: Final = 0.6
@@ -69,6 +69,11 @@ class MemoryLimit(Enum):
         return f"{subject} stopped after reading {read}, because {self.value}. {ARCHIVE_ADVICE}"
 
 
+def estimate_memory_cost(count: int, size: int, *, is_quorum: bool) -> int:
+    """Return the broker memory needed to deliver, hold and requeue `count` messages with `size` bytes in total."""
+    return count * (_QUORUM_OVERHEAD if is_quorum else _CLASSIC_OVERHEAD) + 2 * size
+
+
 class MemoryBudget:
     """The smallest budget, which is enough to drain a queue.
 
@@ -80,8 +85,7 @@ class MemoryBudget:
     is_quorum = False
 
     def estimate_cost(self, count: int, size: int) -> int:
-        """Return the broker memory needed to deliver, hold and requeue `count` messages with `size` bytes in total."""
-        return count * (_QUORUM_OVERHEAD if self.is_quorum else _CLASSIC_OVERHEAD) + 2 * size
+        return estimate_memory_cost(count, size, is_quorum=self.is_quorum)
 
     def fetch_allowance(self) -> tuple[int, MemoryLimit]:
         """Return how many bytes this read could reserve, and what limits them."""
@@ -176,7 +180,7 @@ class SharedMemoryBudget(MemoryBudget):
         taken = sum({other.queue: other.size for other in others if node in other.nodes}.values())
         known = self._headroom.get(node)
         if known is None:
-            return int(_ASSUMED_HEADROOM * self._share) - taken, MemoryLimit.UNKNOWN
+            return int(ASSUMED_HEADROOM * self._share) - taken, MemoryLimit.UNKNOWN
         # What this read already uses must not count twice.
         budget = int(min(known.initial, known.current + self._row.size) * self._share)
         return budget - taken, MemoryLimit.SHARED if taken > budget / 4 else MemoryLimit.BUDGET

@@ -15,6 +15,7 @@ from brokers.messages.peek_planning import (
     PeekPlan,
     QueueProperties,
     Refusal,
+    needs_policy_consent,
 )
 from brokers.units.plurals import format_count_with_noun
 
@@ -117,6 +118,13 @@ def describe_peek(plan: PeekPlan, facts: QueueProperties, queue: str) -> PeekDes
     if plan.method is PeekMethod.OFFSET:
         return PeekDescription(
             "Peeking changes nothing.", f"{queue} is a stream, so reading does not remove messages.", SAFE
+        )
+    if needs_policy_consent(facts):
+        return PeekDescription(
+            f"Reading {queue} requires a temporary policy.",
+            f"Its messages may be over the delivery limit of {facts.delivery_limit}. The policy raises that limit until "
+            "all messages are back in the queue.",
+            "Requires a policy",
         )
     title, details, label = (_describe_archiving if plan.method is PeekMethod.ARCHIVE else _describe_requeue)(
         plan, facts, queue

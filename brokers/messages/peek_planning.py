@@ -10,14 +10,14 @@ fetching more than 32 messages with basic.get reorders a quorum queue.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Any, Final
 
 from brokers.messages.requeue_rules import DeadLetteredCount, get_requeue_rules
 from brokers.rabbitmq.capabilities import parse_major_minor_version
-from brokers.rabbitmq.derived_policy import is_delivery_limit_disabled
-from brokers.rabbitmq.policy import get_effective_value
+from brokers.rabbitmq.derived_policy import DELIVERY_LIMIT, is_delivery_limit_disabled
+from brokers.rabbitmq.policy import get_effective_value, merge_policy_definitions
 
 # The longest that a message is held. RabbitMQ's own acknowledgment timeout is 30 minutes.
 HELD_AT_MOST_S: Final = 60
@@ -25,6 +25,8 @@ HELD_AT_MOST_S: Final = 60
 ONE_BY_ONE_AT_MOST: Final = 500
 # The default delivery limit of quorum queues since RabbitMQ 4.0.
 DEFAULT_LIMIT: Final = 20
+# No message reaches this limit. It stands for "unlimited" on versions that mishandle -1.
+UNREACHABLE_LIMIT: Final = 1_000_000_000
 STOPPED_STATES: Final = frozenset({"down", "crashed", "stopped", "terminated", "minority", "recovering"})
 
 
@@ -221,6 +223,18 @@ def build_peek_plan(facts: QueueProperties) -> PeekPlan:
     return _plan_quorum_peek(facts, messages, notes)
 
 
+def needs_policy_consent(facts: QueueProperties) -> bool:
+    """Return whether a peek is refused only because the caller didn't allow a temporary policy."""
+    allowed = build_peek_plan(replace(facts, may_raise_limit=True))
+    return build_peek_plan(facts).method is PeekMethod.ARCHIVE and allowed.method is PeekMethod.RETURN
+
+
+def can_policy_raise_limit(version: str, arguments: Mapping[str, Any], operator_policy: Mapping[str, Any]) -> bool:
+    """Return whether a policy can raise a quorum queue's delivery limit, despite its arguments and operator policy."""
+    merged = merge_policy_definitions({DELIVERY_LIMIT: UNREACHABLE_LIMIT}, operator_policy)
+    return compute_delivery_limit(version, arguments, merged) is None
+
+
 def compute_delivery_limit(version: str, arguments: Mapping[str, Any], policy: Mapping[str, Any]) -> int | None:
     """Return a quorum queue's effective delivery limit, or None if it has none.
 
@@ -232,6 +246,8 @@ def compute_delivery_limit(version: str, arguments: Mapping[str, Any], policy: M
     release = parse_major_minor_version(version)
     if not isinstance(limit, int) or isinstance(limit, bool):
         return None if release and release < (4, 0) else DEFAULT_LIMIT
+    if limit >= UNREACHABLE_LIMIT:
+        return None
     return None if limit < 0 and release >= (4, 0) else limit
 
 

@@ -34,7 +34,7 @@ from brokers.messages.queue_counts import (
 from brokers.messages.read_decision import (
     PeekRefusedError,
     apply_temporary_policy,
-    choose_peek_plan,
+    decide_from_info,
     decide_read,
     refresh_queue_counts,
 )
@@ -115,7 +115,7 @@ def peek_queue(
     offset: Start = None,
     *,
     by_whom: str = "",
-    allow_policy: bool = False,
+    allow_policy: bool = True,
     each: Callable[[PeekedMessage], None] | None = None,
     job_id: int | None = None,
     is_canceled: Callable[[], bool] | None = None,
@@ -178,7 +178,7 @@ def _peek_locked_queue(
         # The delivery counts are read from the messages themselves.
         info = replace(info, facts=replace(info.facts, highest_count=None))
         info, plan = apply_temporary_policy(
-            hold, *choose_peek_plan(broker, info, hold.requeued_count, allow_policy=allow_policy)
+            hold, *decide_from_info(broker, info, hold.requeued_count, allow_policy=allow_policy)
         )
         if plan.method is not PeekMethod.RETURN:
             raise PeekRefusedError(plan, info.facts, queue)
@@ -346,7 +346,7 @@ class _PeekRun:
         if not self.has_tried_safety_queue:
             self.has_tried_safety_queue = True
             info = replace(self.info, facts=replace(self.info.facts, highest_count=times))
-            _, plan = apply_temporary_policy(self.hold, *choose_peek_plan(self.broker, info, 0, allow_policy=False))
+            _, plan = apply_temporary_policy(self.hold, *decide_from_info(self.broker, info))
             if plan.guard is CrashProtection.SAFETY_QUEUE:
                 self.report.plan, self.guard, self.head_count = plan, plan.guard, self.head_count or 0
                 reader.set_prefetch(compute_prefetch(plan, self.info))

@@ -1,8 +1,13 @@
-"""Decides how a queue can be read."""
+"""Decides how a queue can be read. Pages, scripts, jobs, automatic scans and replay outcomes all use `decide_read`.
+
+Callers don't choose a method. A script that didn't allow a policy only rules out raising the delivery limit, and a read
+that nobody requested checks `ReadDecision.is_harmless` or `is_free` first.
+"""
 
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import NamedTuple
 
 from brokers import clock
 from brokers.messages import facts, queue_lock
@@ -17,6 +22,7 @@ from brokers.messages.peek_planning import (
     PeekMethod,
     PeekPlan,
     QueueProperties,
+    needs_policy_consent,
 )
 from brokers.messages.peek_planning import build_peek_plan as plan_of
 from brokers.messages.queue_counts import (
@@ -33,23 +39,43 @@ _FEW = 100
 _COUNTED_AFTER_MS = 15_000
 
 
+class ReadDecision(NamedTuple):
+    """A queue's details, and the plan for reading it."""
+
+    info: facts.QueueInfo
+    plan: PeekPlan
+
+    @property
+    def is_harmless(self) -> bool:
+        """Whether a read keeps all messages in order and uses up no redelivery. It may set a temporary policy."""
+        plan = self.plan
+        return (
+            plan.method is PeekMethod.RETURN
+            and plan.guard in {CrashProtection.NONE, CrashProtection.RAISED_LIMIT}
+            and plan.changes.order
+            and plan.returns_left is None
+        )
+
+    @property
+    def is_free(self) -> bool:
+        """Whether a read is harmless without a policy, even if Warren is killed while reading."""
+        return self.is_harmless and self.plan.guard is CrashProtection.NONE
+
+
 class PeekRefusedError(MessagesError):
-    """The queue can't be peeked at, or its messages can only be read by archiving them."""
+    """The queue can't be peeked at. If `needs_policy` is true, it could be if the caller allowed a policy."""
 
     def __init__(self, plan: PeekPlan, facts: QueueProperties, queue: str) -> None:
         wording = describe_peek(plan, facts, queue)
         super().__init__(wording.title, wording.detail)
         self.plan = plan
+        self.needs_policy = needs_policy_consent(facts)
 
 
 def plan_peek(
-    broker: Broker, vhost: str, queue: str, max_count: int, *, allow_policy: bool = False
+    broker: Broker, vhost: str, queue: str, max_count: int, *, allow_policy: bool = True
 ) -> tuple[QueueProperties, PeekPlan]:
-    """Return a queue's details and a plan for peeking at it, without reading any messages.
-
-    If `allow_policy` is true, the plan may use a temporary policy to raise the queue's delivery limit. Raises
-    BrokerError.
-    """
+    """Return the decision for a preview, which also predicts a change of order. Raises BrokerError."""
     info, plan = decide_read(broker, vhost, queue, max_count, allow_policy=allow_policy)
     if Note.CONSUMERS in plan.notes:
         info = fetch_live_counts(broker, vhost, queue, info)
@@ -75,10 +101,8 @@ def apply_temporary_policy(
     return info, plan_of(info.facts)
 
 
-def decide_read(
-    broker: Broker, vhost: str, queue: str, max_count: int, *, allow_policy: bool
-) -> tuple[facts.QueueInfo, PeekPlan]:
-    """Fetch a queue's details and return them with a plan for reading it. Raises BrokerError."""
+def decide_read(broker: Broker, vhost: str, queue: str, max_count: int, *, allow_policy: bool = True) -> ReadDecision:
+    """Fetch a queue's details and decide how to read it, without reading a message. Raises BrokerError."""
     info = facts.fetch_queue_info(broker, vhost, queue, max_count)
     before = queue_lock.load_queue_hold(broker, vhost, queue)
     settled = clock.now_ms() - (before.peeked_ms or 0) > _COUNTED_AFTER_MS
@@ -86,24 +110,29 @@ def decide_read(
     if not get_requeue_rules(info.facts.version).carries_count and not gone:
         # Reuse the last peek's delivery count, unless messages have left the queue since.
         info = replace(info, facts=replace(info.facts, highest_count=before.head_count))
-    info, plan = choose_peek_plan(broker, info, before.returned, allow_policy=allow_policy)
-    if plan.archive_reason is ArchiveReason.OVER_LIMIT and facts.is_new_queue_without_sources(broker, vhost, queue):
-        info = replace(info, facts=replace(info.facts, sources=()))
-        return choose_peek_plan(broker, info, before.returned, allow_policy=allow_policy)
-    return info, plan
+    decision = decide_from_info(broker, info, before.returned, allow_policy=allow_policy)
+    may_be_over = decision.plan.archive_reason is ArchiveReason.OVER_LIMIT
+    if may_be_over and facts.is_new_queue_without_sources(broker, vhost, queue):
+        info = replace(info, facts=replace(decision.info.facts, sources=()))
+        return decide_from_info(broker, info, before.returned, allow_policy=allow_policy)
+    return decision
 
 
-def choose_peek_plan(
-    broker: Broker, info: facts.QueueInfo, returned: int, *, allow_policy: bool
-) -> tuple[facts.QueueInfo, PeekPlan]:
-    """Plan a peek. The plan may use a temporary policy if `allow_policy` is set or if that is much faster."""
+def decide_from_info(
+    broker: Broker, info: facts.QueueInfo, requeued: int = 0, *, allow_policy: bool = True
+) -> ReadDecision:
+    """Decide from details that the caller has fetched or updated. Raises BrokerError.
+
+    `requeued` is how far earlier reads went. Without `allow_policy`, a long read can still get a safety queue, because
+    scripts that were written for 1.0 rely on it.
+    """
     plan = plan_of(info.facts)
     if plan.guard is CrashProtection.ONE_AT_A_TIME and not info.facts.may_write_policies:
-        many = plan.method is PeekMethod.ARCHIVE or max(plan.messages, returned) > _FEW
+        many = plan.method is PeekMethod.ARCHIVE or max(plan.messages, requeued) > _FEW
         if (many or allow_policy) and facts.can_set_policies(broker):
             info = replace(info, facts=replace(info.facts, may_write_policies=True, may_raise_limit=allow_policy))
             plan = plan_of(info.facts)
-    return info, plan
+    return ReadDecision(info, plan)
 
 
 def refresh_queue_counts(connection: Connection, queue: str, info: facts.QueueInfo) -> facts.QueueInfo:

@@ -17,6 +17,8 @@ from brokers.rabbitmq.structs import Policy, Queue
 
 # The name prefix of Warren's guard policies. A random suffix follows.
 GUARD_NAME = "warren-look-"
+# The name prefix of the permanent policies that remove one queue's delivery limit. They count like any other policy.
+LIMIT_POLICY_PREFIX = "no-delivery-limit-"
 
 
 def is_temporary_policy(policy: str | None) -> bool:
@@ -45,12 +47,13 @@ class VhostPolicies:
         """Return the policy that applies to a queue, if any."""
         return self._pick_effective_policy(self.policies, queue, queue.policy)
 
+    def find_operator_policy(self, queue: Queue) -> Policy | None:
+        return self._pick_effective_policy(self.operator_policies, queue, queue.operator_policy)
+
     def apply_to_queue(self, queue: Queue) -> Queue:
         """Return a copy of the queue with its current policies and effective definition."""
-        policy, operator = (
-            self.find_policy(queue),
-            self._pick_effective_policy(self.operator_policies, queue, queue.operator_policy),
-        )
+        policy = self.find_policy(queue)
+        operator = self.find_operator_policy(queue)
         return msgspec.structs.replace(
             queue,
             policy=policy.name if policy else None,

@@ -11,7 +11,6 @@ from collections import defaultdict
 
 from brokers.messages import peeking
 from brokers.messages.memory_budget import count_messages_that_fit
-from brokers.messages.peek_planning import CrashProtection, PeekMethod
 from brokers.messages.peeking import PeekedMessage
 from brokers.messages.queue_counts import fetch_live_counts
 from brokers.messages.queue_lock import QueueBusyError
@@ -93,14 +92,13 @@ def _find_reason_to_skip_search(target: Broker, vhost: str, queues: tuple[str, .
     if len(queues) != 1:
         return TargetSearchResult.SEVERAL_QUEUES if queues else TargetSearchResult.NO_QUEUE
     [queue] = queues
-    info, plan = decide_read(target, vhost, queue, _READ_AT_MOST, allow_policy=False)
+    decision = decide_read(target, vhost, queue, _READ_AT_MOST)
+    info = decision.info
     # The management API reports a consumer seconds late, and "not found" only counts if there is none.
     facts = fetch_live_counts(target, vhost, queue, info).facts
-    free = facts.delivery_limit is None or not plan.changes.delivery_count
-    returned = plan.method is PeekMethod.RETURN and plan.guard is CrashProtection.NONE and plan.changes.order
     if facts.consumers:
         return TargetSearchResult.HAS_CONSUMERS
-    if not (returned and free):
+    if not decision.is_free:
         return TargetSearchResult.UNSAFE
     ready = facts.ready or 0
     fits = ready < _READ_AT_MOST and count_messages_that_fit(target, info, ready) == ready

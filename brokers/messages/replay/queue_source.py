@@ -22,8 +22,7 @@ from brokers.messages.peek_planning import (
     RequeueMethod,
     can_requeue_safely,
 )
-from brokers.messages.peek_planning import build_peek_plan as plan_of
-from brokers.messages.read_decision import apply_temporary_policy
+from brokers.messages.read_decision import apply_temporary_policy, decide_from_info
 from brokers.messages.reader import Reader
 from brokers.messages.replay.batch import NOT_CHOSEN, NOT_SENT, Batch, ReplayMessage, SourceMessage
 from brokers.messages.replay.ledger import MessageOutcome
@@ -269,7 +268,7 @@ class QueueSource:
         info = replace(
             self.info, facts=replace(self.info.facts, highest_count=archive_storage.read_delivery_count(message) or 0)
         )
-        self.info, self.plan = apply_temporary_policy(self.hold, *_plan_how_to_read_queue(self._broker, info))
+        self.info, self.plan = apply_temporary_policy(self.hold, *decide_from_info(self._broker, info))
         self.reader.set_prefetch(self.prefetch_count)
 
     def _hold_or_archive_messages(self, consumer: ConsumerChannel, messages: Sequence[Delivery], why: str) -> None:
@@ -352,7 +351,7 @@ def lock_source_queue(
         if not get_requeue_rules(info.facts.version).carries_count:
             # Before RabbitMQ 4.3, the first message has the highest delivery count.
             info = replace(info, facts=replace(info.facts, highest_count=highest_count))
-        info, plan = _plan_how_to_read_queue(broker, info)
+        info, plan = decide_from_info(broker, info)
         refusal = describe_replay_refusal(plan, info.facts, queue)
         if refusal:
             raise ReplayError(refusal)
@@ -368,15 +367,3 @@ def describe_replay_refusal(plan: PeekPlan, queue_facts: QueueProperties, queue:
     if plan.method is PeekMethod.OFFSET:
         return f"{queue} is a stream, so its messages can't be removed. Export them and publish the export instead."
     return ""
-
-
-def _plan_how_to_read_queue(broker: Broker, info: facts.QueueInfo) -> tuple[facts.QueueInfo, PeekPlan]:
-    """Decide how to read the queue safely, and return the updated queue info with the plan.
-
-    The plan includes a temporary policy if one is needed and Warren has permission to set policies.
-    """
-    plan = plan_of(info.facts)
-    if plan.guard not in {CrashProtection.NONE, CrashProtection.HEAD_FIRST} and facts.can_set_policies(broker):
-        info = replace(info, facts=replace(info.facts, may_write_policies=True, may_raise_limit=True))
-        plan = plan_of(info.facts)
-    return info, plan

@@ -38,7 +38,6 @@ def read_queue(running: RunningJob, broker: Broker, each: Callable[[PeekedMessag
             queue,
             limit,
             by_whom=running.job.by_whom,
-            allow_policy=True,
             each=lambda message: run_unless_stopped(each, message),
             is_canceled=is_canceled,
         )

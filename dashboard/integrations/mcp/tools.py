@@ -203,7 +203,7 @@ def failed_messages(broker: str, vhost: str, queue: str, count: Count = 500) -> 
     limit = max(1, min(count, _READ_AT_MOST))
     link = asker.build_url(build_queue_url(row.pk, vhost, queue))
     try:
-        _, plan = messages.choose_peek_method(asker.actor, row, vhost, queue, limit, allow_policy=True)
+        _, plan = messages.choose_peek_method(asker.actor, row, vhost, queue, limit)
         if plan.method is PeekMethod.ARCHIVE:
             raise ToolCallError(
                 f"Nothing was read: requeuing could push messages over the delivery limit of {queue} and destroy them. "

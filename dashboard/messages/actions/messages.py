@@ -44,7 +44,7 @@ from dashboard.messages.actions.replay_request import LONGEST_NAME, TOO_LONG
 
 
 def choose_peek_method(
-    actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, *, allow_policy: bool = False
+    actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, *, allow_policy: bool = True
 ) -> tuple[QueueProperties, PeekPlan]:
     """Return a queue's properties and a plan for how to peek at its messages.
 
@@ -63,7 +63,7 @@ def peek_at_messages(
     max_count: int,
     offset: Start = None,
     *,
-    allow_policy: bool = False,
+    allow_policy: bool = True,
 ) -> PeekReport:
     """Peek at a queue's first messages. Raises RefusedError without the peek permission."""
     with _audit_message_action(actor, "look", Permission.PEEK, broker, vhost, queue, letters=max_count) as done:
@@ -82,9 +82,7 @@ def scan_messages(
     with _audit_message_action(actor, "look", Permission.PEEK, broker, vhost, queue, letters=max_count) as done:
         # On RabbitMQ 4.3, requeuing a quorum queue's messages safely needs a temporary policy. The page says so next to
         # the button.
-        report = scanning.peek_and_group_messages(
-            broker, vhost, queue, max_count, which=which, by_whom=actor.who, allow_policy=True
-        )
+        report = scanning.peek_and_group_messages(broker, vhost, queue, max_count, which=which, by_whom=actor.who)
         done.detail = _describe_read_and_archived_counts(report.peek.count, report.peek.archived)
     return report
 

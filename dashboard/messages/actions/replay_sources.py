@@ -87,7 +87,7 @@ def find_replay_source(rights: Rights, broker: Broker, params: QueryDict) -> Rep
     request.validate()
     with convert_broker_errors(rights, broker):
         ready = check_source_and_target(rights, broker, request)
-        info, plan = decide_read(broker, request.vhost, request.queue, 1, allow_policy=False)
+        info, plan = decide_read(broker, request.vhost, request.queue, 1)
     if refusal := describe_replay_refusal(plan, info.facts, request.queue):
         raise ActionRefusedError(refusal)
     if ready is None:

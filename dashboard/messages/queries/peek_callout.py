@@ -89,7 +89,7 @@ def fetch_peek_notice(
     reveal a host name.
     """
     try:
-        info, plan = decide_read(broker, vhost, queue, number, allow_policy=True)
+        info, plan = decide_read(broker, vhost, queue, number)
     except BrokerError as error:
         title, detail = (error.detail, error.remedy) if sees_all_vhosts else (f"Could not query {broker.name}.", "")
         return PeekNotice("critical", title, detail, number, why_no_peek=title, why_no_archive=title, unasked=True)

@@ -93,7 +93,7 @@ def _find_message(request: HttpRequest, broker: Broker, vhost: str, queue: str, 
     except ValueError as error:
         raise ActionRefusedError("The stream offset is invalid. Peek again.") from error
     peek = acting.peek_at_messages(
-        get_request_actor(request), broker, vhost, queue, _parse_message_position(request), start, allow_policy=True
+        get_request_actor(request), broker, vhost, queue, _parse_message_position(request), start
     )
     for found in peek.messages:
         if found.digest == digest:

@@ -91,7 +91,7 @@ def test_temporary_policy_keeps_the_settings(
     def record_winning_policy(_: object) -> None:
         seen.append(max(production_broker.api("GET", policies), key=lambda policy: policy["priority"]))
 
-    peek_queue(registered, production_vhost, "dead", 2, by_whom="test", allow_policy=True, each=record_winning_policy)
+    peek_queue(registered, production_vhost, "dead", 2, by_whom="test", each=record_winning_policy)
     assert seen[0]["name"].startswith("warren-look-")
     assert seen[0]["definition"].items() >= expected.items()
     assert replay(registered, production_vhost).state == "done"

@@ -121,7 +121,7 @@ def test_peeking_keeps_messages_that_exceed_the_delivery_limit(broker: TestBroke
     dead_letter_by_delivery_limit(build_amqp_address(broker, vhost), "quorum")
     here = register_test_broker(broker)
     for _ in range(5):
-        found = peeking.peek_queue(here, vhost, "dlq", 10, allow_policy=True)
+        found = peeking.peek_queue(here, vhost, "dlq", 10)
         assert [(one.raw.body, one.delivery_count) for one in found.messages] == [(b"0", 21), (b"1", 21), (b"2", 21)]
         assert not broker.api("GET", f"policies/{vhost}")
 

@@ -65,7 +65,7 @@ def test_only_the_selected_one_of_two_identical_messages_is_sent(broker, vhost, 
     for body in (b"a", b"a", b"b"):
         shop.channel.basic_publish("", "dead", body, pika.BasicProperties(delivery_mode=2))
     shop.wait("dead", 3)
-    found = peek_and_group_messages(source, vhost, "dead", 3, which=PeekFilter(keep=3), allow_policy=True).messages
+    found = peek_and_group_messages(source, vhost, "dead", 3, which=PeekFilter(keep=3)).messages
     assert found[0].digest == found[1].digest
     chosen = MessageSelection(digests=(found[0].digest, found[2].digest))
     job = run_job_inline(enqueue_replay(source, vhost, canary=1, select=chosen, target=Target("queue", queue="work")))

@@ -140,10 +140,10 @@ def test_quorum_queue_keeps_its_order_unless_warren_warns(any_broker, vhost, hea
         fill_queue(any_broker, vhost, queue, "quorum", [512] * COUNT)
         wait_until(lambda name=queue: fetch_queue_record(row, vhost, name).messages == COUNT, 30, "statistics")
         headroom[0] = 1 << 30
-        assert peek_queue(row, vhost, queue, COUNT, allow_policy=True).count == COUNT
+        assert peek_queue(row, vhost, queue, COUNT).count == COUNT
         headroom[0] = free
-        assert plan_peek(row, vhost, queue, 10, allow_policy=True)[1].changes.order is is_kept
-        assert peek_queue(row, vhost, queue, 10, allow_policy=True).plan.changes.order is is_kept
+        assert plan_peek(row, vhost, queue, 10)[1].changes.order is is_kept
+        assert peek_queue(row, vhost, queue, 10).plan.changes.order is is_kept
         positions = consume_positions(any_broker, vhost, queue, COUNT)
         assert (positions if is_kept else sorted(positions)) == list(range(COUNT))
 

@@ -1,0 +1,146 @@
+"""Plans the permanent policy that removes the delivery limit of one dead-letter queue.
+
+Warren never deletes this policy by itself. Delivery counts keep rising under it, so once the limit is back, the next
+requeue can destroy the messages.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+import shlex
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from typing import Any, Final
+
+from brokers.messages import facts
+from brokers.messages.peek_planning import UNREACHABLE_LIMIT
+from brokers.messages.queue_counts import fetch_live_counts
+from brokers.messages.requeue_rules import get_requeue_rules
+from brokers.rabbitmq.derived_policy import DELIVERY_LIMIT, is_delivery_limit_disabled
+from brokers.rabbitmq.structs import Policy
+from brokers.rabbitmq.vhost_policies import LIMIT_POLICY_PREFIX
+from brokers.registry.models import Broker
+
+# High enough that a later catch-all policy doesn't bring the limit back, and below Warren's temporary policies.
+_PRIORITY: Final = 90
+_MAX_NAME_BYTES: Final = 255
+
+
+class LimitPolicyState(StrEnum):
+    NOT_NEEDED = "not_needed"
+    UNAVAILABLE = "unavailable"  # the queue has a limit, which a policy can't or mustn't remove
+    OFFERED = "offered"
+    APPLIED = "applied"
+    OUTDATED = "outdated"  # the policy that it copied has changed
+    OVERRIDDEN = "overridden"  # it exists, but no longer removes the limit
+
+
+@dataclass(frozen=True, slots=True)
+class LimitPolicyPlan:
+    """Whether a permanent policy would help a queue.
+
+    - `policy` is the policy to save, or None if there is nothing to do.
+    - `copied` is the policy whose settings it keeps, and `current` is the policy that applies now.
+    - `can_apply` is false if the management user lacks the policymaker tag. Show `command` instead.
+    """
+
+    state: LimitPolicyState
+    detail: str
+    policy: Policy | None = None
+    copied: Policy | None = None
+    current: Policy | None = None
+    can_apply: bool = False
+
+    @property
+    def values(self) -> dict[str, Any]:
+        """The input of the `policy.set` operation."""
+        names = ("vhost", "name", "pattern", "apply_to", "priority", "definition")
+        return {name: getattr(self.policy, name) for name in names} if self.policy else {}
+
+    @property
+    def command(self) -> str:
+        policy = self.policy
+        if policy is None:
+            return ""
+        options = [f"--vhost={policy.vhost}", f"--priority={policy.priority}", f"--apply-to={policy.apply_to}"]
+        return shlex.join(["rabbitmqctl", "set_policy", *options, policy.name, policy.pattern, json.dumps(policy.keys)])
+
+
+def fetch_limit_policy_plan(broker: Broker, vhost: str, queue: str) -> LimitPolicyPlan:
+    """Plan the policy from the broker's current state. Raises BrokerError."""
+    info = facts.fetch_queue_info(broker, vhost, queue, 1)
+    if info.facts.delivery_limit is not None:
+        info = fetch_live_counts(broker, vhost, queue, info)
+    plan = plan_limit_policy(info)
+    return replace(plan, can_apply=plan.policy is not None and facts.can_set_policies(broker))
+
+
+def plan_limit_policy(info: facts.QueueInfo) -> LimitPolicyPlan:
+    """Plan the policy without a request. This doesn't determine `can_apply`."""
+    queue = info.record
+    limit = info.facts.delivery_limit
+    name = build_limit_policy_name(queue.name)
+    existing = next((policy for policy in info.policies.policies if policy.name == name), None)
+    if limit is None and (existing is None or existing != info.policy):
+        return LimitPolicyPlan(LimitPolicyState.NOT_NEEDED, f"{queue.name} has no delivery limit.")
+    if limit is not None and (obstacle := _find_obstacle(info)):
+        return LimitPolicyPlan(LimitPolicyState.UNAVAILABLE, obstacle)
+    others = tuple(policy for policy in info.policies.policies if policy is not existing)
+    copied = replace(info.policies, policies=others).find_policy(queue)
+    policy = _build_policy(info, name, copied)
+    if existing is None:
+        state = LimitPolicyState.OFFERED
+        detail = f"{queue.name} has a delivery limit of {limit:,}, so a requeue can destroy its messages."
+    elif limit is not None:
+        state = LimitPolicyState.OVERRIDDEN
+        detail = f"The policy {name} no longer removes the delivery limit, so a requeue can destroy the messages."
+    elif changed := _list_changed_keys(existing, policy):
+        state = LimitPolicyState.OUTDATED
+        source = f"differs from {copied.name}, which it overrides" if copied else "has settings of a former policy"
+        detail = f"The policy {name} {source}: {', '.join(changed)}."
+    else:
+        detail = f"The policy {name} removes the delivery limit of {queue.name}."
+        return LimitPolicyPlan(LimitPolicyState.APPLIED, detail, copied=copied, current=existing)
+    return LimitPolicyPlan(state, detail, policy, copied, info.policy)
+
+
+def build_limit_policy_name(queue: str) -> str:
+    name = f"{LIMIT_POLICY_PREFIX}{queue}"
+    if len(name.encode()) > _MAX_NAME_BYTES or not name.isprintable() or name != name.strip():
+        return f"{LIMIT_POLICY_PREFIX}{hashlib.sha256(queue.encode()).hexdigest()[:16]}"
+    return name
+
+
+def _build_policy(info: facts.QueueInfo, name: str, copied: Policy | None) -> Policy:
+    # RabbitMQ 3.x rejects -1. With -1, 4.0 requeues to the tail, so other tools would reorder the queue.
+    limit = -1 if get_requeue_rules(info.facts.version).is_nack_free else UNREACHABLE_LIMIT
+    return Policy(
+        vhost=info.record.vhost,
+        name=name,
+        pattern=f"^{re.escape(info.record.name)}$",
+        apply_to="queues",
+        priority=max(_PRIORITY, copied.priority + 1) if copied else _PRIORITY,
+        definition={**(copied.keys if copied else {}), DELIVERY_LIMIT: limit},
+    )
+
+
+def _list_changed_keys(existing: Policy, wanted: Policy) -> list[str]:
+    names = {*existing.keys, *wanted.keys} - {DELIVERY_LIMIT}
+    return sorted(name for name in names if existing.keys.get(name) != wanted.keys.get(name))
+
+
+def _find_obstacle(info: facts.QueueInfo) -> str:
+    queue = info.record
+    if info.facts.queue_type != "quorum":
+        return "Remove the delivery limit from the queue’s arguments or policy."
+    if facts.is_limit_capped(queue, info.policies, info.facts.version):
+        if "x-delivery-limit" in queue.declared_arguments:
+            return "A policy can’t override the queue’s x-delivery-limit argument. Declare the queue without it."
+        return f"A policy can’t override the operator policy {queue.operator_policy}. Exclude the queue from it."
+    if info.policy and is_delivery_limit_disabled(info.policy.keys.get(DELIVERY_LIMIT)):
+        return f"An application may depend on the exact limit in the policy {info.policy.name}, so Warren keeps it."
+    if info.facts.consumers:
+        return "The queue has consumers, which could retry a failing message forever without a delivery limit."
+    return ""

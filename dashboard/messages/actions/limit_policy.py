@@ -1,0 +1,44 @@
+"""Previews and saves the permanent policy that removes a dead-letter queue's delivery limit."""
+
+from __future__ import annotations
+
+from brokers.auto_scans.models import AutoScanQueue
+from brokers.messages.limit_policy import LimitPolicyPlan, fetch_limit_policy_plan
+from brokers.rabbitmq.operations.table import OPERATIONS
+from brokers.registry.models import Broker
+from dashboard.accounts.audit import ActionRefusedError, Actor
+from dashboard.accounts.guards import require_vhost_access
+from dashboard.common.confirmations.contract import NO_CONSENT, Consent
+from dashboard.common.failures import convert_broker_errors
+from dashboard.operations.actions import operations
+
+SET_POLICY = OPERATIONS["policy.set"]
+
+
+def preview_limit_policy(actor: Actor, broker: Broker, vhost: str, queue: str) -> LimitPolicyPlan:
+    """Raises RefusedError and ActionRefusedError."""
+    require_vhost_access(actor.rights, broker, vhost)
+    with convert_broker_errors(actor.rights, broker):
+        return fetch_limit_policy_plan(broker, vhost, queue)
+
+
+def apply_limit_policy(
+    actor: Actor, broker: Broker, vhost: str, queue: str, consent: Consent = NO_CONSENT
+) -> operations.OperationResult:
+    """Create or update the policy, with the permission, audit entry and undo of any other policy.
+
+    Raises RefusedError and ActionRefusedError. An update that copies a lower length limit can drop messages, and then
+    raises ConfirmationRequiredError.
+    """
+    operations.require_permission(actor, broker, SET_POLICY.name, SET_POLICY, {"vhost": vhost, "name": queue})
+    plan = preview_limit_policy(actor, broker, vhost, queue)
+    if plan.policy is None:
+        raise ActionRefusedError(f"{plan.detail} Nothing was changed.")
+    if not plan.can_apply:
+        raise ActionRefusedError(
+            f"Warren’s management user lacks the policymaker tag. Run this instead: {plan.command}"
+        )
+    result = operations.run(actor, broker, SET_POLICY, plan.values, consent)
+    # An automatic scan that the limit blocked is due again.
+    AutoScanQueue.objects.filter(broker=broker, vhost=vhost, queue=queue).update(fingerprint="", reason="", remedy="")
+    return result
