@@ -122,8 +122,8 @@ def describe_peek(plan: PeekPlan, facts: QueueProperties, queue: str) -> PeekDes
     if needs_policy_consent(facts):
         return PeekDescription(
             f"Reading {queue} requires a temporary policy.",
-            f"Its messages may be over the delivery limit of {facts.delivery_limit}. The policy raises that limit until "
-            "all messages are back in the queue.",
+            f"Its messages may be over the delivery limit of {facts.delivery_limit}. The policy raises that limit "
+            "until all messages are back in the queue.",
             "Requires a policy",
         )
     title, details, label = (_describe_archiving if plan.method is PeekMethod.ARCHIVE else _describe_requeue)(

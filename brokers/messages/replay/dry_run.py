@@ -67,7 +67,7 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
     that message is archived, because requeuing would destroy it. Raises BrokerError or ReplayError.
     """
     max_count = min(spec.first or EXAMINED_AT_MOST, EXAMINED_AT_MOST) if spec.select.selects_all else EXAMINED_AT_MOST
-    info, plan = decide_read(broker, spec.vhost, spec.queue, max_count, allow_policy=False)
+    info, plan = decide_read(broker, spec.vhost, spec.queue, max_count, allow_policy=spec.allow_policy)
     facts = info.facts
     total = facts.ready or 0
     refusal = describe_replay_refusal(plan, facts, spec.queue)
@@ -93,7 +93,15 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
         )
 
     with _open_forecast(spec, broker, where, load_redelivery_tracker(broker, spec.vhost, spec.queue)) as forecast:
-        peek = peeking.peek_queue(broker, spec.vhost, spec.queue, max_count, by_whom=by_whom, each=add_to_forecast)
+        peek = peeking.peek_queue(
+            broker,
+            spec.vhost,
+            spec.queue,
+            max_count,
+            by_whom=by_whom,
+            allow_policy=spec.allow_policy,
+            each=add_to_forecast,
+        )
     counted, why = peek.facts, peek.warning
     if peek.memory_limit and spec.select.selects_all:
         why = "The broker’s free memory limited the dry run. The job needs memory only for messages that stay."

@@ -155,6 +155,8 @@ class Spec(msgspec.Struct, frozen=True, omit_defaults=True):
     # The job's attachment has an edit, which is published in place of the one selected message.
     is_edited: bool = False
     pause_on_failures: bool = False
+    # Whether the dry run and the outcome's peeks may raise a delivery limit. The job itself always may.
+    allow_policy: bool = False
     # The most replayed messages that may be waiting in a target queue.
     max_backlog: int | None = None
     # Keyed by path. See `header_edits`.

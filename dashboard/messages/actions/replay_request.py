@@ -80,6 +80,7 @@ class ReplayRequest:
     from_archive: bool = False
     often: bool = False
     pause_on_failures: bool = False
+    allow_policy: bool = True
     max_backlog: int | None = None
     keep_routing_key: bool = False
     header_edits: Mapping[str, HeaderChoice] = field(default_factory=dict)
@@ -208,6 +209,7 @@ class ReplayRequest:
             from_archive=self.from_archive,
             is_edited=self.edit is not None,
             pause_on_failures=self.pause_on_failures,
+            allow_policy=self.allow_policy,
             max_backlog=self.max_backlog,
             header_edits={path: action for path, action in sorted(self.header_edits.items()) if action != "keep"},
         )
