@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from django.db.models import Count, QuerySet
 
-from brokers.auto_scans.models import CollectedQueue, FollowMode
+from brokers.auto_scans.models import AutoScanSchedule, CollectedQueue, FollowMode
 from brokers.messages.archive_storage import get_stored_messages
 from brokers.registry.models import Broker
 
@@ -31,3 +31,4 @@ def load_collected_counts(broker: Broker) -> dict[tuple[str, str], int]:
 def request_collecting(broker_id: int, vhost: str, queue: str) -> None:
     """Give a collected queue its turn now, instead of when its metrics show new messages."""
     CollectedQueue.objects.filter(broker=broker_id, vhost=vhost, queue=queue, reason="").update(attempted_ms=0)
+    AutoScanSchedule.objects.filter(broker=broker_id).update(collect_due_ms=0)

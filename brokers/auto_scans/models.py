@@ -39,10 +39,11 @@ class AutoScanRule(models.Model):
 
 
 class AutoScanSchedule(models.Model):
-    """When a broker's budget allows the next automatic scan."""
+    """When a broker's budget allows the next automatic scan, and when to check its collected queues."""
 
     broker = models.OneToOneField(Broker, on_delete=models.CASCADE, primary_key=True, related_name="auto_scan_schedule")
     due_ms = models.BigIntegerField(default=0)
+    collect_due_ms = models.BigIntegerField(default=0, db_default=0)
 
 
 class AutoScanQueue(models.Model):
@@ -85,6 +86,8 @@ class CollectedQueue(models.Model):
     vhost = models.CharField(max_length=255)
     queue = models.CharField(max_length=255)
     confirmed_ms = models.BigIntegerField(default=0)
+    # When the messages that were already in the queue had all been collected.
+    backlog_collected_ms = models.BigIntegerField(null=True)
     # The queue's message TTL when it was last checked.
     ttl_ms = models.BigIntegerField(null=True)
     # When the queue last had its turn. 0 requests a turn at once.
@@ -96,9 +99,9 @@ class CollectedQueue(models.Model):
     # Why collecting has stopped, and what would change that.
     reason = models.TextField(blank=True, default="")
     remedy = models.TextField(blank=True, default="")
-    # As in `AutoScanQueue`.
-    held_ms = models.BigIntegerField(default=0)
-    needed_ms = models.BigIntegerField(default=0)
+    # A user's action needs the queue until this time.
+    needed_until_ms = models.BigIntegerField(default=0)
+    # The lease of the job that is reading the queue.
     claim = models.CharField(max_length=16, blank=True, default="")
     claimed_until_ms = models.BigIntegerField(default=0)
 
