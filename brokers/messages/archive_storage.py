@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
-from django.db import transaction
+from django.db import connection, transaction
 from django.db.models import QuerySet
 
 from brokers import clock
 from brokers.content.decoding.values import MAX_BYTES
 from brokers.jobs.models import Job
+from brokers.messages.archive import segments
+from brokers.messages.archive.contents import load_contents
+from brokers.messages.archive.place_field import SEALED_PLACES
+from brokers.messages.archive.signals import archive_changed, messages_stored
 from brokers.messages.archive_notes import ArchiveNote
-from brokers.messages.content import load_content_reader
+from brokers.messages.content import ContentReader, load_content_reader
 from brokers.messages.durable_commits import durable_commits
 from brokers.messages.identity import compute_digest_ignoring_dead_lettering, hash_message
-from brokers.messages.models import ArchivedMessage, Place
+from brokers.messages.models import WITH_CONTENT, ArchivedMessage, Place
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import decode_headers, edit_properties
@@ -26,6 +30,15 @@ from brokers.registry.models import Broker
 _BATCH_BYTES = 32 << 20
 # A message that was dead-lettered into a safety queue has that queue's name as its routing key.
 _SAFETY_QUEUE = b"warren.safety."
+# `bulk_create` takes several times as long as everything else that archiving does with a message.
+_INSERT = """
+    INSERT INTO letters_inboxletter (
+        exchange, routing_key, properties, body, acknowledged,
+        broker_id, vhost, queue, taken_ms, taken_by, place, expires_ms,
+        size, properties_size, group_key, digest, rescue_digest, redelivered, delivery_count, note, doubt,
+        segment_id, slot
+    ) VALUES ({0}, {0}, {0}, {0}, FALSE, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s)
+"""
 IN_DOUBT = "This message may already be back in its queue: Warren stopped before the broker confirmed it."
 
 
@@ -36,7 +49,7 @@ def get_stored_messages() -> QuerySet[ArchivedMessage]:
 
 def get_messages_with_content() -> QuerySet[ArchivedMessage]:
     """Return everything that would be lost with the archive: its messages and its safety copies."""
-    return ArchivedMessage.objects.filter(place__in=[Place.HERE, Place.LEAVING, Place.COPY])
+    return ArchivedMessage.objects.filter(place__in=WITH_CONTENT)
 
 
 def store_messages(
@@ -47,37 +60,60 @@ def store_messages(
     by_whom: str,
     notes: Sequence[ArchiveNote] = (),
 ) -> list[ArchivedMessage]:
-    """Store messages in the archive, and return only after they have been written to disk.
+    """Call `insert_messages`, and return the new rows."""
+    ids = insert_messages(broker, vhost, queue, messages, by_whom, notes)
+    rows = ArchivedMessage.objects.in_bulk(ids)
+    for pk, message in zip(ids, messages, strict=True):
+        rows[pk].loaded_content = RawMessage(message.exchange, message.routing_key, message.properties, message.body)
+    return [rows[pk] for pk in ids]
 
-    If `notes` is given, it must contain one note per message.
+
+def insert_messages(
+    broker: Broker,
+    vhost: str,
+    queue: str,
+    messages: Sequence[Delivery],
+    by_whom: str,
+    notes: Sequence[ArchiveNote] = (),
+    *,
+    place: Place = Place.HERE,
+    ttl_ms: int | None = None,
+    digests: Sequence[bytes] = (),
+    reader: ContentReader | None = None,
+) -> list[int]:
+    """Store messages regardless of the size limit, and return their IDs only after they have been written to disk.
+
+    If `notes` or `digests` is given, it must have one item per message. `digests` and `reader` only save time.
     """
-    archived_ms, reader = clock.now_ms(), load_content_reader(queue)
-    rows = [
-        ArchivedMessage(
-            broker=broker,
-            vhost=vhost,
-            queue=queue,
-            archived_ms=archived_ms,
-            archived_by=by_whom[:150],
-            exchange=message.exchange,
-            routing_key=message.routing_key,
-            properties=message.properties,
-            body=message.body,
-            size=len(message.body),
-            group_key=reader.read(message).group_key,
-            digest=hash_message(message),
-            rescue_digest=compute_rescue_digest(message, queue)
-            if message.routing_key.startswith(_SAFETY_QUEUE)
-            else None,
-            redelivered=message.redelivered,
-            delivery_count=read_delivery_count(message),
-            note=note.text,
-            doubt=note.doubt,
+    reader = reader or load_content_reader(queue)
+    expires_ms = None if ttl_ms is None else clock.now_ms() + ttl_ms
+    shared = (broker.pk, vhost, queue, clock.now_ms(), by_whom[:150], SEALED_PLACES.get(place, place.value), expires_ms)
+    texts = [(note.text, note.doubt.value) for note in notes] or [("", "")] * len(messages)
+    values = [
+        (
+            *shared,
+            len(message.body),
+            len(message.properties),
+            reader.read(message).group_key,
+            digest,
+            compute_rescue_digest(message, queue) if message.routing_key.startswith(_SAFETY_QUEUE) else None,
+            message.redelivered,
+            read_delivery_count(message),
+            *text,
         )
-        for message, note in zip(messages, notes or [ArchiveNote()] * len(messages), strict=True)
+        for message, digest, text in zip(messages, digests or map(hash_message, messages), texts, strict=True)
     ]
-    with durable_commits(), transaction.atomic():
-        return ArchivedMessage.objects.bulk_create(rows, batch_size=200)
+    with durable_commits(), transaction.atomic(savepoint=False), connection.cursor() as cursor:
+        written = segments.write_segments(broker.pk, vhost, queue, messages)
+        positions = [(segment.pk, slot) for segment in written for slot in range(segment.count)]
+        statement = _INSERT.format("x''" if connection.vendor == "sqlite" else "''")
+        cursor.executemany(statement, [row + position for row, position in zip(values, positions, strict=True)])
+        ids = sorted(ArchivedMessage.objects.filter(segment__in=written).values_list("pk", flat=True))
+        if ids and place is Place.HERE:
+            where = {"broker_id": broker.pk, "vhost": vhost, "queue": queue}
+            messages_stored.send(ArchivedMessage, ids=ids, messages=messages, **where)
+            archive_changed.send(ArchivedMessage, **where)
+    return ids
 
 
 def compute_rescue_digest(message: Delivery | RawMessage, queue: str) -> bytes:
@@ -96,8 +132,16 @@ def compute_rescue_digest(message: Delivery | RawMessage, queue: str) -> bytes:
 def load_message_batch(messages: QuerySet[ArchivedMessage], max_count: int) -> list[ArchivedMessage]:
     """Load a batch of up to `max_count` archived messages, limited to `_BATCH_BYTES` in total.
 
-    The first message is always loaded, even if it exceeds the size limit.
+    The first message is always loaded, even if it exceeds the size limit. Raises ArchiveUnreadableError.
     """
+    while ids := _select_batch(messages, max_count):
+        if rows := load_contents(messages.filter(pk__in=ids)):
+            return rows
+        messages = messages.exclude(pk__in=ids)
+    return []
+
+
+def _select_batch(messages: QuerySet[ArchivedMessage], max_count: int) -> list[int]:
     ids: list[int] = []
     left = _BATCH_BYTES
     for pk, size in messages.values_list("pk", "size")[:max_count]:
@@ -105,21 +149,35 @@ def load_message_batch(messages: QuerySet[ArchivedMessage], max_count: int) -> l
         if ids and left < 0:
             break
         ids.append(pk)
-    return list(messages.filter(pk__in=ids))
+    return ids
+
+
+def iter_loaded_messages(ids: Iterable[int], max_count: int = 500) -> Iterator[ArchivedMessage]:
+    """Yield the messages and safety copies with these IDs that still have content, oldest first."""
+    for batch in _iter_loaded_batches(sorted(ids), max_count):
+        yield from batch
 
 
 def iter_message_batches(ids: Sequence[int], max_count: int) -> Iterator[list[ArchivedMessage]]:
     """Yield the messages with these ascending IDs that are still in the archive."""
+    for batch in _iter_loaded_batches(ids, max_count):
+        if stored := [row for row in batch if row.place != Place.COPY]:
+            yield stored
+
+
+def _iter_loaded_batches(ids: Sequence[int], max_count: int) -> Iterator[list[ArchivedMessage]]:
     start = 0
     while wanted := ids[start : start + max_count]:
         batch = load_message_batch(ArchivedMessage.objects.filter(pk__in=wanted).order_by("pk"), max_count)
         start += wanted.index(batch[-1].pk) + 1 if batch else max_count
-        if stored := [row for row in batch if row.place in {Place.HERE, Place.LEAVING}]:
-            yield stored
+        yield batch
 
 
+@transaction.atomic(savepoint=False)
 def claim_messages_for_sending(rows: Sequence[ArchivedMessage], job: Job | None) -> set[int]:
     """Mark archived messages as being sent, and return the IDs of those successfully claimed."""
+    for queue in sorted({(row.broker_id, row.vhost, row.queue) for row in rows}):
+        segments.lock_keys(*queue)
     messages = ArchivedMessage.objects.filter(pk__in=[row.pk for row in rows])
     messages.filter(place=Place.HERE).update(place=Place.LEAVING, job=job)
     return set(messages.filter(place=Place.LEAVING, job=job).values_list("pk", flat=True))

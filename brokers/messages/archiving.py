@@ -15,10 +15,10 @@ from django.db import DatabaseError, transaction
 from django.db.models import QuerySet
 from django.db.models.expressions import RawSQL
 
-from brokers import clock
 from brokers.disk_full import is_disk_full
 from brokers.libraries import records_origin
 from brokers.messages import archive_storage, facts, queue_lock
+from brokers.messages.archive.contents import erase_messages, read_content
 from brokers.messages.archiver import Archiver, ArchiveResult
 from brokers.messages.content import load_content_reader
 from brokers.messages.durable_commits import durable_commits
@@ -78,13 +78,13 @@ def search_archive(
     if not text:
         return messages
     readers, ids = cache(load_content_reader), []
-    rows = messages.values_list("pk", "queue", "exchange", "routing_key", "properties", "body")
-    for pk, queue, *parts in rows.iterator(chunk_size=50):
-        message, reader = RawMessage(*map(bytes, parts)), readers(queue)
+    for row in archive_storage.iter_loaded_messages(messages.values_list("pk", flat=True)):
+        message = read_content(row)
+        reader = readers(row.queue)
         # Masking is slower than decoding, so it is applied only to messages that match without it.
         is_match = reader.without_masking().read(message).contains_text(text)
         if is_match and (not reader.has_masking_rules or reader.read(message).contains_text(text)):
-            ids.append(pk)
+            ids.append(row.pk)
     return filter_by_ids(messages, ids)
 
 
@@ -101,8 +101,8 @@ def _filter_by_group(messages: QuerySet[ArchivedMessage], key: str) -> QuerySet[
         # Stay fast in a large archive: a message that is listed under another current key remains there.
         current = FailureGroup.objects.filter(broker_id=broker_id, vhost=vhost, queue=queue, grouping_version=VERSION)
         others = others.exclude(group_key__in=current.values("key"))
-    rows = others.values_list("pk", "exchange", "routing_key", "properties", "body").iterator(chunk_size=50)
-    ids = [pk for pk, *parts in rows if reader.read(RawMessage(*map(bytes, parts))).is_in_groups(key_versions)]
+    rows = archive_storage.iter_loaded_messages(others.values_list("pk", flat=True))
+    ids = [row.pk for row in rows if reader.read(read_content(row)).is_in_groups(key_versions)]
     return messages.filter(group_key=key) | filter_by_ids(messages, ids)
 
 
@@ -179,7 +179,7 @@ def _republish_batch(
     """Publish a batch of archived messages, and save each message's result in the database."""
     # A row can be HERE again if another process assumed that this one had died.
     out = ArchivedMessage.objects.filter(job=None, place__in=[Place.LEAVING, Place.HERE])
-    sent = [RawMessage(b"", b"", _build_properties_for_republishing(row), bytes(row.body)) for row in rows]
+    sent = [RawMessage(b"", b"", _build_properties_for_republishing(row), read_content(row).body) for row in rows]
     unreported = {number: row.pk for number, row in enumerate(rows, 1)}
     outcomes = publish_messages(hold.broker, vhost, "", sent, key=queue, separate_lookalikes=True)
     try:
@@ -187,7 +187,7 @@ def _republish_batch(
             row = out.filter(pk=unreported.pop(outcome.number))
             if outcome.fate is PublishStatus.ROUTED:
                 count.confirmed += 1
-                count.recorded += row.update(place=Place.PUT_BACK, **_describe_departure(count.by_whom))
+                count.recorded += erase_messages(row, Place.PUT_BACK, count.by_whom)
             else:
                 row.update(place=Place.HERE, note=outcome.reason)
             hold.renew_if_due()
@@ -207,30 +207,21 @@ def _build_properties_for_republishing(row: ArchivedMessage) -> bytes:
     The message is published directly to its queue, which changes its exchange and routing key. The original values are
     therefore added as headers.
     """
-    properties, exchange, key = bytes(row.properties), bytes(row.exchange), bytes(row.routing_key)
+    properties, exchange, key = read_content(row).properties, read_content(row).exchange, read_content(row).routing_key
     moved = (exchange, key) != (b"", row.queue.encode()) and not records_origin(properties)
     added, group = (
         dict(build_origin_headers(exchange, key) if moved else {}),
-        compute_group(properties, bytes(row.body)),
+        compute_group(properties, read_content(row).body),
     )
     if group.reason:
         added[FAILED_IN] = Field("S", f"{group.reason}:{group.source_queue}".encode())
     return edit_properties(properties, drop_headers=_COPIES, set_headers=added)
 
 
-def _describe_departure(by_whom: str) -> dict[str, object]:
-    """Return the changes to a message that leaves the archive."""
-    return {"note": "", "body": b"", "left_ms": clock.now_ms(), "left_by": by_whom[:150]}
-
-
 def discard_messages(messages: QuerySet[ArchivedMessage], by_whom: str = "") -> int:
     """Permanently discard archived messages, and return how many were discarded.
 
-    The bodies are erased. Messages that are being republished right now are skipped, so that they are not lost if
+    The content is erased. Messages that are being republished right now are skipped, so that they are not lost if
     publishing fails.
     """
-    ids, gone = list(messages.values_list("pk", flat=True)), 0
-    for first in range(0, len(ids), 500):
-        here = ArchivedMessage.objects.filter(pk__in=ids[first : first + 500], place=Place.HERE)
-        gone += here.update(place=Place.DISCARDED, **_describe_departure(by_whom))
-    return gone
+    return erase_messages(messages.filter(place=Place.HERE), Place.DISCARDED, by_whom)

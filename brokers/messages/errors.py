@@ -18,3 +18,15 @@ class DiskFullError(MessagesError):
 
 class ReplayError(MessagesError):
     """The replay can't continue. The error message says why, and where the messages are now."""
+
+
+class ArchiveFullError(MessagesError):
+    """The archive has reached its size limit, or the disk is almost full. The remaining messages stay in RabbitMQ."""
+
+
+class ArchiveUnreadableError(MessagesError):
+    """Stored messages can't be decrypted. They are kept."""
+
+
+class MessageGoneError(MessagesError):
+    """The message left the archive while it was being loaded."""

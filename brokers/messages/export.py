@@ -9,6 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from brokers.messages import archiving
+from brokers.messages.archive.contents import read_content
+from brokers.messages.archive_storage import iter_loaded_messages
 from brokers.messages.identity import COUNT_HEADERS
 from brokers.messages.memory_budget import REORDERED
 from brokers.messages.models import ArchivedMessage
@@ -77,8 +79,9 @@ def export_messages(
 
 def to_peeked_message(position: int, row: ArchivedMessage) -> PeekedMessage:
     """Convert an archived message to a `PeekedMessage`."""
-    properties = edit_properties(bytes(row.properties), drop_headers=COUNT_HEADERS)
-    message = RawMessage(bytes(row.exchange), bytes(row.routing_key), properties, bytes(row.body))
+    content = read_content(row)
+    properties = edit_properties(content.properties, drop_headers=COUNT_HEADERS)
+    message = RawMessage(content.exchange, content.routing_key, properties, content.body)
     return PeekedMessage(position, message, row.redelivered, row.delivery_count, archive_id=row.pk)
 
 
@@ -86,7 +89,6 @@ def _archive_and_export_messages(
     broker: Broker, vhost: str, queue: str, max_count: int, spool: Spool, by_whom: str
 ) -> ExportReport:
     archived = archiving.archive_messages(broker, vhost, queue, max_count, by_whom)
-    for first in range(0, len(archived.ids), 100):
-        for row in ArchivedMessage.objects.filter(pk__in=archived.ids[first : first + 100]).order_by("pk"):
-            spool.add(to_peeked_message(spool.count + 1, row))
+    for row in iter_loaded_messages(archived.ids):
+        spool.add(to_peeked_message(spool.count + 1, row))
     return ExportReport(len(archived.ids), len(archived.ids), archived.fewer, safety_copies=archived.again)

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from django.db.models import QuerySet, Sum
-from django.db.models.functions import Length
+from django.db.models.functions import Coalesce, Length
 
 from brokers.messages import facts
 from brokers.messages.errors import MessagesError
@@ -115,7 +115,9 @@ class QueueCapacity:
 
     def _compute_size(self, messages: QuerySet[ArchivedMessage]) -> int:
         """Return the total size of the messages in bytes, as RabbitMQ measures it for max-length-bytes."""
-        sizes = messages.aggregate(bodies=Sum("size"), properties=Sum(Length("properties")))
+        sizes = messages.aggregate(
+            bodies=Sum("size"), properties=Sum(Coalesce("properties_size", Length("plain_properties")))
+        )
         facts = self.info.facts
         # Since 4.3, quorum queues count properties as well as bodies.
         counts_properties = facts.queue_type == "quorum" and not () < parse_major_minor_version(facts.version) < (4, 3)

@@ -12,8 +12,10 @@ from django.db import transaction
 from django.db.models import QuerySet
 
 from brokers.jobs.models import Job
+from brokers.messages.archive.contents import erase_messages
+from brokers.messages.archive.signals import archive_changed
 from brokers.messages.archive_notes import ArchiveNote, Doubt
-from brokers.messages.archive_storage import store_messages
+from brokers.messages.archive_storage import insert_messages
 from brokers.messages.durable_commits import durable_commits
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.rabbitmq.amqp.channel import Delivery
@@ -46,19 +48,26 @@ def store_safety_copies(
     for start in range(0, len(copies), _BATCH):
         messages, notes = zip(*copies[start : start + _BATCH], strict=True)
         with durable_commits(), transaction.atomic():
-            rows = store_messages(broker, vhost, queue, messages, by_whom, [ArchiveNote(note) for note in notes])
-            stored = ArchivedMessage.objects.filter(pk__in=[row.pk for row in rows])
-            stored.update(place=Place.COPY, job=job, acknowledged=True)
+            reasons = [ArchiveNote(note) for note in notes]
+            ids = insert_messages(broker, vhost, queue, messages, by_whom, reasons, place=Place.COPY)
+            ArchivedMessage.objects.filter(pk__in=ids).update(job=job, acknowledged=True)
 
 
 def move_to_open_archive(copies: QuerySet[ArchivedMessage]) -> int:
     """Turn safety copies into ordinary archived messages, and return how many."""
-    return sum(batch.update(place=Place.HERE, doubt=Doubt.NONE) for batch in _iter_batches(copies))
+    count = 0
+    for batch in _iter_batches(copies):
+        with transaction.atomic():
+            queues = list(batch.values("broker_id", "vhost", "queue").distinct())
+            count += batch.update(place=Place.HERE, doubt=Doubt.NONE)
+            for queue in queues:
+                archive_changed.send(ArchivedMessage, **queue)
+    return count
 
 
 def delete_safety_copies(copies: QuerySet[ArchivedMessage]) -> int:
     """Delete safety copies, and return how many. No row stays, because it would count as a deleted failure."""
-    return sum(batch.delete()[0] for batch in _iter_batches(copies))
+    return erase_messages(copies.filter(place=Place.COPY), None)
 
 
 def describe_new_copies(count: int) -> str:

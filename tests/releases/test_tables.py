@@ -32,6 +32,8 @@ RELEASED_BREAKS = {
         )
     }
 }
+# These releases can't count encrypted messages, so they must not remove a broker that has any.
+DELIBERATE_BREAKS = {"letters_archivekey.broker_id: new foreign key blocks deletes from registry_broker"}
 
 
 def read_file(path: Path) -> dict[str, Table]:
@@ -58,7 +60,7 @@ def read_used_tables(release: str, scratch: Path) -> dict[str, Table]:
 def test_migrations_keep_what_the_release_uses(release: str, tmp_path: Path) -> None:
     copy_migrated_database(tmp_path / "today")
     found = set(find_breaking_changes(read_used_tables(release, tmp_path / "old"), read_file(tmp_path / "today")))
-    known = RELEASED_BREAKS.get(release, set())
+    known = RELEASED_BREAKS.get(release, set()) | DELIBERATE_BREAKS
     assert not found - known, "\n".join([f"A running {release} would fail:", *sorted(found - known)])
     assert not known - found, "Remove the repaired entries from RELEASED_BREAKS."
 

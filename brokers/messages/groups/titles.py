@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from brokers.messages.archive.contents import read_content
 from brokers.messages.archive_storage import get_stored_messages
 from brokers.messages.content import load_content_reader
 from brokers.messages.models import FailureGroup
-from brokers.rabbitmq.amqp.raw_message import RawMessage
 
 
 def find_group_title(broker_id: int | None, vhost: str, queue: str, key: str) -> str:
@@ -20,5 +20,5 @@ def find_group_title(broker_id: int | None, vhost: str, queue: str, key: str) ->
     row = get_stored_messages().filter(**place, group_key=key).order_by("place", "pk").first()
     if row is None:
         return FailureGroup.objects.filter(**place, key=key).values_list("title", flat=True).first() or ""
-    message = RawMessage(bytes(row.exchange), bytes(row.routing_key), bytes(row.properties), bytes(row.body))
+    message = read_content(row)
     return load_content_reader(row.queue).read(message).failure_group.title

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection, Sequence
 
-from brokers import clock
 from brokers.jobs.running_job import RunningJob
 from brokers.messages import archive_storage
+from brokers.messages.archive.contents import erase_messages, read_content
 from brokers.messages.archive_notes import Doubt, get_duplicate_warning, read_doubt
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay.batch import Batch, ReplayMessage, SourceMessage
@@ -87,23 +88,26 @@ class ArchiveSource:
 
         If a message was replayed or discarded, its body is deleted from the archive.
         """
-        rows = []
+        groups: defaultdict[tuple[Place, str, Doubt], list[int]] = defaultdict(list)
+        unpublished = []
         for message in batch.messages:
             row = message.source.row
             if row is None:
                 continue
-            row.place, row.job = _PLACES.get(message.outcome, Place.HERE), self._job
-            left = row.place != Place.HERE
             if message.outcome is MessageOutcome.INTENT:
-                row.job = None  # never published, so it can be sent later
+                unpublished.append(row.pk)
+                continue
+            place = _PLACES.get(message.outcome, Place.HERE)
+            note = message.entry.note or message.outcome.description if place is Place.HERE else ""
+            groups[place, note, Doubt.NONE if self._settles else read_doubt(row.doubt, row.note)].append(row.pk)
+        for (place, note, doubt), ids in groups.items():
+            rows = ArchivedMessage.objects.filter(pk__in=ids)
+            if place is Place.HERE:
+                rows.update(place=place, job=self._job, note=note, doubt=doubt)
             else:
-                row.doubt = Doubt.NONE if self._settles else read_doubt(row.doubt, row.note)
-                row.note = "" if left else message.entry.note or message.outcome.description
-            row.body = b"" if left else row.body
-            rows.append(row)
-        ArchivedMessage.objects.bulk_update(rows, ["place", "job", "note", "doubt", "body"], batch_size=200)
-        departed = ArchivedMessage.objects.filter(pk__in=[row.pk for row in rows if row.place != Place.HERE])
-        departed.update(left_ms=clock.now_ms(), left_by=self._job.by_whom)
+                erase_messages(rows, place, self._job.by_whom, job=self._job, doubt=doubt)
+        # Without a job, these messages can be sent later.
+        ArchivedMessage.objects.filter(pk__in=unpublished).update(place=Place.HERE, job=None)
 
     def remove_messages(self, messages: Sequence[SourceMessage]) -> None:
         """Do nothing, because `record_outcomes` already removes the messages from the archive."""
@@ -132,6 +136,5 @@ class ArchiveSource:
 
 def row_to_delivery(row: ArchivedMessage) -> Delivery:
     """Rebuild the original delivery from an archived message."""
-    return Delivery(
-        0, row.redelivered, bytes(row.exchange), bytes(row.routing_key), bytes(row.properties), bytes(row.body)
-    )
+    content = read_content(row)
+    return Delivery(0, row.redelivered, content.exchange, content.routing_key, content.properties, content.body)

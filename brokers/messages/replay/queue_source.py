@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from brokers import clock
 from brokers.messages import archive_storage, facts, peeking, queue_lock
+from brokers.messages.archive.contents import erase_messages
 from brokers.messages.consumer_channel import ConsumerChannel
 from brokers.messages.errors import ReplayError
 from brokers.messages.identity import compute_digest_ignoring_dead_lettering, has_message_id, hash_message
@@ -194,7 +195,7 @@ class QueueSource:
         rows = [self._archived.pop(id(message.source), None) for message in batch.messages]
         ids = [row.pk for row in rows if row is not None and not batch.published]
         if ids:
-            ArchivedMessage.objects.filter(pk__in=ids).delete()
+            erase_messages(ArchivedMessage.objects.filter(pk__in=ids), None)
 
     def remove_messages(self, messages: Sequence[SourceMessage]) -> None:
         """Acknowledge the messages."""

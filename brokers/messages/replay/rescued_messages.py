@@ -13,6 +13,8 @@ from django.db import transaction
 
 from brokers.jobs.models import Job
 from brokers.messages import safety_copies
+from brokers.messages.archive.contents import read_content
+from brokers.messages.archive.signals import archive_changed
 from brokers.messages.archive_notes import Doubt
 from brokers.messages.identity import compute_digest_ignoring_dead_lettering
 from brokers.messages.models import ArchivedMessage, Place
@@ -50,7 +52,9 @@ def mark_already_replayed_messages(broker_id: int, vhost: str, queue: str, rows:
     outcomes: dict[tuple[int, int], MessageOutcome] = {}
     with transaction.atomic():
         for row in rows:
-            lines = by_digest[compute_digest_ignoring_dead_lettering(bytes(row.properties), bytes(row.body), queue)]
+            lines = by_digest[
+                compute_digest_ignoring_dead_lettering(read_content(row).properties, read_content(row).body, queue)
+            ]
             if not lines:
                 continue
             line = min(lines, key=lambda line: _ORDER.index(line.outcome))
@@ -63,5 +67,7 @@ def mark_already_replayed_messages(broker_id: int, vhost: str, queue: str, rows:
             elif line.outcome in {MessageOutcome.DOUBT, MessageOutcome.SENT}:
                 row.doubt = Doubt.SENT
                 row.note = Doubt.SENT.label
-        ArchivedMessage.objects.bulk_update(rows, ["place", "job", "note", "doubt"], batch_size=200)
+            stored = ArchivedMessage.objects.filter(pk=row.pk, place=Place.HERE)
+            stored.update(place=row.place, job=row.job, note=row.note, doubt=row.doubt)
+        archive_changed.send(ArchivedMessage, broker_id=broker_id, vhost=vhost, queue=queue)
         ledger.update_message_outcomes(job.pk, outcomes)

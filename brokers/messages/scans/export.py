@@ -10,7 +10,8 @@ from typing import Final
 import msgspec
 
 from brokers.content.decoding.values import MAX_BYTES
-from brokers.messages.archive_storage import get_stored_messages
+from brokers.messages.archive.contents import read_content
+from brokers.messages.archive_storage import iter_loaded_messages
 from brokers.messages.content import load_content_reader
 from brokers.messages.models import Scan
 from brokers.messages.scans.index import Mask, ScanIndex
@@ -62,7 +63,7 @@ class ScanExport:
 def _load_whole_message(message: StoredMessage) -> RawMessage:
     if not message.is_body_truncated:
         return message.raw
-    body = get_stored_messages().filter(pk=message.archive_id or 0).values_list("body", flat=True).first()
-    if body is None:
+    row = next(iter_loaded_messages([message.archive_id or 0]), None)
+    if row is None:
         raise ScanUnavailableError("A message left the archive during the export.")
-    return replace(message.raw, body=bytes(body))
+    return replace(message.raw, body=read_content(row).body)

@@ -2,26 +2,22 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from functools import lru_cache, wraps
+from functools import wraps
 from typing import Final, ParamSpec, TypeVar
 
 import msgspec
-import zstandard
-from cryptography.fernet import InvalidToken
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-from django.conf import settings
 from django.db.models import QuerySet, Sum
 
 from brokers import clock
 from brokers.batch_delete import delete_in_batches
 from brokers.clock import DAY_MS
+from brokers.messages.cipher import create_sealed_key, find_cipher, seal, unseal
 from brokers.messages.errors import MessagesError
 from brokers.messages.models import Scan, ScanChunk
 from brokers.rabbitmq.amqp.raw_message import RawMessage
-from brokers.registry.credentials import get_fernet
 from brokers.registry.models import Broker
 
 KEPT_MS: Final = DAY_MS
@@ -30,7 +26,6 @@ MAX_MESSAGES: Final = 1_000_000
 MAX_SCAN_BYTES: Final = 1 << 30
 MAX_TOTAL_BYTES: Final = 4 << 30
 _CHUNKS_PER_QUERY: Final = 20
-_NONCE_SIZE: Final = 12
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -77,7 +72,7 @@ def retry_if_rescanned(function: Callable[P, T]) -> Callable[P, T]:
 
 def create_scan(broker: Broker, vhost: str, queue: str, by_whom: str, *, is_archive: bool = False) -> Scan:
     """Create an empty scan with its own encryption key."""
-    sealed_key = get_fernet().encrypt(AESGCM.generate_key(256))
+    sealed_key = create_sealed_key()
     return Scan.objects.create(
         broker=broker,
         vhost=vhost,
@@ -113,15 +108,12 @@ def count_remaining_messages(scan: Scan) -> int:
 
 def encrypt_value(scan: Scan, value: object) -> bytes:
     """Compress and encrypt a value with the scan's key."""
-    nonce = os.urandom(_NONCE_SIZE)
-    return nonce + _get_cipher(scan).encrypt(nonce, zstandard.compress(msgspec.msgpack.encode(value), 1), None)
+    return seal(_get_cipher(scan), value)
 
 
 def decrypt_value(scan: Scan, sealed: bytes | memoryview, kind: type[T]) -> T:
     """Decrypt and decode a value with the scan's key. Raises ScanUnavailableError."""
-    data = memoryview(sealed)
-    packed = _get_cipher(scan).decrypt(data[:_NONCE_SIZE], data[_NONCE_SIZE:], None)
-    return msgspec.msgpack.decode(zstandard.decompress(packed), type=kind)
+    return unseal(_get_cipher(scan), sealed, kind)
 
 
 def write_chunk(scan: Scan, kind: ScanChunk.Kind, value: object, first: int = 1) -> int:
@@ -160,20 +152,11 @@ def delete_scans(scans: QuerySet[Scan]) -> None:
 
 def can_decrypt(scan: Scan) -> bool:
     """Return whether the installation still has the key that the scan was encrypted with."""
-    try:
-        _get_cipher(scan)
-    except ScanUnavailableError:
-        return False
-    return True
+    return find_cipher(scan.sealed_key) is not None
 
 
 def _get_cipher(scan: Scan) -> AESGCM:
-    return _decrypt_scan_key(bytes(scan.sealed_key), tuple(settings.WARREN_SECRET_KEYS))
-
-
-@lru_cache(maxsize=256)
-def _decrypt_scan_key(sealed_key: bytes, keys: tuple[str, ...]) -> AESGCM:
-    try:
-        return AESGCM(get_fernet(keys).decrypt(sealed_key))
-    except InvalidToken as error:
-        raise ScanUnavailableError("This scan was encrypted with a key that is no longer in the key list.") from error
+    cipher = find_cipher(scan.sealed_key)
+    if cipher is None:
+        raise ScanUnavailableError("This scan was encrypted with a key that is no longer in the key list.")
+    return cipher

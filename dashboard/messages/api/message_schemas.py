@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any, Literal
 
 import msgspec
@@ -287,11 +288,12 @@ def serialize_archived_message(
 ) -> dict[str, Any]:
     """Serialize an archived message, omitting a large body unless `full_body` is set."""
     with_body = full_body or row.size <= MOST_IN_A_LIST
+    raw = to_peeked_message(0, row).raw
     # Masking needs the body even if it is left out, because headers can repeat its values.
     if not with_body and not reader.has_masking_rules:
-        row.body = b""
+        raw = replace(raw, body=b"")
     return {
-        **serialize_content(reader.read(to_peeked_message(0, row).raw)),
+        **serialize_content(reader.read(raw)),
         **({} if with_body else {"body": None, "decoded": None}),
         "size": row.size,
         "id": row.pk,

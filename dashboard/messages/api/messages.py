@@ -10,6 +10,7 @@ from django.http import Http404, HttpRequest, HttpResponse
 from ninja import Query, Router
 
 from brokers.messages import archiving
+from brokers.messages.archive_storage import iter_loaded_messages
 from brokers.messages.content import load_content_reader, validate_message_is_unmasked
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.publish import PublishOutcome as Told
@@ -197,7 +198,7 @@ def list_archived_messages(request: HttpRequest, broker_id: int, query: Query[sh
         messages = archiving.get_archived_messages(broker, query.vhost, query.queue)
     messages = archiving.search_archive(messages, query.text, group=query.group)
     total = messages.count()
-    rows = messages.defer("body")[query.page_slice]
+    rows = iter_loaded_messages(messages.values_list("pk", flat=True)[query.page_slice])
     reader = load_content_reader(query.queue)
     return build_json_response(
         build_page(request, query, [shapes.serialize_archived_message(row, reader) for row in rows], total)

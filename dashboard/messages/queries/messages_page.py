@@ -8,10 +8,8 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from brokers.messages.content import Content, load_content_reader
-from brokers.messages.models import ArchivedMessage
 from brokers.messages.peeking import PeekedMessage
 from brokers.messages.scan import PeekFilter, Scan
-from brokers.rabbitmq.amqp.raw_message import RawMessage
 from dashboard.messages.queries.distinguishing_fields import describe_distinguishing_fields
 from dashboard.messages.queries.message_view import MessageEvent, MessageView, build_message_view
 
@@ -84,11 +82,6 @@ def _add_previews_of_differing_fields(
         replace(message, start=text or message.start)
         for message, text in zip(messages, describe_distinguishing_fields(contents), strict=True)
     )
-
-
-def convert_archive_row_to_raw_message(row: ArchivedMessage) -> RawMessage:
-    """Return an archived message as it was originally received."""
-    return RawMessage(bytes(row.exchange), bytes(row.routing_key), bytes(row.properties), bytes(row.body))
 
 
 def _build_history_event_for_peek(message: PeekedMessage, at: dt.datetime) -> MessageEvent:

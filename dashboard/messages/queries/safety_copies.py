@@ -9,13 +9,14 @@ from dataclasses import dataclass, field
 from django.db.models import Count, Min, QuerySet
 from django.urls import reverse
 
+from brokers.messages.archive.contents import read_content
+from brokers.messages.archive_storage import iter_loaded_messages
 from brokers.messages.content import ContentReader
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.safety_copies import get_safety_copies
 from brokers.registry.models import Broker
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.messages.queries.message_view import MessageEvent, MessageView, build_message_view
-from dashboard.messages.queries.messages_page import convert_archive_row_to_raw_message
 from dashboard.messages.queries.scan_status import datetime_from_ms
 
 
@@ -57,8 +58,7 @@ def list_copy_sets(rights: Rights, broker_id: int | None, vhost: str, queue: str
 
 
 def iter_copy_views(rows: QuerySet[ArchivedMessage], first_number: int, reader: ContentReader) -> Iterator[MessageView]:
-    # Bodies can be large.
-    for number, row in enumerate(rows.iterator(chunk_size=1), first_number):
-        content = reader.read(convert_archive_row_to_raw_message(row))
+    for number, row in enumerate(iter_loaded_messages(rows.values_list("pk", flat=True)), first_number):
+        content = reader.read(read_content(row))
         kept = MessageEvent(datetime_from_ms(row.archived_ms), "ok", "ok", "Safety copy kept by", "Warren", "")
         yield build_message_view(number, content, bytes(row.digest).hex(), kept, archive_id=row.pk, note=row.note)

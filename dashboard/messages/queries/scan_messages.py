@@ -135,7 +135,7 @@ def _build_scanned_message_view(scan: Scan, message: StoredMessage, content: Con
     end = MessageEvent(datetime_from_ms(scan.scanned_ms), "ok", "ok", "Scanned by", scan.by_whom or "Warren", detail)
     note = ""
     if message.archive_id and (
-        row := ArchivedMessage.objects.defer("body", "properties").filter(pk=message.archive_id).first()
+        row := ArchivedMessage.objects.defer("plain_body", "plain_properties").filter(pk=message.archive_id).first()
     ):
         end = MessageEvent(
             datetime_from_ms(row.archived_ms), "ok", "ok", "Archived by", row.archived_by or "Warren", detail

@@ -12,6 +12,7 @@ from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers.jobs.services import JobError
+from brokers.messages.archive.contents import read_content
 from brokers.messages.archive_notes import count_restored_messages
 from brokers.messages.archive_storage import get_messages_with_content
 from brokers.messages.content import load_content_reader
@@ -34,7 +35,6 @@ from dashboard.messages.actions.replay_request import ReplayRequest, check_sourc
 from dashboard.messages.actions.replays import start_audited_replay
 from dashboard.messages.queries.archive import get_archive_url, list_queues_with_archived_messages
 from dashboard.messages.queries.message_view import encode_message_as_json
-from dashboard.messages.queries.messages_page import convert_archive_row_to_raw_message
 from dashboard.messages.queries.safety_copies import list_copy_sets
 from dashboard.messages.queries.selected import ScanSelection, find_selected_messages, read_param
 from dashboard.messages.views.scans import get_queue_or_404, render_archived_groups_page
@@ -65,7 +65,7 @@ def download_archived_message(request: HttpRequest, archive_id: int) -> HttpResp
     rights = get_request_rights(request)
     row = get_object_or_404(get_messages_with_content().select_related("broker"), pk=archive_id)
     require_permission(rights, Permission.PEEK, row.broker, row.vhost)
-    exported = load_content_reader(row.queue).read(convert_archive_row_to_raw_message(row)).export()
+    exported = load_content_reader(row.queue).read(read_content(row)).export()
     return build_download_response(encode_message_as_json(exported), "application/json", f"message-{row.pk}.json")
 
 

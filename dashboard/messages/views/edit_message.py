@@ -13,6 +13,7 @@ from django.views.decorators.http import require_http_methods
 
 from brokers import clock
 from brokers.jobs.services import JobError
+from brokers.messages.archive.contents import read_content
 from brokers.messages.content import Content, load_content_reader
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay.route_lookup import count_by_source_queue
@@ -21,7 +22,6 @@ from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
 from brokers.nul_characters import remove_nul_characters
 from brokers.rabbitmq.amqp.fields import CodecError
 from brokers.rabbitmq.amqp.properties import get_text_property
-from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 from brokers.text import formats
@@ -138,7 +138,7 @@ def _load_message_from_archive(request: HttpRequest, broker: Broker, vhost: str)
     row = get_object_or_404(
         ArchivedMessage, pk=parse_id(request.GET["letter"]), broker=broker, vhost=vhost, place=Place.HERE
     )
-    message = RawMessage(bytes(row.exchange), bytes(row.routing_key), bytes(row.properties), bytes(row.body))
+    message = read_content(row)
     return OriginalMessage(vhost, row.queue, bytes(row.digest).hex(), message, is_archived=True)
 
 

@@ -14,6 +14,7 @@ from django.views.decorators.debug import sensitive_variables
 from django.views.decorators.http import require_http_methods
 
 from brokers import clock
+from brokers.messages.archive.contents import read_content
 from brokers.messages.archive_storage import get_messages_with_content
 from brokers.messages.scans import store
 from brokers.messages.scans.segments import find_message
@@ -29,7 +30,6 @@ from dashboard.messages.actions import messages as acting
 from dashboard.messages.actions.reveal import MAX_REASON, get_masked_or_unmasked_content_reader, reveal_ledger
 from dashboard.messages.forms.content import LedgerRevealForm, RevealForm
 from dashboard.messages.queries.message_view import MessageEvent, build_download_url, build_message_view
-from dashboard.messages.queries.messages_page import convert_archive_row_to_raw_message
 from dashboard.messages.queries.peek_callout import parse_peek_count
 from dashboard.messages.queries.replays.ledger import find_ledger_messages
 from dashboard.messages.queries.replays.page import build_ledger_row
@@ -81,7 +81,7 @@ def _find_message(request: HttpRequest, broker: Broker, vhost: str, queue: str, 
         row = rows.filter(pk=parse_whole_number(request.GET["archived"]) or 0).first()
         if row is None or bytes(row.digest).hex() != digest:
             raise ActionRefusedError("This message is no longer in the archive.")
-        return convert_archive_row_to_raw_message(row), True
+        return read_content(row), True
     if "scan" in request.GET:
         scan = store.find_latest_scan(broker.pk, vhost, queue)
         stored = find_message(scan, digest) if scan else None

@@ -68,4 +68,4 @@ def test_progress_is_reported_if_the_disk_fills_up(any_broker, vhost, shop, monk
     ):
         archiving.republish_archived_messages(source, vhost, "dead", ArchivedMessage.objects.all())
     assert shop.bodies("dead") == BODIES[:20]
-    assert ArchivedMessage.objects.exclude(body=b"").count() == 18
+    assert ArchivedMessage.objects.exclude(segment=None).count() == 18

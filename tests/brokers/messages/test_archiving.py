@@ -26,6 +26,7 @@ from brokers.rabbitmq.deaths import find_message_origin
 from brokers.rabbitmq.structs import Policy
 from brokers.registry.models import Broker
 from tests.brokers.messages.test_peek_planning_real import dead_letter_by_delivery_limit
+from tests.support.archive import find_ids, read_body
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker
 from tests.support.messages import enqueue_replay, register_test_broker
@@ -42,7 +43,7 @@ def address(broker: TestBroker, vhost: str) -> Address:
 
 
 def list_archived_bodies(place: Place = Place.HERE) -> list[bytes]:
-    return [bytes(one.body) for one in ArchivedMessage.objects.filter(place=place).order_by("id")]
+    return [read_body(one) for one in ArchivedMessage.objects.filter(place=place).order_by("id")]
 
 
 @pytest.mark.parametrize("queue_type", ["classic", "quorum"])
@@ -99,7 +100,7 @@ def test_flags_possible_duplicates_without_message_id(
     peeking.peek_queue(here, vhost, "dlq", 2)
     archiving.archive_messages(here, vhost, "dlq", stored, "")
     archiving.archive_messages(here, vhost, "dlq", 300, "")
-    noted = {bytes(one.body) for one in ArchivedMessage.objects.exclude(note="")}
+    noted = {read_body(one) for one in ArchivedMessage.objects.exclude(note="")}
     assert noted == set(BODIES[gone:stored])
     assert len(list_archived_bodies()) == 300 + stored - gone
     # The queue is empty, so no earlier message can be redelivered.
@@ -123,7 +124,7 @@ def test_message_archived_twice_is_flagged_as_a_possible_duplicate(
         wait_for_requeue(connection, "dlq", 3)
     peeking.peek_queue(here, vhost, "dlq", 1)
     first, second = ArchivedMessage.objects.order_by("id")
-    assert (bytes(first.body), bytes(second.body)) == (b"0", b"0")
+    assert (read_body(first), read_body(second)) == (b"0", b"0")
     assert second.doubt == Doubt.ARCHIVED_BEFORE
 
 
@@ -145,7 +146,7 @@ def test_unarchived_messages_can_be_archived_again(broker: TestBroker, vhost: st
     assert archiving.republish_archived_messages(here, vhost, "dlq", ArchivedMessage.objects.all()) == 10
     peeking.peek_queue(here, vhost, "dlq", 10)
     assert len(archiving.archive_messages(here, vhost, "dlq", 10, "").ids) == 10
-    assert [bytes(one.body) for one in archiving.get_archived_messages(here, vhost, "dlq")] == BODIES[:10]
+    assert [read_body(one) for one in archiving.get_archived_messages(here, vhost, "dlq")] == BODIES[:10]
 
 
 def test_new_message_identical_to_an_archived_one_is_kept(broker: TestBroker, vhost: str, address: Address) -> None:
@@ -165,7 +166,7 @@ def test_message_deleted_from_the_archive_can_be_archived_again(
     stored, _ = _crash_while_archiving(broker, here, vhost, address, "classic", monkeypatch)
     archiving.discard_messages(ArchivedMessage.objects.all())
     archiving.archive_messages(here, vhost, "dlq", 200, "")
-    assert [bytes(one.body) for one in archiving.get_archived_messages(here, vhost, "dlq")][:stored] == BODIES[:stored]
+    assert [read_body(one) for one in archiving.get_archived_messages(here, vhost, "dlq")][:stored] == BODIES[:stored]
 
 
 def _crash_while_archiving(
@@ -253,7 +254,7 @@ def test_archive_can_be_searched_by_text_and_by_group(broker: TestBroker, vhost:
     ]
     assert len(archiving.search_archive(messages, group=messages[0].group_key)) >= 1
     assert archiving.discard_messages(messages.filter(pk=messages[0].pk)) == 1
-    assert [bytes(one.body) for one in messages.all()] == ["Grüße".encode(), b"%"]
+    assert [read_body(one) for one in messages.all()] == ["Grüße".encode(), b"%"]
     assert ArchivedMessage.objects.get(place=Place.DISCARDED).size == 8
 
 
@@ -268,12 +269,15 @@ def test_unarchived_messages_keep_their_order_and_properties(
         here = register_test_broker(broker)
         archiving.archive_messages(here, vhost, "dlq", 150, "ada")
         assert (
-            archiving.republish_archived_messages(here, vhost, "dlq", ArchivedMessage.objects.exclude(body=b"7")) == 149
+            archiving.republish_archived_messages(
+                here, vhost, "dlq", ArchivedMessage.objects.exclude(pk__in=find_ids(b"7"))
+            )
+            == 149
         )
         _, there = receive_unacked(connection, "dlq", 149)
     assert [one.body for one in there] == BODIES[:7] + BODIES[8:150]
     assert {edit_properties(one.properties, drop_headers={b"x-delivery-count"}) for one in there} == {b"\x10\x00\x02"}
-    assert [bytes(one.body) for one in archiving.get_archived_messages(here, vhost, "dlq")] == [b"7"]
+    assert [read_body(one) for one in archiving.get_archived_messages(here, vhost, "dlq")] == [b"7"]
 
 
 def test_unarchived_messages_record_their_original_exchange(broker: TestBroker, vhost: str, address: Address) -> None:
@@ -310,7 +314,7 @@ def test_messages_stay_archived_if_their_queue_is_gone(broker: TestBroker, vhost
         connection.channel().delete_queue(b"dlq", only_empty=True)
     assert archiving.republish_archived_messages(here, vhost, "dlq", ArchivedMessage.objects.all()) == 0
     [message] = archiving.get_archived_messages(here, vhost, "dlq")
-    assert (bytes(message.body), message.note) == (b"1", "The message was not routed to any queue.")
+    assert (read_body(message), message.note) == (b"1", "The message was not routed to any queue.")
 
 
 def test_put_back_keeps_the_returned_one_of_two_equal_bodies(
@@ -347,7 +351,7 @@ def test_message_being_sent_cannot_be_deleted() -> None:
     _, rows = store_messages(b"1", b"2")
     archive_storage.claim_messages_for_sending(rows[:1], None)
     assert archiving.discard_messages(ArchivedMessage.objects.all()) == 1
-    assert [bytes(row.body) for row in ArchivedMessage.objects.order_by("pk")] == [b"1", b""]
+    assert [read_body(row) for row in ArchivedMessage.objects.order_by("pk")] == [b"1", b""]
 
 
 @pytest.fixture
@@ -387,7 +391,7 @@ def test_unarchiving_stops_if_the_queue_lock_is_lost(slow: list[int], monkeypatc
     with pytest.raises(queue_lock.QueueBusyError) as error:
         archiving.republish_archived_messages(here, "/", "dlq", ArchivedMessage.objects.all())
     assert error.value.detail.endswith("1 message was put back before the error.")
-    assert [bytes(one.body) for one in archiving.get_archived_messages(here, "/", "dlq")] == [b"2", b"3"]
+    assert [read_body(one) for one in archiving.get_archived_messages(here, "/", "dlq")] == [b"2", b"3"]
 
 
 def test_process_that_lost_its_lock_does_not_modify_messages() -> None:

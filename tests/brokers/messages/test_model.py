@@ -35,6 +35,7 @@ from brokers.rabbitmq.amqp.properties import Properties, encode_properties
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
 from brokers.topology.reading import Topology
+from tests.support.archive import read_body
 from tests.support.examples import scale_examples
 from tests.support.messages import enqueue_replay, run_job_inline
 from tests.support.model_broker import KilledError, ModelBroker, Queue, wait
@@ -84,7 +85,7 @@ class DeadLetterQueueMachine(RuleBasedStateMachine):
             line.entry.digest for job in Job.objects.all() for line in ledger.iter_logged_messages(job.pk, LISTED)
         }
         messages = {one.body: hash_message(one) for one in self.model.queues[b"dead"].ready}
-        messages |= {bytes(one.body): bytes(one.digest) for one in rows}
+        messages |= {read_body(one): bytes(one.digest) for one in rows}
         at_target = self.at(b"back")
         unlisted = [body for body in messages if body in at_target and messages[body] not in listed and body != COPY]
         assert not unlisted, f"At the target and not listed: {unlisted}"
@@ -93,7 +94,7 @@ class DeadLetterQueueMachine(RuleBasedStateMachine):
         return Counter(one.body for one in self.model.queues[queue].ready)
 
     def in_archive(self):
-        return Counter(bytes(one.body) for one in ArchivedMessage.objects.filter(place=Place.HERE))
+        return Counter(read_body(one) for one in ArchivedMessage.objects.filter(place=Place.HERE))
 
     @rule(count=st.integers(1, 30), kind=st.sampled_from(KINDS))
     def arrive(self, count, kind):

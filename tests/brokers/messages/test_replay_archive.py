@@ -12,6 +12,7 @@ from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.rabbitmq.amqp.errors import build_connection_lost_error
 from brokers.rabbitmq.errors import BrokerError
 from tests.brokers.messages.test_replay import SENT, counts
+from tests.support.archive import read_body
 from tests.support.messages import Shop, enqueue_replay, register_test_broker, run_job_inline
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
@@ -48,7 +49,7 @@ def test_messages_archived_after_the_start_are_not_replayed(archived, vhost):
     archiving.archive_messages(source, vhost, "dead", 1, "ada")
     jobs.resume_job(job.pk)
     assert run_job_inline(job).counts["sent"] == 6
-    assert [bytes(one.body) for one in archiving.get_archived_messages(source, vhost, "dead")] == [b"later"]
+    assert [read_body(one) for one in archiving.get_archived_messages(source, vhost, "dead")] == [b"later"]
 
 
 def test_small_replay_needs_no_confirmation(archived, vhost):
@@ -94,7 +95,7 @@ def test_selected_messages_can_be_archived(broker, vhost):
     shop.dead_letter([b"keep %d" % number if number % 2 else b"other" for number in range(6)])
     job = run_job_inline(enqueue_replay(source, vhost, target=Target("inbox"), select=MessageSelection(text="keep")))
     assert (job.state, job.detail, job.counts["left"]) == ("done", "3 archived.", 3)
-    assert [bytes(one.body) for one in archiving.get_archived_messages(source, vhost, "dead")] == [
+    assert [read_body(one) for one in archiving.get_archived_messages(source, vhost, "dead")] == [
         b"keep 1",
         b"keep 3",
         b"keep 5",

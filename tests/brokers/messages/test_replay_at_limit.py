@@ -9,6 +9,7 @@ from brokers.messages.replay import mover, queue_pass
 from brokers.messages.replay.dry_run import dry_run_replay
 from brokers.messages.replay.spec import MessageSelection, Spec, Target
 from brokers.messages.scan import PeekFilter, peek_and_group_messages
+from tests.support.archive import read_body
 from tests.support.messages import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
@@ -49,7 +50,7 @@ def full_of_messages(broker, vhost, **arguments):
 
 def collect_all_bodies(shop):
     """Return the bodies in the queue, its target and the archive, waiting for late requeues."""
-    found = [bytes(one.body) for one in ArchivedMessage.objects.filter(place=Place.HERE)]
+    found = [read_body(one) for one in ArchivedMessage.objects.filter(place=Place.HERE)]
     end = time.monotonic() + 20
     while True:
         found += [*shop.bodies("dead"), *shop.bodies("work")]

@@ -21,6 +21,7 @@ from brokers.messages.replay.queue_pass import QueueReplayAttempt
 from brokers.messages.replay.spec import MessageSelection, Target
 from brokers.messages.scan import PeekFilter, peek_and_group_messages
 from tests.brokers.messages.test_replay import SENT, counts
+from tests.support.archive import read_body
 from tests.support.messages import Shop, enqueue_replay, register_test_broker, replay, run_job_inline
 from tests.support.waiting import wait_until
 
@@ -249,14 +250,14 @@ def test_archived_messages_are_flagged_if_they_may_have_been_sent(broker, vhost)
     arrived = shop.bodies("work")
     assert len(arrived) == len(set(arrived))
     archived_messages = list(ArchivedMessage.objects.filter(place=Place.HERE))
-    doubles = [one for one in archived_messages if bytes(one.body) in arrived]
+    doubles = [one for one in archived_messages if read_body(one) in arrived]
     # Duplicates remain only if Warren can't peek at the target.
     assert len(doubles) == (0 if broker.release < (4, 0) else under_way)
     assert {one.doubt for one in doubles} <= {Doubt.SENT}
-    copies = [bytes(one.body) for one in ArchivedMessage.objects.filter(place=Place.COPY)]
+    copies = [read_body(one) for one in ArchivedMessage.objects.filter(place=Place.COPY)]
     assert sorted(copies) == sorted(bodies[: under_way - len(doubles)])
     assert job.counts.get("safety_copies", 0) == len(copies)
-    assert {*arrived, *(bytes(one.body) for one in archived_messages), *shop.bodies("dead")} == set(bodies)
+    assert {*arrived, *(read_body(one) for one in archived_messages), *shop.bodies("dead")} == set(bodies)
     shop.close()
 
 

@@ -8,6 +8,7 @@ from brokers.messages.replay.dry_run import dry_run_replay
 from brokers.messages.replay.spec import Spec, Target
 from brokers.messages.safety_copies import get_safety_copies
 from brokers.registry import services
+from tests.support.archive import read_body
 from tests.support.messages import Shop, register_test_broker, replay
 from tests.support.waiting import wait_until
 
@@ -121,4 +122,4 @@ def test_message_of_a_deleted_queue_is_never_lost(broker, vhost, shop):
 
     assert dry_run_replay(registered, Spec(vhost, "dead")).safety_copies == 1
     assert replay(registered, vhost).counts["safety_copies"] == 1
-    assert shop.bodies("work") == [bytes(get_safety_copies().get().body)] == [b"1"]
+    assert shop.bodies("work") == [read_body(get_safety_copies().get())] == [b"1"]

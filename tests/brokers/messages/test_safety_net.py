@@ -12,6 +12,7 @@ from brokers.messages.peek_planning import CrashProtection
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Field
 from brokers.registry.models import Broker
+from tests.support.archive import read_body
 from tests.support.brokers import TestBroker
 from tests.support.messages import register_test_broker
 from tests.support.peeks import build_amqp_address, declare_and_fill, string_field
@@ -78,7 +79,7 @@ def test_temporary_queues_left_by_earlier_versions_are_removed(here: Broker, bro
     assert queues(broker, vhost) == [("dlq", "quorum")]
     assert not QueueHold.objects.exists()
     message = ArchivedMessage.objects.get()
-    assert (bytes(message.body), message.queue, message.acknowledged) == (b"saved", "dlq", True)
+    assert (read_body(message), message.queue, message.acknowledged) == (b"saved", "dlq", True)
 
 
 def test_archiving_works_if_a_leftover_queue_cannot_be_deleted(narrow: Broker, broker: TestBroker, vhost: str) -> None:

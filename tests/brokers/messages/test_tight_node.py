@@ -23,6 +23,7 @@ from tests.brokers.messages.test_replay_failures import running, wait_for_job
 from tests.integrations.gateway.test_permissions import GatewayClient
 from tests.messages.pages.conftest import register_queue
 from tests.messages.pages.test_queue_page import build_queue_url
+from tests.support.archive import read_body
 from tests.support.broker_memory import NodeMemory, consume_positions, fill_queue
 from tests.support.builders import make_user
 from tests.support.messages import enqueue_replay, register_test_broker, replay
@@ -185,4 +186,4 @@ def test_two_channels_per_connection_are_enough_for_a_peek_and_a_drain(any_broke
         assert peek_queue(row, vhost, "dead", 500).count == 500
         job = replay(row, vhost, target=Target("inbox"))
     assert job.state == "done", job.detail
-    assert [int(bytes(message.body)) for message in ArchivedMessage.objects.order_by("pk")] == list(range(500))
+    assert [int(read_body(message)) for message in ArchivedMessage.objects.order_by("pk")] == list(range(500))

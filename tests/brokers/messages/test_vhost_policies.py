@@ -17,6 +17,7 @@ from brokers.rabbitmq.vhost_policies import VhostPolicies
 from brokers.registry.details import QueueDetail
 from tests.brokers.messages.test_peek_planning_real import dead_letter_by_delivery_limit
 from tests.brokers.messages.test_peeking import register_queue
+from tests.support.archive import read_body
 from tests.support.brokers import TestBroker
 from tests.support.messages import register_test_broker
 from tests.support.peeks import build_amqp_address, declare_and_fill, receive_unacked, string_field
@@ -102,4 +103,4 @@ def test_peek_loses_nothing_right_after_limit_is_lowered(broker: TestBroker, vho
         peeking.peek_queue(here, vhost, "dlq", 2)
     with connect(address, "Warren tests") as connection:
         left = receive_unacked(connection, "dlq", 2 - ArchivedMessage.objects.count())[1]
-    assert [*ArchivedMessage.objects.values_list("body", flat=True), *(one.body for one in left)] == [b"0", b"1"]
+    assert [*map(read_body, ArchivedMessage.objects.all()), *(one.body for one in left)] == [b"0", b"1"]

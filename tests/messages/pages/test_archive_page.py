@@ -12,6 +12,7 @@ from brokers.messages.models import ArchivedMessage, Place
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
 from tests.messages.pages.test_queue_page import client_of
+from tests.support.archive import read_body
 from tests.support.builders import make_user
 from tests.support.messages import Shop
 from tests.support.pages import Page, read_html
@@ -74,7 +75,7 @@ def test_actions_ignore_messages_archived_after_the_page_loaded(here: Broker, vh
     assert "The archive has changed since you opened this page." in back.press("Put back").text
     assert archiving.get_archived_messages(here, vhost, "dead").count() == 11
     opened.follow("Delete 9…").press(DELETE, typed="dead")
-    assert [bytes(one.body) for one in archiving.get_archived_messages(here, vhost, "dead")] == [b"new", b"newer"]
+    assert [read_body(one) for one in archiving.get_archived_messages(here, vhost, "dead")] == [b"new", b"newer"]
 
 
 def test_user_without_peek_permission_sees_only_counts(here: Broker, vhost: str, shop: Shop) -> None:

@@ -8,6 +8,7 @@ from itertools import islice
 import pytest
 
 from brokers.messages.models import ArchivedMessage
+from tests.support.archive import read_body
 from tests.support.brokers import TestBroker
 from tests.support.messages import Shop, register_test_broker
 from tests.support.scans import scan_queue
@@ -62,6 +63,6 @@ def test_scan_loses_nothing_after_the_limit_was_lowered(broker: TestBroker, vhos
     shop.wait("dead", COUNT)
     broker.api("PUT", f"policies/{vhost}/low", {"pattern": "^dead$", "definition": {"delivery-limit": 2}})
     scan = scan_queue(register_test_broker(broker), vhost)
-    archived = [bytes(row.body) for row in ArchivedMessage.objects.all()]
+    archived = [read_body(row) for row in ArchivedMessage.objects.all()]
     assert scan.archived == len(archived)
     assert sorted(archived + shop.bodies("dead")) == bodies

@@ -14,6 +14,7 @@ from dashboard.accounts.models import Role
 from tests.brokers.libraries.samples import Sample, build_deaths
 from tests.brokers.messages.test_messages_api import call, shop
 from tests.messages.pages.test_queue_page import client_of
+from tests.support.archive import find_ids
 from tests.support.builders import make_user
 from tests.support.cases import all_cases
 from tests.support.messages import enqueue_replay, run_job_inline
@@ -78,7 +79,7 @@ def test_key_of_1_0_selects_its_successors(here, vhost, shop, call):
     replay_group(here, vhost, KEY, first=1, from_archive=True)
     assert shop.bodies("work") == TASKS[2:3]
     # A current key also selects a message that 1.0 archived.
-    ArchivedMessage.objects.filter(body=TASKS[3]).update(group_key=KEY)
+    ArchivedMessage.objects.filter(pk__in=find_ids(TASKS[3])).update(group_key=KEY)
     assert len(call("GET", f"/inbox?vhost=VHOST&queue=dead&group={group['successors'][1]}")[1]["items"]) == 1
     replay_group(here, vhost, group["successors"][1], from_archive=True)
     assert shop.bodies("work") == TASKS[3:]

@@ -1,0 +1,1 @@
+"""The encrypted store for archived messages, safety copies and undo copies."""

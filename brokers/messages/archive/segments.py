@@ -1,0 +1,142 @@
+"""Writes, reads and erases the encrypted segments that hold message content.
+
+A message keeps its slot for as long as its segment exists. Every change first locks the queue's keys, so that two jobs
+can't overwrite each other's erasures. Readers need no lock.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from typing import Final
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from django.db import transaction
+from django.db.models import Exists, OuterRef, QuerySet
+
+from brokers.messages.cipher import create_sealed_key, find_cipher, seal, unseal
+from brokers.messages.errors import ArchiveUnreadableError
+from brokers.messages.models import ArchiveKey, ArchiveSegment
+from brokers.rabbitmq.amqp.channel import Delivery
+from brokers.rabbitmq.amqp.raw_message import RawMessage
+
+# Reading or erasing one message decrypts its whole segment, so segments are small.
+SEGMENT_MESSAGES: Final = 250
+SEGMENT_BYTES: Final = 1 << 20
+
+# The exchange, routing key, properties and body, or None after erasure.
+_Slot = tuple[bytes, bytes, bytes, bytes] | None
+
+
+def lock_keys(broker_id: int, vhost: str, queue: str) -> list[ArchiveKey]:
+    """Lock a queue's segments until the transaction ends. Call this before changing rows, to avoid a deadlock."""
+    keys = ArchiveKey.objects.filter(broker_id=broker_id, vhost=vhost, queue=queue)
+    return list(keys.select_for_update().order_by("pk"))
+
+
+def can_decrypt(key: ArchiveKey) -> bool:
+    return find_cipher(key.sealed_key) is not None
+
+
+@transaction.atomic(savepoint=False)
+def write_segments(
+    broker_id: int,
+    vhost: str,
+    queue: str,
+    messages: Sequence[Delivery | RawMessage],
+    *,
+    job_id: int | None = None,
+    expires_ms: int | None = None,
+) -> list[ArchiveSegment]:
+    """Store messages in order, regardless of any size limit. Undo copies have a `job_id` and `expires_ms`."""
+    if not messages:
+        return []
+    key = next((key for key in lock_keys(broker_id, vhost, queue) if not key.retired and can_decrypt(key)), None)
+    if key is None:
+        key = ArchiveKey.objects.create(broker_id=broker_id, vhost=vhost, queue=queue, sealed_key=create_sealed_key())
+    return [
+        ArchiveSegment.objects.create(key=key, job_id=job_id, expires_ms=expires_ms, **_seal_slots(key, slots))
+        for slots in _split_into_segments(messages)
+    ]
+
+
+def read_segment(segment_id: int) -> dict[int, RawMessage]:
+    """Return the remaining messages by slot. A deleted segment has none. Raises ArchiveUnreadableError."""
+    segment = ArchiveSegment.objects.select_related("key").filter(pk=segment_id).first()
+    slots = [] if segment is None else _unseal_slots(segment)
+    return {slot: RawMessage(*parts) for slot, parts in enumerate(slots) if parts}
+
+
+@transaction.atomic
+def erase_slots(segment_id: int, erased: Collection[int]) -> None:
+    """Rewrite a segment without these messages, or delete it if none remain. Raises ArchiveUnreadableError."""
+    current = ArchiveSegment.objects.filter(pk=segment_id)
+    for place in current.values_list("key__broker_id", "key__vhost", "key__queue"):
+        lock_keys(*place)
+    segment = current.select_related("key").first()
+    if segment is None:
+        return
+    slots = _unseal_slots(segment)
+    for slot in erased:
+        slots[slot] = None
+    if any(slots):
+        current.update(**_seal_slots(segment.key, slots))
+    else:
+        delete_segments(current)
+
+
+def delete_segments(segments: QuerySet[ArchiveSegment]) -> int:
+    """Delete segments that no row points to, and the keys that become unused. Return the number of messages."""
+    count = 0
+    for place in list(segments.order_by().values_list("key__broker_id", "key__vhost", "key__queue").distinct()):
+        is_finished = False
+        while not is_finished:
+            with transaction.atomic():
+                keys = [key.pk for key in lock_keys(*place)]
+                counts = dict(segments.filter(key__in=keys).values_list("pk", "count")[:50])
+                ArchiveSegment.objects.filter(pk__in=counts).delete()
+                is_used = Exists(ArchiveSegment.objects.filter(key=OuterRef("pk")))
+                ArchiveKey.objects.filter(~is_used, pk__in=keys).delete()
+            count += sum(counts.values())
+            is_finished = len(counts) < 50
+    return count
+
+
+def _split_into_segments(messages: Sequence[Delivery | RawMessage]) -> Iterator[list[_Slot]]:
+    slots: list[_Slot] = []
+    total = 0
+    for message in messages:
+        size = len(message.properties) + len(message.body)
+        if slots and (len(slots) == SEGMENT_MESSAGES or total + size > SEGMENT_BYTES):
+            yield slots
+            slots = []
+            total = 0
+        slots.append((message.exchange, message.routing_key, message.properties, message.body))
+        total += size
+    yield slots
+
+
+def _seal_slots(key: ArchiveKey, slots: list[_Slot]) -> dict[str, object]:
+    sealed = seal(_get_cipher(key), slots)
+    sizes = [len(parts[2]) + len(parts[3]) for parts in slots if parts]
+    return {"sealed": sealed, "stored_bytes": len(sealed), "count": len(sizes), "content_bytes": sum(sizes)}
+
+
+def _unseal_slots(segment: ArchiveSegment) -> list[_Slot]:
+    try:
+        return unseal(_get_cipher(segment.key), segment.sealed, list[_Slot])
+    except InvalidTag as error:
+        raise ArchiveUnreadableError(
+            f"Some stored messages from {segment.key.queue} are damaged and can't be decrypted.",
+            "Restore a backup that contains them.",
+        ) from error
+
+
+def _get_cipher(key: ArchiveKey) -> AESGCM:
+    cipher = find_cipher(key.sealed_key)
+    if cipher is None:
+        raise ArchiveUnreadableError(
+            f"The stored messages from {key.queue} were encrypted with a key that is no longer in the key list.",
+            "Add the old key after the new one, and restart Warren. The messages are kept.",
+        )
+    return cipher

@@ -1,0 +1,8 @@
+"""Signals of the archive. Both are sent inside the transaction, with `broker_id`, `vhost` and `queue`."""
+
+from django.dispatch import Signal
+
+# Messages from a queue were added to the open archive. Further arguments: `ids` and `messages`.
+messages_stored = Signal()
+# Messages entered or left the archive in any way.
+archive_changed = Signal()

@@ -1,0 +1,91 @@
+"""Measures what the archive and the undo copies use, and how much more they may store."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass
+from typing import Final
+
+from django.db.models import Count, Sum
+
+from brokers.collect.disk import get_disk_space
+from brokers.messages.errors import ArchiveFullError
+from brokers.messages.models import WITH_CONTENT, ArchivedMessage, ArchiveSegment, ArchiveSettings, Place
+
+# What an archived message's row and index entries take, in addition to its content.
+ROW_BYTES: Final = 400
+# Storing stops this long before polling would, which leaves space for rescues, safety copies and the search index.
+_DISK_MARGIN_BYTES: Final = 64 << 20
+
+
+@dataclass(frozen=True, slots=True)
+class Space:
+    """The usage of the archive or the undo copies. `disk_bytes` is the free disk space above the margin, if known."""
+
+    messages: int
+    used_bytes: int
+    limit_bytes: int
+    disk_bytes: int | None
+
+    @property
+    def is_limited_by_disk(self) -> bool:
+        return self.disk_bytes is not None and self.disk_bytes < self.limit_bytes - self.used_bytes
+
+    @property
+    def free_bytes(self) -> int:
+        return max(0, (self.disk_bytes or 0) if self.is_limited_by_disk else self.limit_bytes - self.used_bytes)
+
+
+def load_settings() -> ArchiveSettings:
+    return ArchiveSettings.objects.filter(pk=1).first() or ArchiveSettings(pk=1)
+
+
+def measure_archive_space() -> Space:
+    messages, size = _sum_segments(is_undo=False)
+    return Space(messages, size + messages * ROW_BYTES, load_settings().archive_limit_bytes, _measure_usable_disk())
+
+
+def measure_undo_space() -> Space:
+    messages, size = _sum_segments(is_undo=True)
+    return Space(messages, size, load_settings().undo_limit_bytes, _measure_usable_disk())
+
+
+def require_archive_space() -> int:
+    """Return the archive's free bytes. Raises ArchiveFullError if there are none."""
+    space = measure_archive_space()
+    if space.free_bytes:
+        return space.free_bytes
+    if space.is_limited_by_disk:
+        raise ArchiveFullError(
+            "Warren's disk is almost full, so the remaining messages stay in RabbitMQ.", "Free up disk space."
+        )
+    raise ArchiveFullError(
+        "The archive has reached its size limit, so the remaining messages stay in RabbitMQ.",
+        "Replay or delete archived messages, or raise the limit in Settings, under Message storage.",
+    )
+
+
+def count_messages_by_queue(broker_id: int) -> Counter[tuple[str, str]]:
+    """Count the archived messages per (vhost, queue), including those being sent, without reading a row for each."""
+    counts: Counter[tuple[str, str]] = Counter()
+    stored = ArchiveSegment.objects.filter(key__broker_id=broker_id, job_id=None)
+    for vhost, queue, count in stored.values_list("key__vhost", "key__queue").annotate(Sum("count")):
+        counts[vhost, queue] = count
+    others = ArchivedMessage.objects.filter(broker_id=broker_id, place__stored_in=WITH_CONTENT)
+    totals = others.values_list("place", "vhost", "queue").annotate(Count("pk"), Count("segment"))
+    for place, vhost, queue, count, encrypted in totals:
+        counts[vhost, queue] += -encrypted if place == Place.COPY else count
+    return +counts
+
+
+def _sum_segments(*, is_undo: bool) -> tuple[int, int]:
+    segments = ArchiveSegment.objects.filter(job_id__isnull=not is_undo)
+    sums = segments.aggregate(messages=Sum("count", default=0), size=Sum("stored_bytes", default=0))
+    return sums["messages"], sums["size"]
+
+
+def _measure_usable_disk() -> int | None:
+    disk = get_disk_space()
+    if disk.free is None:
+        return None
+    return 0 if disk.is_low else disk.free + disk.reusable - disk.least - _DISK_MARGIN_BYTES
