@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from django.db import models
+from django.db.models.functions import Cast
 from django.db.models.lookups import In
 
 SEALED_PLACES: Final = {"here": "sealed", "leaving": "sealed_out"}
@@ -39,6 +40,11 @@ class PlaceField(_CharField):
 
     def clone(self) -> Any:
         return models.CharField(**self.deconstruct()[3])
+
+
+def select_stored_value(field: models.Field[Any, Any]) -> str | Cast:
+    """Return the argument for `values_list` that reads any field without translation, for copying rows."""
+    return Cast(field.attname, models.TextField()) if isinstance(field, PlaceField) else field.attname
 
 
 class _InEitherForm(In):
