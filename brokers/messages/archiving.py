@@ -224,4 +224,4 @@ def discard_messages(messages: QuerySet[ArchivedMessage], by_whom: str = "") -> 
     The content is erased. Messages that are being republished right now are skipped, so that they are not lost if
     publishing fails.
     """
-    return erase_messages(messages.filter(place=Place.HERE), Place.DISCARDED, by_whom)
+    return erase_messages(messages, Place.DISCARDED, by_whom, only_from=[Place.HERE])

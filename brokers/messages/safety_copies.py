@@ -67,7 +67,7 @@ def move_to_open_archive(copies: QuerySet[ArchivedMessage]) -> int:
 
 def delete_safety_copies(copies: QuerySet[ArchivedMessage]) -> int:
     """Delete safety copies, and return how many. No row stays, because it would count as a deleted failure."""
-    return erase_messages(copies.filter(place=Place.COPY), None)
+    return erase_messages(copies, None, only_from=[Place.COPY])
 
 
 def describe_new_copies(count: int) -> str:

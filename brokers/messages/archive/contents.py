@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Final
 
 from django.db import transaction
@@ -18,6 +18,9 @@ from brokers.rabbitmq.amqp.raw_message import RawMessage
 
 NO_PLAIN_CONTENT: Final = {"plain_exchange": b"", "plain_routing_key": b"", "plain_properties": b"", "plain_body": b""}
 _BATCH: Final = 500
+
+# A broker's ID, a vhost and a queue's name.
+_Queue = tuple[int, str, str]
 
 
 def read_content(row: ArchivedMessage) -> RawMessage:
@@ -54,44 +57,54 @@ def load_contents(messages: Iterable[ArchivedMessage]) -> list[ArchivedMessage]:
 
 
 def erase_messages(
-    messages: QuerySet[ArchivedMessage], place: Place | None, by_whom: str = "", **changes: object
+    messages: QuerySet[ArchivedMessage],
+    place: Place | None,
+    by_whom: str = "",
+    *,
+    only_from: Collection[Place] = WITH_CONTENT,
+    **changes: object,
 ) -> int:
     """Erase the messages' content, record that they left for `place`, and return how many there were.
 
-    If `place` is None, the rows are deleted too. A message that stops matching `messages` meanwhile is skipped.
+    If `place` is None, the rows are deleted too. A message that another process claims meanwhile is skipped.
     Raises ArchiveUnreadableError if only a part of an unreadable segment is selected.
     """
-    messages = messages.order_by()
     changes = {"note": "", "left_ms": clock.now_ms(), "left_by": by_whom[:150], **NO_PLAIN_CONTENT, **changes}
     count = 0
-    for (broker_id, vhost, queue), ids in _plan_batches(messages):
+    for (broker_id, vhost, queue), places in _plan_batches(messages, only_from):
         with transaction.atomic():
             segments.lock_keys(broker_id, vhost, queue)
-            found = list(
-                messages.filter(pk__in=ids).select_for_update(of=["self"]).values_list("pk", "segment", "slot")
-            )
-            rows = ArchivedMessage.objects.filter(pk__in=[pk for pk, _, _ in found])
+            locked = ArchivedMessage.objects.filter(pk__in=places).order_by("pk").select_for_update()
+            positions = {
+                pk: (segment_id, slot)
+                for pk, current, segment_id, slot in locked.values_list("pk", "place", "segment", "slot")
+                if current == places[pk]
+            }
+            rows = ArchivedMessage.objects.filter(pk__in=positions)
             if place is None:
                 rows.delete()
             else:
                 rows.update(place=place, segment=None, slot=None, expires_ms=None, **changes)
-            _erase_from_segments((segment_id, slot) for _, segment_id, slot in found)
+            _erase_from_segments(positions.values())
             archive_changed.send(ArchivedMessage, broker_id=broker_id, vhost=vhost, queue=queue)
-        count += len(found)
+        count += len(positions)
     return count
 
 
-def _plan_batches(messages: QuerySet[ArchivedMessage]) -> list[tuple[tuple[int, str, str], list[int]]]:
-    """Split the IDs by queue and at segment boundaries, so that each segment is rewritten at most once."""
-    groups: defaultdict[tuple[tuple[int, str, str], int], list[int]] = defaultdict(list)
-    rows = messages.values_list("pk", "broker_id", "vhost", "queue", "segment")
-    for pk, broker_id, vhost, name, segment_id in rows.iterator():
-        groups[(broker_id, vhost, name), segment_id or -(pk // _BATCH)].append(pk)
-    batches: list[tuple[tuple[int, str, str], list[int]]] = []
-    for (queue, _), ids in sorted(groups.items()):
-        if not batches or batches[-1][0] != queue or len(batches[-1][1]) + len(ids) > _BATCH:
-            batches.append((queue, []))
-        batches[-1][1].extend(ids)
+def _plan_batches(
+    messages: QuerySet[ArchivedMessage], only_from: Collection[Place]
+) -> list[tuple[_Queue, dict[int, str]]]:
+    """Return the places by ID, split by queue and between segments, so that each segment is rewritten only once."""
+    groups: defaultdict[tuple[_Queue, int], dict[int, str]] = defaultdict(dict)
+    rows = messages.values_list("pk", "place", "broker_id", "vhost", "queue", "segment")
+    for pk, place, broker_id, vhost, name, segment_id in rows.iterator():
+        if place in only_from:
+            groups[(broker_id, vhost, name), segment_id or -(pk // _BATCH)][pk] = place
+    batches: list[tuple[_Queue, dict[int, str]]] = []
+    for (queue, _), places in sorted(groups.items()):
+        if not batches or batches[-1][0] != queue or len(batches[-1][1]) + len(places) > _BATCH:
+            batches.append((queue, {}))
+        batches[-1][1].update(places)
     return batches
 
 

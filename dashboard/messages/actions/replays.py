@@ -17,6 +17,7 @@ from brokers.jobs.models import LIVE, Job, JobState
 from brokers.messages.archive_notes import (
     get_duplicate_warning,
 )
+from brokers.messages.archive_storage import iter_loaded_messages
 from brokers.messages.archiving import get_archived_messages
 from brokers.messages.errors import ReplayError
 from brokers.messages.queue_lock import QueueBusyError
@@ -152,7 +153,10 @@ def _perform_dry_run(actor: Actor, broker: Broker, request: ReplayRequest, ready
 def _simulate_replay_from_archive(broker: Broker, request: ReplayRequest) -> DryRun:
     rows = get_archived_messages(broker, request.vhost, request.queue)
     most = EXAMINED_AT_MOST if request.select.selects_all else SEARCHED_AT_MOST
-    messages = ((row_to_delivery(row), get_duplicate_warning(row), row.group_key) for row in rows[:most].iterator())
+    messages = (
+        (row_to_delivery(row), get_duplicate_warning(row), row.group_key)
+        for row in iter_loaded_messages(rows.values_list("pk", flat=True)[:most])
+    )
     return forecast_replay_of_messages(
         messages, request.job_spec, broker, (request.to_broker or broker, request.target_vhost), rows.count()
     )
