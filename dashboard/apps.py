@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from brokers.jobs.running_job import RunningJob
 
 _JOB_MODULES = {
+    "messages.publish": "dashboard.messages.actions.publish_job",
     "operations.many": "dashboard.operations.actions.batch_operations",
     "operations.undo": "dashboard.operations.actions.undo",
     "definitions.import": "dashboard.cluster.actions.definitions_import",

@@ -105,3 +105,11 @@ class JobAttachment(models.Model):
 
     job = models.OneToOneField(Job, on_delete=models.CASCADE, primary_key=True, related_name="attachment")
     data = models.BinaryField()
+
+
+class UploadPart(models.Model):
+    """A compressed, encrypted part of an input that is too large for one transaction. See `brokers.jobs.uploads`."""
+
+    token = models.CharField(max_length=32, db_index=True)
+    created_ms = models.BigIntegerField()
+    sealed = models.BinaryField()

@@ -102,7 +102,7 @@ class RunningJob:
         self.save_progress(progress=progress)
         with self.transaction():
             due = {"follow_up_ms": clock.now_ms()} if follow_up else {}
-            Job.objects.filter(pk=self.job.pk).update(progress=self.progress, **due)
+            Job.objects.filter(pk=self.job.pk).update(counts=self.counts, progress=self.progress, **due)
 
     def pause(self, detail: str) -> NoReturn:
         """Pause the job until a user resumes it. `detail` gives the reason."""

@@ -11,6 +11,7 @@ from django.db import IntegrityError, transaction
 from brokers import clock
 from brokers.jobs.models import LIVE, SUPERSEDED, Job, JobRequest, JobState, WorkerLook
 from brokers.jobs.signals import job_ended
+from brokers.jobs.uploads import delete_upload
 from brokers.registry.models import Broker
 
 _TRIES = 3
@@ -114,6 +115,8 @@ def end_job(job: Job, state: JobState, detail: str) -> None:
     job.state, job.detail, job.ended_ms = state, detail, clock.now_ms()
     job.asked = JobRequest.NOTHING
     job_ended.send(sender=Job, job=job)
+    if token := job.params.get("parts_token"):
+        transaction.on_commit(lambda: delete_upload(token))
 
 
 def get_worker_last_seen() -> int | None:

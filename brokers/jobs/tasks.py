@@ -14,6 +14,7 @@ from django.db.models import Q
 from brokers import clock
 from brokers.batch_delete import KEEPS_MS, delete_in_batches
 from brokers.jobs.models import LIVE, Job
+from brokers.jobs.uploads import delete_abandoned_uploads
 from brokers.jobs.worker import Worker
 
 worker = Worker()
@@ -28,6 +29,7 @@ def tidy() -> int:
 
     Replay jobs that contain messages with an unknown outcome are kept, so that a user can review those messages.
     """
+    delete_abandoned_uploads()
     ended = Job.objects.exclude(state__in=LIVE).filter(ended_ms__lt=clock.now_ms() - KEEPS_MS)
     settled = Q(counts__in_doubt__isnull=True) | Q(counts__in_doubt=0)
     return delete_in_batches(ended.filter(settled), at_once=20)

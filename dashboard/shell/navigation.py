@@ -46,7 +46,17 @@ from dashboard.shell.menu import Section
 _SEPARATORS = str.maketrans("@.-_+", "     ")
 # These forms show no polled data, so they get no warning about stale data.
 _FORMS = frozenset(
-    {"operation", "new_queue", "publish", "publish_file", "replay_selection", "access_edit", "new_load_test", "retry"}
+    {
+        "operation",
+        "new_queue",
+        "publish",
+        "publish_file",
+        "publish_job",
+        "replay_selection",
+        "access_edit",
+        "new_load_test",
+        "retry",
+    }
 )
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
 
 from django.db.models import QuerySet
@@ -177,11 +177,7 @@ def publish_messages(
         raise ActionRefusedError(TOO_LONG)
     counts: Counter[PublishStatus] = Counter()
     try:
-        # The default exchange routes to the queue named by the routing key.
-        subject = exchange or key or "(default exchange)"
-        with _audit_message_action(
-            actor, "publish", Permission.REPLAY, broker, vhost, subject, exchange=exchange or None, key=key
-        ) as done:
+        with audit_publish(actor, broker, vhost, exchange, key) as done:
             loaded = messages() if callable(messages) else messages
             try:
                 for outcome in publishing.publish_messages(broker, vhost, exchange, loaded, key=key):
@@ -192,13 +188,23 @@ def publish_messages(
                 # For the audit log.
                 error.detail += _describe_partial_publish_results(counts)
                 raise
-            done.detail = f"{_format_counts(counts) or 'Nothing'}."
+            done.detail = f"{format_publish_counts(counts) or 'Nothing'}."
     except ActionRefusedError as error:
         if sees_all_vhosts:
             raise
         # The error shown to these users omits the broker's text, so add the counts again.
         raise ActionRefusedError(f"{error}{_describe_partial_publish_results(counts)}") from error.__cause__
     return counts
+
+
+def audit_publish(
+    actor: Actor, broker: Broker, vhost: str, exchange: str, key: str | None
+) -> AbstractContextManager[AuditedAction]:
+    # The default exchange routes to the queue named by the routing key.
+    subject = exchange or key or "(default exchange)"
+    return _audit_message_action(
+        actor, "publish", Permission.REPLAY, broker, vhost, subject, exchange=exchange or None, key=key
+    )
 
 
 @contextmanager
@@ -222,10 +228,10 @@ def _audit_message_action(
 
 
 def _describe_partial_publish_results(counts: Counter[PublishStatus]) -> str:
-    return f" Before the error: {_format_counts(counts)}." if counts.total() > 1 else ""
+    return f" Before the error: {format_publish_counts(counts)}." if counts.total() > 1 else ""
 
 
-def _format_counts(counts: Counter[PublishStatus]) -> str:
+def format_publish_counts(counts: Counter[PublishStatus]) -> str:
     return ", ".join(f"{count:,} {fate}" for fate, count in counts.items())
 
 

@@ -1,17 +1,17 @@
-"""Checks and publishes a file of messages, for the Publish dialog and for `warren messages publish`."""
+"""Checks a file of messages, and publishes it in the foreground for `warren messages publish`."""
 
 from __future__ import annotations
 
 import tempfile
-from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
-from dataclasses import dataclass, field, replace
-from typing import IO, Final
+from dataclasses import dataclass, replace
+from typing import IO
 
+from brokers.messages.files.outcome import FileOutcome
 from brokers.messages.files.read import FileMessage, read_message_file
 from brokers.messages.peeking import PeekedMessage
-from brokers.messages.publish import PublishOutcome, PublishStatus, check_publish_target
+from brokers.messages.publish import PublishOutcome, check_publish_target
 from brokers.messages.publish_checks import check_message
 from brokers.messages.spool import Spool
 from brokers.rabbitmq.amqp.raw_message import RawMessage
@@ -24,8 +24,6 @@ from dashboard.common.failures import convert_broker_errors
 from dashboard.messages.actions.messages import publish_messages
 from dashboard.messages.actions.replay_request import LONGEST_NAME, TOO_LONG
 
-_MAX_LISTED_FAILURES: Final = 20
-
 
 @dataclass(frozen=True, slots=True)
 class PublishTarget:
@@ -35,23 +33,6 @@ class PublishTarget:
     vhost: str
     exchange: str
     key: str | None
-
-
-@dataclass(slots=True)
-class FileOutcome:
-    """The result of publishing a file.
-
-    `failures` describes the first messages that were not routed. `error` is the reason that publishing stopped early.
-    """
-
-    total: int
-    counts: Counter[PublishStatus] = field(default_factory=Counter)
-    failures: list[str] = field(default_factory=list)
-    error: str = ""
-
-    @property
-    def is_success(self) -> bool:
-        return not self.error and self.counts[PublishStatus.ROUTED] == self.total
 
 
 def check_file(
@@ -77,7 +58,7 @@ def check_file(
         raise FileError(f"The file can't be read: {error.strerror}.") from error
 
 
-def publish_file(actor: Actor, target: PublishTarget, file: IO[bytes], max_bytes: int | None = None) -> FileOutcome:
+def publish_file(actor: Actor, target: PublishTarget, file: IO[bytes]) -> FileOutcome:
     """Check every message in a file, and then publish them in order.
 
     Raises the errors of `check_file`, and only before anything is published. Later errors are part of the outcome.
@@ -88,15 +69,12 @@ def publish_file(actor: Actor, target: PublishTarget, file: IO[bytes], max_bytes
 
         def load() -> Iterator[RawMessage]:
             nonlocal locations
-            spool, locations = _spool_messages(check_file(actor, target, file, max_bytes), stack)
+            spool, locations = _spool_messages(check_file(actor, target, file), stack)
             result.total = spool.count
             return (message.raw for message in spool)
 
         def record(outcome: PublishOutcome) -> None:
-            location = next(locations, "").rstrip()
-            result.counts[outcome.fate] += 1
-            if outcome.fate is not PublishStatus.ROUTED and len(result.failures) < _MAX_LISTED_FAILURES:
-                result.failures.append(f"{location}: {outcome.reason or f'The message was {outcome.fate}.'}")
+            result.record(next(locations, "").rstrip(), outcome.fate, outcome.reason)
 
         try:
             publish_messages(
@@ -107,7 +85,7 @@ def publish_file(actor: Actor, target: PublishTarget, file: IO[bytes], max_bytes
                 raise
             result.error = str(error)
             if first_unsent := next(locations, "").rstrip():
-                result.failures.append(f"{first_unsent}: This message and all later ones were not sent.")
+                result.record_first_unsent(first_unsent)
         return result
 
 

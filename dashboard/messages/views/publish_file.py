@@ -6,22 +6,25 @@ The browser uploads the file for the preview and again to publish it, so Warren 
 from __future__ import annotations
 
 import hashlib
+from dataclasses import replace
 from http import HTTPStatus
 from typing import Any, Final
 
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
-from django.shortcuts import redirect, render
-from django.urls import path
+from django.shortcuts import get_object_or_404, redirect, render
+from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods
 
+from brokers.jobs import services as jobs
+from brokers.jobs.models import LIVE, Job, JobState
 from brokers.messages.files.read import check_file_size
 from brokers.messages.publish import PublishStatus
 from brokers.text_encoding import FileError
 from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_request_actor
-from dashboard.accounts.guards import require_permission
+from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
 from dashboard.accounts.rights import Permission
 from dashboard.common.confirmations.contract import (
     ConfirmationRequiredError,
@@ -30,8 +33,8 @@ from dashboard.common.confirmations.contract import (
     require_confirmation,
 )
 from dashboard.common.confirmations.preview import DestructiveAction, Preview
-from dashboard.core.in_place import get_dialog_parent_url
-from dashboard.messages.actions.publish_file import FileOutcome, PublishTarget, check_file, publish_file
+from dashboard.messages.actions import publish_job
+from dashboard.messages.actions.publish_file import PublishTarget, check_file
 from dashboard.messages.forms.publish_file import MAX_FILE_BYTES, PublishFileForm
 from dashboard.messages.queries.publish.file_preview import build_file_preview
 from dashboard.messages.queries.replays.replay_targets import list_target_queue_names
@@ -62,16 +65,17 @@ def publish_file_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         except (FileError, ActionRefusedError) as error:
             form.add_error("file" if isinstance(error, FileError) else None, f"{error} Nothing was published.")
         else:
-            if isinstance(result, FileOutcome):
-                return _render_outcome(request, result, context)
+            if isinstance(result, Job):
+                return redirect(reverse("pages:publish_job", args=[broker.pk, result.pk], query=request.GET))
             context |= result
+    context["jobs"] = Job.objects.filter(state__in=LIVE, kind=publish_job.KIND, broker=broker, params__vhost=vhost)
     context["queues"] = list_target_queue_names(broker.pk, vhost)
     status = HTTPStatus.UNPROCESSABLE_ENTITY if form.errors else HTTPStatus.OK
     return render(request, "messages/publish_file.html", context, status=status)
 
 
-def _preview_or_publish(actor: Actor, target: PublishTarget, upload: Any, token: str) -> FileOutcome | dict[str, Any]:
-    """Publish the file if `token` confirms this file and target. Otherwise, return the context for a preview."""
+def _preview_or_publish(actor: Actor, target: PublishTarget, upload: Any, token: str) -> Job | dict[str, Any]:
+    """Start the job if `token` confirms this file and target. Otherwise, return the context for a preview."""
     check_file_size(upload.size, MAX_FILE_BYTES)
     digest = hashlib.file_digest(upload.file, "sha256").hexdigest()
     upload.seek(0)
@@ -83,7 +87,7 @@ def _preview_or_publish(actor: Actor, target: PublishTarget, upload: Any, token:
     except ConfirmationRequiredError as error:
         notice = error.reason
     else:
-        return publish_file(actor, target, upload, MAX_FILE_BYTES)
+        return publish_job.start_publish_job(actor, target, upload, MAX_FILE_BYTES)
     entries = check_file(actor, target, upload, MAX_FILE_BYTES)
     preview = build_file_preview(target.broker, target.vhost, target.exchange, entries)
     if not preview.count:
@@ -91,17 +95,49 @@ def _preview_or_publish(actor: Actor, target: PublishTarget, upload: Any, token:
     return {"preview": preview, "notice": notice, "token": issue_confirmation_token(actor, confirmation)}
 
 
-def _render_outcome(request: HttpRequest, outcome: FileOutcome, context: dict[str, Any]) -> HttpResponse:
-    share = "" if outcome.is_success else f"{outcome.counts[PublishStatus.ROUTED]:,} of "
-    summary = f"Published and routed {share}{format_message_count(outcome.total)}."
-    if outcome.is_success and (parent_url := get_dialog_parent_url(request)):
-        messages.success(request, summary)
-        return redirect(parent_url)
-    counts = {label: outcome.counts[status] for status, label in _STATUS_LABELS.items()}
-    counts["Not sent"] = outcome.total - outcome.counts.total()
-    facts = [(label, f"{count:,}") for label, count in counts.items() if count]
-    context = context | {"outcome": outcome, "summary": summary, "facts": facts}
+@require_http_methods(["GET", "POST"])
+def publish_job_page(request: HttpRequest, broker_id: int, job_id: int) -> HttpResponse:
+    """Show the job's progress or outcome. A POST cancels the job."""
+    rights = get_request_actor(request).rights
+    broker = get_broker_or_404(rights, broker_id)
+    job = get_object_or_404(Job, pk=job_id, kind=publish_job.KIND, broker=broker)
+    vhost = job.params["vhost"]
+    require_vhost_access(rights, broker, vhost)
+    require_permission(rights, Permission.REPLAY, broker, vhost)
+    if request.method == "POST":
+        try:
+            jobs.cancel_job(job.pk)
+        except jobs.JobEndedError as error:
+            messages.warning(request, error.detail)
+        return redirect(request.get_full_path())
+    context = _describe_job(job)
+    if job.params["whole"] and not rights.can_see_whole_broker(broker.pk):
+        # These texts can reveal the broker's URL and users.
+        context["outcome"] = replace(context["outcome"], failures=[], error="")
+    context |= {"broker": broker, "back_url": get_back_url(request, broker, vhost)}
     return render(request, "messages/publish_file_outcome.html", context)
 
 
-urlpatterns: list[URLPattern] = [path("brokers/<id:broker_id>/publish/file", publish_file_page, name="publish_file")]
+def _describe_job(job: Job) -> dict[str, Any]:
+    outcome = publish_job.load_outcome(job)
+    if job.state == JobState.FAILED and not outcome.error:
+        outcome.error = job.detail
+    if not job.is_live:
+        outcome.counts[PublishStatus.UNCONFIRMED] += job.progress.get("in_flight", 0)
+    sent = outcome.counts.total()
+    counts = {label: outcome.counts[status] for status, label in _STATUS_LABELS.items()}
+    counts["Remaining" if job.is_live else "Not sent"] = outcome.total - sent
+    share = "" if outcome.is_success else f"{outcome.counts[PublishStatus.ROUTED]:,} of "
+    return {
+        "job": job,
+        "outcome": outcome,
+        "sent": sent,
+        "summary": f"Published and routed {share}{format_message_count(outcome.total)}.",
+        "facts": [(label, f"{count:,}") for label, count in counts.items() if count],
+    }
+
+
+urlpatterns: list[URLPattern] = [
+    path("brokers/<id:broker_id>/publish/file", publish_file_page, name="publish_file"),
+    path("brokers/<id:broker_id>/publish/file/<id:job_id>", publish_job_page, name="publish_job"),
+]

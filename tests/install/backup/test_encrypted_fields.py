@@ -17,6 +17,7 @@ REGISTERED = {f"{field.model}.{field.column}" for field in ENCRYPTED_FIELDS}
 DESTINATIONS = {
     "brokers/alerts/channels/services.py": ["alerts.Channel.sealed"],
     "brokers/messages/scans/store.py": ["letters.Scan.sealed_key"] * 2,
+    "brokers/jobs/uploads.py": ["jobs.UploadPart.sealed"],
     "brokers/registry/credentials.py": ["registry.Broker.sealed"],
     "brokers/topology/definition_backups.py": ["topology.DefinitionsCopy.sealed"],
     "brokers/topology/definition_uploads.py": ["topology.DefinitionsUpload.sealed"],

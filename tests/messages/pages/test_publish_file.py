@@ -10,7 +10,12 @@ from urllib.parse import urlencode, urlsplit
 import pika
 import pytest
 from django.core.files.uploadedfile import SimpleUploadedFile
+from django.db import OperationalError
 
+from brokers.jobs import running_job
+from brokers.jobs.models import Job, UploadPart
+from brokers.jobs.worker import run_job_now
+from brokers.messages.files.outcome import FileOutcome
 from dashboard.accounts.models import AuditEntry, Role
 from tests.brokers.messages.dumps import DUMPS, MESSAGES
 from tests.integrations.gateway.test_rabbitmqadmin import script
@@ -32,8 +37,17 @@ class Dialog:
         upload = SimpleUploadedFile("dump", data)
         return self.client.post(self.url, {"to": "queue", "queue": "work", "file": upload, **fields})
 
+    def start(self, data, **fields):
+        return self.post(data, token=self.post(data, **fields).context["token"], **fields).url
+
     def publish(self, data, **fields):
-        return self.post(data, token=self.post(data, **fields).context["token"], **fields)
+        url = self.start(data, **fields)
+        run_last_job()
+        return self.client.get(url)
+
+
+def run_last_job():
+    run_job_now(Job.objects.latest("pk").pk)
 
 
 @pytest.fixture
@@ -98,6 +112,7 @@ def test_confirmation_is_valid_once_for_one_file_and_target(dialog, empty):
     token = dialog.post(b"{}").context["token"]
     dialog.post(b"{}", token=token)
     assert "already used" in dialog.post(b"{}", token=token).text
+    run_job_now(Job.objects.get().pk)
     assert (empty.count("work"), empty.count("dead")) == (1, 0)
 
 
@@ -131,3 +146,50 @@ def test_publishing_requires_the_replay_permission_in_the_vhost(dialog, empty, h
         dialog.client = client_of(make_user(scope, (Role.OPERATOR, here, scope)))
         assert dialog.post(b"{}", token=token).status_code == status
     assert empty.count("work") == 0
+
+
+NUMBERED = "\n".join(json.dumps({"body": str(number)}) for number in range(1, 2001)).encode()
+
+
+def after_line_100(monkeypatch, action):
+    record = FileOutcome.record
+
+    def record_and_act(self, location, *result):
+        record(self, location, *result)
+        if location == "Line 100":
+            action()
+
+    monkeypatch.setattr(FileOutcome, "record", record_and_act)
+    monkeypatch.setattr(running_job, "SYNC_S", 0)
+
+
+def test_stopped_job_names_the_first_unsent_line(dialog, empty, monkeypatch, django_capture_on_commit_callbacks):
+    url = dialog.start(NUMBERED)
+    assert url.partition("?")[0] in dialog.client.get(dialog.url).text
+    after_line_100(monkeypatch, lambda: dialog.client.post(url))
+    with django_capture_on_commit_callbacks(execute=True):
+        run_last_job()
+    arrived = empty.count("work")
+    assert 100 <= arrived < 2000
+    assert f"Line {arrived + 1:,}: This message and all later" in dialog.client.get(url).text
+    assert not UploadPart.objects.exists()
+
+
+def test_resumed_job_sends_nothing_twice_and_lists_the_unconfirmed_lines(dialog, empty, monkeypatch):
+    def lose_database():
+        monkeypatch.undo()
+        raise OperationalError
+
+    url = dialog.start(NUMBERED)
+    after_line_100(monkeypatch, lose_database)
+    with pytest.raises(OperationalError):
+        run_last_job()
+    job = Job.objects.get()
+    first = job.counts.get("routed", 0) + 1
+    unconfirmed = range(first, first + job.progress["in_flight"])
+    Job.objects.update(claimed_until_ms=0)
+    run_last_job()
+    arrived = [int(body) for _, body in take_messages(empty)]
+    assert len(arrived) == len(set(arrived))
+    assert {*arrived, *unconfirmed} == set(range(1, 2001))
+    assert f"Line {first} to Line {unconfirmed[-1]:,}: Warren was interrupted" in dialog.client.get(url).text

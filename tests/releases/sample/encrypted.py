@@ -12,6 +12,7 @@ from allauth.mfa.totp.internal.auth import TOTP
 from brokers import clock
 from brokers.alerts.channels.services import create_channel, decrypt_settings
 from brokers.alerts.models import Channel
+from brokers.jobs import uploads
 from brokers.messages.models import Scan, ScanChunk
 from brokers.messages.scans import store
 from brokers.rabbitmq.amqp.raw_message import RawMessage
@@ -33,6 +34,8 @@ def write_encrypted_values(broker: Broker, user: User, entry: AuditEntry) -> Non
     create_channel(f"hook-{broker.id}", "webhook", {"url": "https://hooks.example/fake", "signing_secret": "fake"})
     save_backup(broker, _DEFINITIONS)
     store_upload(broker, user.username, _DEFINITIONS, lifetime_ms=1000 * 365 * clock.DAY_MS)
+    with uploads.store_upload([b"part"]):
+        pass
     undo = [UndoStep(Step("queue.declare", {"vhost": "/", "name": "orders"}, {"durable": True}))]
     AuditStep.objects.create(entry=entry, position=0, subject="orders", sealed_undo=encrypt_undo_steps(undo))
     TOTP.activate(user, "FAKE" * 8)

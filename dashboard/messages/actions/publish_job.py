@@ -1,0 +1,161 @@
+"""Publishes an uploaded file as a background job.
+
+The job records its position before it publishes each batch. After a crash, it reports the messages that were in flight
+as unconfirmed, and never sends them again.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Iterable, Iterator
+from itertools import chain, islice
+from typing import IO, Any, Final
+
+import msgspec
+from django.db import DatabaseError, transaction
+
+from brokers.disk_full import is_disk_full
+from brokers.jobs import services as jobs
+from brokers.jobs.models import Job
+from brokers.jobs.running_job import JobFailedError, Reason, RunningJob, StopJob
+from brokers.jobs.uploads import iter_upload_parts, store_upload
+from brokers.messages.files.outcome import FileOutcome
+from brokers.messages.files.read import FileMessage
+from brokers.messages.publish import PublishStatus, publish_messages
+from brokers.rabbitmq.amqp.raw_message import RawMessage
+from brokers.rabbitmq.errors import BrokerError
+from brokers.registry.models import Broker
+from dashboard.accounts.audit import ActionRefusedError, Actor
+from dashboard.messages.actions.messages import audit_publish, format_publish_counts
+from dashboard.messages.actions.publish_file import PublishTarget, check_file
+
+KIND: Final = "messages.publish"
+_BATCH: Final = 250
+_BATCH_BYTES: Final = 4 << 20
+
+
+def start_publish_job(actor: Actor, target: PublishTarget, file: IO[bytes], max_bytes: int) -> Job:
+    """Check and store every message in a file, and queue the job. Raises the errors of `check_file`."""
+    params: dict[str, Any] = {
+        "vhost": target.vhost,
+        "exchange": target.exchange,
+        "whole": actor.rights.can_see_whole_broker(target.broker.pk),
+        "total": 0,
+        "parts": 0,
+    }
+
+    def encode_batches() -> Iterator[bytes]:
+        for batch in _split_into_batches(check_file(actor, target, file, max_bytes)):
+            params["total"] += len(batch)
+            params["parts"] += 1
+            yield msgspec.msgpack.encode(batch)
+
+    with audit_publish(actor, target.broker, target.vhost, target.exchange, target.key) as done:
+        try:
+            with store_upload(encode_batches()) as token, transaction.atomic():
+                params["parts_token"] = token
+                job = jobs.create_job(
+                    KIND, title="Publish a file", broker=target.broker, params=params, by_whom=actor.who
+                )
+                done.hand_over_to_background_job(job)
+        except DatabaseError as error:
+            if not is_disk_full(error):
+                raise
+            raise ActionRefusedError(
+                "Warren's disk is too full for this file. Use `warren messages publish`."
+            ) from error
+    return job
+
+
+def load_outcome(job: Job) -> FileOutcome:
+    counts = Counter({PublishStatus(status): count for status, count in job.counts.items()})
+    return FileOutcome(
+        job.params["total"], counts, list(job.progress.get("failures", ())), job.progress.get("error", "")
+    )
+
+
+def run(running: RunningJob) -> None:
+    if running.job.broker is None:
+        raise JobFailedError("The broker was removed.")
+    _FilePublisher(running).run(running.job.broker)
+
+
+def _split_into_batches(entries: Iterable[FileMessage]) -> Iterator[list[FileMessage]]:
+    batch: list[FileMessage] = []
+    size = 0
+    for entry in entries:
+        batch.append(entry)
+        size += len(entry.message.body) + len(entry.message.properties)
+        if len(batch) >= _BATCH or size >= _BATCH_BYTES:
+            yield batch
+            batch = []
+            size = 0
+    if batch:
+        yield batch
+
+
+class _FilePublisher:
+    def __init__(self, running: RunningJob) -> None:
+        self._running = running
+        self._outcome = load_outcome(running.job)
+        parts = iter_upload_parts(running.params["parts_token"], running.params["parts"])
+        entries = chain.from_iterable(msgspec.msgpack.decode(part, type=list[FileMessage]) for part in parts)
+        self._entries = islice(entries, self._outcome.counts.total(), None)
+        # The locations of the loaded messages that have no outcome yet.
+        self._pending: deque[str] = deque()
+        self._stop: StopJob | None = None
+
+    def run(self, broker: Broker) -> None:
+        outcome = self._outcome
+        self._skip_interrupted_messages()
+        self._publish(broker)
+        is_canceled = self._stop is not None and self._stop.reason is Reason.CANCELLED
+        unsent = chain(self._pending, (entry.location for entry in self._entries))
+        if (outcome.error or is_canceled) and (location := next(unsent, "")):
+            outcome.record_first_unsent(location)
+        self._pending.clear()
+        self._save()
+        self._running.detail = f"{format_publish_counts(outcome.counts) or 'Nothing'}."
+        if outcome.error:
+            raise JobFailedError(f"{outcome.error} Before the error: {self._running.detail}")
+        if self._stop is not None:
+            raise self._stop
+
+    def _skip_interrupted_messages(self) -> None:
+        count = self._running.progress.get("in_flight", 0)
+        if locations := [entry.location for entry in islice(self._entries, count)]:
+            self._outcome.counts[PublishStatus.UNCONFIRMED] += count
+            self._outcome.failures.append(
+                f"{locations[0]} to {locations[-1]}: Warren was interrupted, so some of these messages may not have "
+                "arrived. They were not sent again."
+            )
+
+    def _publish(self, broker: Broker) -> None:
+        params = self._running.params
+        try:
+            for result in publish_messages(broker, params["vhost"], params["exchange"], self._iter_messages()):
+                # The broker's text can reveal its URL and users.
+                reason = result.reason if params["whole"] or not result.by_broker else ""
+                self._outcome.record(self._pending.popleft(), result.fate, reason)
+        except BrokerError as error:
+            hidden = "The broker rejected the request or is unreachable."
+            self._outcome.error = f"{error.detail} {error.remedy}".strip() if params["whole"] else hidden
+
+    def _iter_messages(self) -> Iterator[RawMessage]:
+        """Yield the remaining messages. A stop request ends the iteration, so that pending confirms still count."""
+        for batch in _split_into_batches(self._entries):
+            self._pending.extend(entry.location for entry in batch)
+            try:
+                self._running.raise_if_stop_requested()
+            except StopJob as stop:
+                self._stop = stop
+                return
+            self._save()
+            yield from (entry.message for entry in batch)
+
+    def _save(self) -> None:
+        outcome = self._outcome
+        self._running.counts.update({status.value: count for status, count in outcome.counts.items()})
+        self._running.persist_progress(
+            {"in_flight": len(self._pending), "failures": list(outcome.failures), "error": outcome.error}
+        )
