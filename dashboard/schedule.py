@@ -222,6 +222,12 @@ TASKS = (
         queue=DEFAULT_QUEUE,
     ),
     _cleanup(
+        name="brokers.messages.archive.maintain",
+        label="Archive maintenance",
+        run="brokers.messages.archive.upkeep.maintain_archive",
+        interval_s=60,
+    ),
+    _cleanup(
         name="brokers.messages.tasks.tidy_scans",
         label="Scan cleanup",
         run="brokers.messages.tasks.tidy_scans",

@@ -254,6 +254,8 @@ if DATABASES["default"]["ENGINE"].endswith("sqlite3"):
         "transaction_mode": "IMMEDIATE",
         "init_command": (
             "PRAGMA journal_mode=WAL; PRAGMA synchronous=NORMAL; PRAGMA mmap_size=134217728; PRAGMA cache_size=-1000;"
+            # Erased messages must not stay in free pages.
+            "PRAGMA secure_delete=ON;"
         ),
     }
 else:

@@ -105,7 +105,7 @@ def insert_messages(
     ]
     with durable_commits(), transaction.atomic(savepoint=False), connection.cursor() as cursor:
         written = segments.write_segments(broker.pk, vhost, queue, messages)
-        positions = [(segment.pk, slot) for segment in written for slot in range(segment.count)]
+        positions = segments.list_positions(written)
         statement = _INSERT.format("x''" if connection.vendor == "sqlite" else "''")
         cursor.executemany(statement, [row + position for row, position in zip(values, positions, strict=True)])
         ids = sorted(ArchivedMessage.objects.filter(segment__in=written).values_list("pk", flat=True))
@@ -134,14 +134,14 @@ def load_message_batch(messages: QuerySet[ArchivedMessage], max_count: int) -> l
 
     The first message is always loaded, even if it exceeds the size limit. Raises ArchiveUnreadableError.
     """
-    while ids := _select_batch(messages, max_count):
+    while ids := select_batch_ids(messages, max_count):
         if rows := load_contents(messages.filter(pk__in=ids)):
             return rows
         messages = messages.exclude(pk__in=ids)
     return []
 
 
-def _select_batch(messages: QuerySet[ArchivedMessage], max_count: int) -> list[int]:
+def select_batch_ids(messages: QuerySet[ArchivedMessage], max_count: int) -> list[int]:
     ids: list[int] = []
     left = _BATCH_BYTES
     for pk, size in messages.values_list("pk", "size")[:max_count]:

@@ -38,6 +38,13 @@ class LedgerBatch(models.Model):
         ]
 
 
+class ReplayEdit(models.Model):
+    """The edited message that a replay sends, encrypted with the installation's key."""
+
+    job = models.OneToOneField(Job, on_delete=models.CASCADE, primary_key=True, db_constraint=False, related_name="+")
+    sealed = models.BinaryField()
+
+
 class Place(models.TextChoices):
     """The current status of an archived message."""
 
@@ -52,6 +59,14 @@ class Place(models.TextChoices):
 WITH_CONTENT = (Place.HERE, Place.LEAVING, Place.COPY)
 
 
+class Compaction(models.TextChoices):
+    """Whether the database's files must be rewritten. See `brokers.messages.archive.compaction`."""
+
+    DONE = "done"
+    DUE = "due"
+    MANUAL = "manual"
+
+
 class ArchiveSettings(models.Model):
     """The single row that limits the archive and the undo copies. Without it, the defaults apply."""
 
@@ -61,6 +76,9 @@ class ArchiveSettings(models.Model):
     # An upgrade stores False, because undo keeps message bodies.
     is_undo_enabled = models.BooleanField(default=True)
     undo_limit_bytes = models.BigIntegerField(default=1 << 30)
+    # How many archived messages have expired so far.
+    expired_count = models.BigIntegerField(default=0, db_default=0)
+    compaction = models.CharField(max_length=10, choices=Compaction.choices, default=Compaction.DONE, db_default="done")
 
 
 class ArchiveKey(models.Model):
@@ -127,7 +145,7 @@ class ArchivedMessage(models.Model):
     # In bytes. `size` is the body's, and `properties_size` is null for unencrypted content.
     size = models.PositiveIntegerField()
     properties_size = models.IntegerField(null=True)
-    # When the TTL of a collected queue ends for this message.
+    # When the TTL of a collected queue ends for this message. Once the message has left: when this row is deleted.
     expires_ms = models.BigIntegerField(null=True)
     # Identifies the message. See `brokers.messages.identity`.
     digest = models.BinaryField()
@@ -143,7 +161,7 @@ class ArchivedMessage(models.Model):
     # The key of its failure group (see `brokers.messages.groups`).
     group_key = models.CharField(max_length=64, blank=True, default="")
     place = PlaceField(max_length=10, choices=Place.choices, default=Place.HERE)
-    # When the message left the archive, and who removed it.
+    # When the message left the archive or the safety copies, and who removed it.
     left_ms = models.BigIntegerField(null=True)
     left_by = models.CharField(max_length=150, null=True)  # noqa: DJ001 - adding a nullable column rewrites no rows
     # Tells users why the message was archived or could not be sent.
@@ -166,6 +184,7 @@ class ArchivedMessage(models.Model):
             ),
             models.Index(fields=["place", "broker", "vhost", "queue"], name="inbox_place"),
             models.Index(fields=["expires_ms"], condition=models.Q(expires_ms__isnull=False), name="inbox_expiry"),
+            models.Index(fields=["id"], condition=models.Q(properties_size=None), name="inbox_unconverted"),
         ]
 
 

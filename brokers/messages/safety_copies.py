@@ -11,6 +11,7 @@ from typing import Final
 from django.db import transaction
 from django.db.models import QuerySet
 
+from brokers import clock
 from brokers.jobs.models import Job
 from brokers.messages.archive.contents import erase_messages
 from brokers.messages.archive.signals import archive_changed
@@ -59,7 +60,7 @@ def move_to_open_archive(copies: QuerySet[ArchivedMessage]) -> int:
     for batch in _iter_batches(copies):
         with transaction.atomic():
             queues = list(batch.values("broker_id", "vhost", "queue").distinct())
-            count += batch.update(place=Place.HERE, doubt=Doubt.NONE)
+            count += batch.update(place=Place.HERE, doubt=Doubt.NONE, left_ms=clock.now_ms())
             for queue in queues:
                 archive_changed.send(ArchivedMessage, **queue)
     return count

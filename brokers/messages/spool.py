@@ -1,12 +1,13 @@
-"""Buffers any number of messages in a private temporary file."""
+"""Buffers any number of messages in a temporary file, encrypted with a key that exists only in memory."""
 
 from __future__ import annotations
 
 import tempfile
 from collections.abc import Iterator
 
-import msgspec
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from brokers.messages.cipher import seal, unseal
 from brokers.messages.peeking import PeekedMessage
 
 _IN_MEMORY = 8 << 20
@@ -20,6 +21,7 @@ class Spool:
 
     def __init__(self) -> None:
         self._file = tempfile.SpooledTemporaryFile(_IN_MEMORY, prefix="warren-messages-")  # noqa: SIM115 - see `__exit__`
+        self._cipher = AESGCM(AESGCM.generate_key(256))
         self.count = 0
 
     def __enter__(self) -> Spool:
@@ -30,7 +32,7 @@ class Spool:
 
     def add(self, message: PeekedMessage) -> None:
         """Append a message. Raises OSError if the disk is full."""
-        data = _encoder.encode(message)
+        data = seal(self._cipher, message)
         self._file.write(len(data).to_bytes(4, "big"))
         self._file.write(data)
         self.count += 1
@@ -38,8 +40,4 @@ class Spool:
     def __iter__(self) -> Iterator[PeekedMessage]:
         self._file.seek(0)
         while size := self._file.read(4):
-            yield _decoder.decode(self._file.read(int.from_bytes(size, "big")))
-
-
-_encoder = msgspec.msgpack.Encoder()
-_decoder = msgspec.msgpack.Decoder(PeekedMessage)
+            yield unseal(self._cipher, self._file.read(int.from_bytes(size, "big")), PeekedMessage)

@@ -17,6 +17,8 @@ from brokers.messages.models import WITH_CONTENT, ArchivedMessage, ArchiveSegmen
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 
 NO_PLAIN_CONTENT: Final = {"plain_exchange": b"", "plain_routing_key": b"", "plain_properties": b"", "plain_body": b""}
+# A row outlives its content, so that Warren recognizes the message if a broker's crash brings it back.
+DEPARTED_KEPT_MS: Final = 30 * clock.DAY_MS
 _BATCH: Final = 500
 
 # A broker's ID, a vhost and a queue's name.
@@ -69,7 +71,7 @@ def erase_messages(
     If `place` is None, the rows are deleted too. A message that another process claims meanwhile is skipped.
     Raises ArchiveUnreadableError if only a part of an unreadable segment is selected.
     """
-    changes = {"note": "", "left_ms": clock.now_ms(), "left_by": by_whom[:150], **NO_PLAIN_CONTENT, **changes}
+    changes = {"note": "", "left_ms": clock.now_ms(), "left_by": by_whom[:150], **build_erased_columns(), **changes}
     count = 0
     for (broker_id, vhost, queue), places in _plan_batches(messages, only_from):
         with transaction.atomic():
@@ -84,11 +86,17 @@ def erase_messages(
             if place is None:
                 rows.delete()
             else:
-                rows.update(place=place, segment=None, slot=None, expires_ms=None, **changes)
+                rows.update(place=place, **changes)
             _erase_from_segments(positions.values())
             archive_changed.send(ArchivedMessage, broker_id=broker_id, vhost=vhost, queue=queue)
         count += len(positions)
     return count
+
+
+def build_erased_columns() -> dict[str, object]:
+    """Return the values for a row whose message has left."""
+    expires_ms = clock.now_ms() + DEPARTED_KEPT_MS
+    return {**NO_PLAIN_CONTENT, "segment": None, "slot": None, "properties_size": 0, "expires_ms": expires_ms}
 
 
 def _plan_batches(

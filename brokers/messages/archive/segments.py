@@ -23,6 +23,7 @@ from brokers.rabbitmq.amqp.raw_message import RawMessage
 # Reading or erasing one message decrypts its whole segment, so segments are small.
 SEGMENT_MESSAGES: Final = 250
 SEGMENT_BYTES: Final = 1 << 20
+_DELETED_AT_ONCE: Final = 50
 
 # The exchange, routing key, properties and body, or None after erasure.
 _Slot = tuple[bytes, bytes, bytes, bytes] | None
@@ -60,6 +61,11 @@ def write_segments(
     ]
 
 
+def list_positions(written: Sequence[ArchiveSegment]) -> list[tuple[int, int]]:
+    """Return the segment ID and slot of each message that `write_segments` has just stored."""
+    return [(segment.pk, slot) for segment in written for slot in range(segment.count)]
+
+
 def read_segment(segment_id: int) -> dict[int, RawMessage]:
     """Return the remaining messages by slot. A deleted segment has none. Raises ArchiveUnreadableError."""
     segment = ArchiveSegment.objects.select_related("key").filter(pk=segment_id).first()
@@ -93,12 +99,12 @@ def delete_segments(segments: QuerySet[ArchiveSegment]) -> int:
         while not is_finished:
             with transaction.atomic():
                 keys = [key.pk for key in lock_keys(*place)]
-                counts = dict(segments.filter(key__in=keys).values_list("pk", "count")[:50])
+                counts = dict(segments.filter(key__in=keys).values_list("pk", "count")[:_DELETED_AT_ONCE])
                 ArchiveSegment.objects.filter(pk__in=counts).delete()
                 is_used = Exists(ArchiveSegment.objects.filter(key=OuterRef("pk")))
                 ArchiveKey.objects.filter(~is_used, pk__in=keys).delete()
             count += sum(counts.values())
-            is_finished = len(counts) < 50
+            is_finished = len(counts) < _DELETED_AT_ONCE
     return count
 
 
@@ -127,7 +133,7 @@ def _unseal_slots(segment: ArchiveSegment) -> list[_Slot]:
         return unseal(_get_cipher(segment.key), segment.sealed, list[_Slot])
     except InvalidTag as error:
         raise ArchiveUnreadableError(
-            f"Some stored messages from {segment.key.queue} are damaged and can't be decrypted.",
+            f"Some stored messages from {segment.key.queue} are damaged and can't be decrypted. "
             "Restore a backup that contains them.",
         ) from error
 
@@ -136,7 +142,7 @@ def _get_cipher(key: ArchiveKey) -> AESGCM:
     cipher = find_cipher(key.sealed_key)
     if cipher is None:
         raise ArchiveUnreadableError(
-            f"The stored messages from {key.queue} were encrypted with a key that is no longer in the key list.",
+            f"The stored messages from {key.queue} were encrypted with a key that is no longer in the key list. "
             "Add the old key after the new one, and restart Warren. The messages are kept.",
         )
     return cipher

@@ -40,6 +40,16 @@ def load_settings() -> ArchiveSettings:
     return ArchiveSettings.objects.filter(pk=1).first() or ArchiveSettings(pk=1)
 
 
+def update_settings(**changes: object) -> None:
+    ArchiveSettings.objects.get_or_create(pk=1)
+    ArchiveSettings.objects.filter(pk=1).update(**changes)
+
+
+def is_disk_low() -> bool:
+    usable = _measure_usable_disk()
+    return usable is not None and usable <= 0
+
+
 def measure_archive_space() -> Space:
     messages, size = _sum_segments(is_undo=False)
     return Space(messages, size + messages * ROW_BYTES, load_settings().archive_limit_bytes, _measure_usable_disk())

@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 import msgspec
+from cryptography.fernet import InvalidToken
+from django.db import transaction
 
 from brokers.jobs.models import Job, JobAttachment
+from brokers.messages.archive.space import update_settings
 from brokers.messages.errors import ReplayError
+from brokers.messages.models import Compaction, ReplayEdit
 from brokers.messages.replay.spec import Edit, MessageSelection, Spec
+from brokers.registry.credentials import get_fernet
 
 
 class Attachment(msgspec.Struct, frozen=True):
@@ -18,7 +23,22 @@ class Attachment(msgspec.Struct, frozen=True):
 
 def save_attachment(job: Job, attachment: Attachment) -> None:
     """Store a replay's message selection or edited message. Call this in the transaction that creates the job."""
-    JobAttachment.objects.create(job=job, data=msgspec.msgpack.encode(attachment))
+    data = msgspec.msgpack.encode(attachment)
+    if attachment.edit is None:
+        JobAttachment.objects.create(job=job, data=data)
+    else:
+        ReplayEdit.objects.create(job=job, sealed=get_fernet().encrypt(data))
+
+
+def encrypt_plain_edits() -> int:
+    """Encrypt the edited messages that releases up to 1.1 stored, and return how many."""
+    rows = list(JobAttachment.objects.filter(job__params__is_edited=True))
+    for row in rows:
+        with transaction.atomic():
+            if JobAttachment.objects.filter(pk=row.pk).delete()[0]:
+                ReplayEdit.objects.create(job_id=row.pk, sealed=get_fernet().encrypt(bytes(row.data)))
+                update_settings(compaction=Compaction.DUE)
+    return len(rows)
 
 
 def load_attachment(job: Job, spec: Spec) -> Attachment:
@@ -28,10 +48,18 @@ def load_attachment(job: Job, spec: Spec) -> Attachment:
     """
     if not spec.select.from_scan and not spec.is_edited:
         return Attachment()
-    data = JobAttachment.objects.filter(job=job).values_list("data", flat=True).first()
+    data = JobAttachment.objects.filter(job=job).values_list("data", flat=True).first() or _decrypt_edit(job)
     if data is None:
         raise ReplayError("This job’s input is no longer stored. Select the messages again.")
     return msgspec.msgpack.decode(bytes(data), type=Attachment)
+
+
+def _decrypt_edit(job: Job) -> bytes | None:
+    row = ReplayEdit.objects.filter(job=job).first()
+    try:
+        return None if row is None else get_fernet().decrypt(bytes(row.sealed))
+    except InvalidToken as error:
+        raise ReplayError("The edited message was encrypted with a key that is no longer in the key list.") from error
 
 
 def resolve_selection(spec: Spec, attachment: Attachment) -> MessageSelection:
@@ -48,3 +76,4 @@ def delete_unneeded_attachment(job: Job) -> None:
     """
     if not (job.params.get("is_edited") and job.counts.get("in_doubt")):
         JobAttachment.objects.filter(job=job).delete()
+        ReplayEdit.objects.filter(job=job).delete()

@@ -8,12 +8,10 @@ from dataclasses import replace
 
 from brokers import clock
 from brokers.messages import archive_storage, facts, peeking, queue_lock
-from brokers.messages.archive.contents import erase_messages
 from brokers.messages.consumer_channel import ConsumerChannel
 from brokers.messages.errors import ReplayError
 from brokers.messages.identity import compute_digest_ignoring_dead_lettering, has_message_id, hash_message
 from brokers.messages.memory_budget import REORDERED, REPLAY_SHARE, MemoryLimit
-from brokers.messages.models import ArchivedMessage
 from brokers.messages.peek_descriptions import describe_peek
 from brokers.messages.peek_planning import (
     CrashProtection,
@@ -25,6 +23,7 @@ from brokers.messages.peek_planning import (
 )
 from brokers.messages.read_decision import apply_temporary_policy, decide_from_info
 from brokers.messages.reader import Reader
+from brokers.messages.replay.archive_target import ArchiveTarget
 from brokers.messages.replay.batch import NOT_CHOSEN, NOT_SENT, Batch, ReplayMessage, SourceMessage
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.requeue_rules import get_requeue_rules
@@ -54,7 +53,7 @@ class QueueSource:
         plan: PeekPlan,
         hold: queue_lock.QueueLock,
         *,
-        archives: bool = False,
+        archive: ArchiveTarget | None = None,
     ) -> None:
         self.queue = queue
         self.info = info
@@ -69,9 +68,8 @@ class QueueSource:
         self._cut_short_by: MemoryLimit | None = None
         self._reader: Reader | None = None
         self._publishing: Connection | None = None
-        # Whether removed messages are archived, and their archive rows keyed by `id()`.
-        self._archives = archives
-        self._archived: dict[int, ArchivedMessage] = {}
+        self._archive = archive
+        self._was_stopped_by_archive = False
 
     def open(
         self,
@@ -152,7 +150,9 @@ class QueueSource:
         return bool(self.kept) and self.read_count < self._requeued_before
 
     def require_complete_read(self) -> None:
-        """Raise ReplayError if the memory budget ended the read early. Call this after `finish`."""
+        """Raise ReplayError if the memory budget or a full archive ended the read early. Call this after `finish`."""
+        if self._archive is not None and self._was_stopped_by_archive:
+            self._archive.require_space()
         if self._cut_short_by:
             raise self._build_memory_error(self._cut_short_by)
 
@@ -177,28 +177,20 @@ class QueueSource:
 
         If the job's target is the archive, also store the messages there.
         """
-        leaving = [
-            message.source for message in messages if self._archives and message.outcome is MessageOutcome.DELETED
-        ]
-        if leaving:
-            rows = archive_storage.store_messages(
-                self._broker, self._vhost, self.queue, [incoming.raw for incoming in leaving], self._by_whom
-            )
-            self._archived |= {id(incoming): row for incoming, row in zip(leaving, rows, strict=True)}
+        if self._archive is not None and messages:
+            self._archive.store([message.source for message in messages if message.outcome is MessageOutcome.DELETED])
         return messages
 
     def record_outcomes(self, batch: Batch) -> None:
-        """Delete a batch's copies from the archive if the job abandoned the batch.
-
-        The original messages stay in the queue in that case.
-        """
-        rows = [self._archived.pop(id(message.source), None) for message in batch.messages]
-        ids = [row.pk for row in rows if row is not None and not batch.published]
-        if ids:
-            erase_messages(ArchivedMessage.objects.filter(pk__in=ids), None)
+        if self._archive is not None:
+            self._archive.finish_batch(batch)
 
     def remove_messages(self, messages: Sequence[SourceMessage]) -> None:
         """Acknowledge the messages."""
+        if self._archive is not None and self._archive.full_reason and self.reader.left > 0:
+            # Otherwise, each ack would trigger another delivery.
+            self._was_stopped_by_archive = True
+            self.stop()
         self.gone += len(messages)
         self._progressed_at = clock.monotonic()
         consumers: dict[int, tuple[ConsumerChannel, list[int]]] = {}
@@ -340,6 +332,9 @@ def lock_source_queue(
     Raises ReplayError if the queue can't be replayed, UnreachableError if it is not running, QueueBusyError if it is
     already locked, and BrokerError for other broker failures.
     """
+    archive = ArchiveTarget(broker, vhost, queue, by_whom) if archives else None
+    if archive is not None:
+        archive.require_space()
     with queue_lock.lock_queue(broker, vhost, queue, job_id=job_id) as hold:
         # Fetch the facts only after locking, so that they can't change.
         info = facts.fetch_queue_info(broker, vhost, queue, 1_000_000_000)
@@ -357,7 +352,7 @@ def lock_source_queue(
         if refusal:
             raise ReplayError(refusal)
         info, plan = apply_temporary_policy(hold, info, plan)
-        yield QueueSource(broker, vhost, queue, by_whom, info, plan, hold, archives=archives)
+        yield QueueSource(broker, vhost, queue, by_whom, info, plan, hold, archive=archive)
 
 
 def describe_replay_refusal(plan: PeekPlan, queue_facts: QueueProperties, queue: str) -> str:

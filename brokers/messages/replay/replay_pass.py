@@ -24,7 +24,7 @@ from brokers.messages.replay.routes import Routes
 from brokers.messages.replay.selection_filter import PreviousReplayKeys, ReplayFilter
 from brokers.messages.replay.sources import SourceFinder, load_source_finder
 from brokers.messages.replay.spec import Spec
-from brokers.messages.replay.state import edit_state
+from brokers.messages.replay.state import edit_state, load_state
 from brokers.messages.replay.target_gate import TargetAvailabilityGuard, fetch_routes
 from brokers.messages.replay.target_probe import TargetQueueInspector
 from brokers.messages.replay.watch.monitor import ReplayMonitor
@@ -189,6 +189,8 @@ class ReplayAttempt:
         """Return the job's message counts (total, sent, in doubt and so on) for the UI and the API."""
         by = mover.counts
         counts = {"deleted": by[MessageOutcome.DELETED]} if self.spec.target.kind == "nowhere" else {}
+        if self.spec.target.is_archive and by[MessageOutcome.DELETED]:
+            counts["to_inbox"] = by[MessageOutcome.DELETED] + load_state(self.running.progress).archived_at_limit
         if by[MessageOutcome.SENT_BEFORE]:
             counts["sent_before"] = by[MessageOutcome.SENT_BEFORE]
         if self._safety_copy_count:

@@ -105,6 +105,7 @@ ENCRYPTED_FIELDS = (
         "topology.DefinitionsUpload", "sealed", "uploaded definitions for {}", "broker__name", discard_deletes_row=True
     ),
     EncryptedField("jobs.UploadPart", "sealed", "a file that is being published", "token", discard_deletes_row=True),
+    EncryptedField("letters.ReplayEdit", "sealed", "the edited message of job {}", "job_id", discard_deletes_row=True),
     # A scan's content is encrypted with the scan's own key, which this column holds.
     EncryptedField("letters.Scan", "sealed_key", "queue scans of {}", "broker__name", discard_deletes_row=True),
 )

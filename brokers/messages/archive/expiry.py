@@ -1,0 +1,30 @@
+"""Finds the archived messages that are past the retention period or their queue's TTL. Safety copies never expire."""
+
+from __future__ import annotations
+
+from django.db.models import Q, QuerySet
+
+from brokers import clock
+from brokers.large_tables import match_unindexed
+from brokers.messages.archive.place_field import SEALED_PLACES
+from brokers.messages.archive.segments import can_decrypt
+from brokers.messages.models import ArchivedMessage, ArchiveKey, Place
+
+
+def get_messages_older_than(days: int) -> QuerySet[ArchivedMessage]:
+    # With whole hours, a confirmed count doesn't grow while the user reads it.
+    cutoff_ms = clock.now_ms() // clock.HOUR_MS * clock.HOUR_MS - days * clock.DAY_MS
+    # A former safety copy's period starts when it left the safety copies.
+    is_old = Q(archived_ms__lt=cutoff_ms) & (Q(left_ms=None) | Q(left_ms__lt=cutoff_ms))
+    return ArchivedMessage.objects.filter(is_old, place=Place.HERE)
+
+
+def get_messages_past_ttl() -> QuerySet[ArchivedMessage]:
+    return ArchivedMessage.objects.filter(
+        match_unindexed("place", SEALED_PLACES[Place.HERE]), expires_ms__lte=clock.now_ms()
+    )
+
+
+def list_unreadable_keys() -> list[int]:
+    """Return the IDs of the keys that can't be decrypted. Their messages don't expire, because nobody can save them."""
+    return [key.pk for key in ArchiveKey.objects.iterator() if not can_decrypt(key)]
