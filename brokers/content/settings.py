@@ -42,9 +42,10 @@ class ContentSettings:
 
     def find_failure_mapping(self, queue: str) -> FieldPaths | None:
         """Return the mapping whose pattern matches a queue's name most specifically, if any."""
-        return next(
-            (paths for pattern, paths in self.failure_mappings if pattern == queue or fnmatchcase(queue, pattern)), None
-        )
+        for pattern, paths in self.failure_mappings:
+            if pattern == queue or fnmatchcase(queue, pattern):
+                return paths
+        return None
 
 
 def load_settings() -> ContentSettings:

@@ -75,9 +75,11 @@ class Message:
     def get_text(self, header: bytes) -> str:
         """Return a string or numeric header as text, or an empty string."""
         raw = self.headers.get(header)
-        if raw and raw[0] in b"bBsuIilLtD":
-            return str(decode_value(raw).value)
-        return self.get_bytes(header).decode(errors="replace")
+        if not raw:
+            return ""
+        if raw[0] in b"Sx":
+            return raw[5:].decode(errors="replace")
+        return str(decode_value(raw).value) if raw[0] in b"bBsuIilLtD" else ""
 
     def find_text(self, headers: tuple[bytes, ...]) -> tuple[str, str]:
         """Return the name and text of the first of these headers that has a value."""

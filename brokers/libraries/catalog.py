@@ -94,18 +94,27 @@ def read_message(
 
     If the body is in a format other than JSON, pass its decoded value as `decoded`.
     """
+    properties, headers, markers = _read_headers(properties)
+    start = LIBRARY_BODY.match(body)
+    first_field = ""
+    if start and start[1]:
+        first_field = start[1].decode()
+    elif decoded:
+        first_field = next(iter(get_object(decoded)), "")
+    libraries = _find_libraries(
+        markers, first_field if first_field in _FIRST_FIELDS else "", start[2] if start else None
+    )
+    return Message(headers, properties, body, decoded, exchange, routing_key, libraries)
+
+
+@lru_cache(maxsize=8)
+def _read_headers(properties: bytes) -> tuple[bytes, Mapping[bytes, bytes], frozenset[bytes]]:
+    """Return the readable properties, their headers and their markers. A message is read several times in a row."""
     try:
         headers = get_raw_headers(properties, _HEADERS)
     except CodecError:
-        headers, properties = {}, NONE
-    start = LIBRARY_BODY.match(body)
-    first_field = start[1].decode() if start and start[1] else next(iter(get_object(decoded)), "")
-    libraries = _find_libraries(
-        MARKER_HEADERS.intersection(headers),
-        first_field if first_field in _FIRST_FIELDS else "",
-        start[2] if start else None,
-    )
-    return Message(headers, properties, body, decoded, exchange, routing_key, libraries)
+        return NONE, {}, frozenset()
+    return properties, headers, MARKER_HEADERS.intersection(headers)
 
 
 def has_marker(headers: Mapping[bytes, bytes]) -> bool:

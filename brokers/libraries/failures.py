@@ -87,8 +87,8 @@ def find_library_record(message: Message) -> Origin | None:
     records = [
         found for library in message.libraries if library.read_origin and (found := library.read_origin(message))
     ]
-    if not records:
-        return None
+    if len(records) < 2:
+        return records[0] if records else None
     return replace(records[0], queue=next((record.queue for record in records if record.queue), ""))
 
 

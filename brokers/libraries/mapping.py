@@ -43,6 +43,8 @@ class MappedValues(NamedTuple):
         )
 
     def apply_to_origin(self, found: Origin | None, routing_key: bytes) -> Origin | None:
+        if not self.source_queue:
+            return found
         own = build_queue_origin(self.source_queue, found.routing_key if found else routing_key)
         return replace(found, queue=own.queue) if own and found and found.died else own or found
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
+from functools import lru_cache
 from typing import Any, Final
 
 from django.utils.functional import cached_property
@@ -19,14 +20,16 @@ from brokers.content.masking.message import MaskedMessage, mask_message
 from brokers.content.masking.rules import MASK
 from brokers.content.masking.values import mask_text
 from brokers.content.settings import NO_RULES, ContentSettings, load_settings
-from brokers.libraries import find_origin, read_message
+from brokers.libraries import Failure, find_origin, read_message
 from brokers.libraries.catalog import TYPE_HEADERS
 from brokers.libraries.mapping import NOT_MAPPED, FieldPaths, MappedValues, read_mapped_values
 from brokers.messages.groups import Group, compute_group, version_2, version_3
+from brokers.messages.groups.details import FailureDetails, extract_failure_details
+from brokers.messages.groups.grouping import read_group_and_failure
 from brokers.messages.text_search import build_search_variants
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.fields import CodecError, Field
-from brokers.rabbitmq.amqp.properties import edit_properties, get_raw_headers, get_text_property
+from brokers.rabbitmq.amqp.properties import edit_properties, get_raw_headers, split_properties
 from brokers.rabbitmq.amqp.raw_message import InvalidMessageError, RawMessage
 from brokers.rabbitmq.deaths import Origin
 
@@ -117,6 +120,7 @@ class Content:
     def __init__(self, original: RawMessage, reader: ContentReader) -> None:
         self._original = original
         self._reader = reader
+        self._has_rules = reader.has_masking_rules
 
     @property
     def masked_message(self) -> RawMessage:
@@ -125,12 +129,12 @@ class Content:
         If the body contained personal data, it is replaced with uncompressed JSON or text, whatever its original
         encoding.
         """
-        return self._masking_result.message if self._reader.has_masking_rules else self._original
+        return self._masking_result.message if self._has_rules else self._original
 
     @property
     def body(self) -> Body:
         """The decoded, masked body."""
-        return self._masking_result.body if self._reader.has_masking_rules else self._decoded_body
+        return self._masking_result.body if self._has_rules else self._decoded_body
 
     @property
     def json(self) -> bytes:
@@ -140,7 +144,7 @@ class Content:
     @property
     def masked_value_count(self) -> int:
         """The number of masked values."""
-        return self._masking_result.count if self._reader.has_masking_rules else 0
+        return self._masking_result.count if self._has_rules else 0
 
     @property
     def size(self) -> int:
@@ -153,19 +157,29 @@ class Content:
 
         Mapped values aside, the key is computed before masking, so it doesn't change when masking rules do.
         """
-        return self._unmasked_failure_group.key
+        return self._unmasked_cause[0].key
 
     @cached_property
     def failure_group(self) -> Group:
         """The failure group that this message belongs to, with personal data masked in its description."""
         if not self.masked_value_count:
-            return self._unmasked_failure_group
+            return self._unmasked_cause[0]
         return replace(
             compute_group(
                 self.masked_message.properties, self.masked_message.body, self.body.value, self.mapped_values
             ),
             key=self.group_key,
         )
+
+    @property
+    def failure_details(self) -> FailureDetails:
+        """The exception and stack trace that the message records, with personal data masked."""
+        body = self.body
+        if not self.masked_value_count and body.form is BodyForm.JSON and body.data == self._original.body:
+            # Grouping has read the same data.
+            return FailureDetails(*self.mapped_values.apply_to_failure(self._unmasked_cause[1])[:3])
+        message = self.masked_message
+        return extract_failure_details(message.properties, message.body, body.value, self.mapped_values)
 
     def is_in_groups(self, key_versions: Mapping[str, int]) -> bool:
         """Return whether a current or former group key selects the message. See `groups.former_keys`."""
@@ -253,8 +267,8 @@ class Content:
         return mask_message(self._original, self._decoded_body, self._reader.settings.rules)
 
     @cached_property
-    def _unmasked_failure_group(self) -> Group:
-        return compute_group(*self._get_parts_for_grouping(), self.mapped_values)
+    def _unmasked_cause(self) -> tuple[Group, Failure]:
+        return read_group_and_failure(*self._get_parts_for_grouping(), self.mapped_values)
 
     def _get_parts_for_grouping(self) -> tuple[bytes, bytes, object]:
         body = self._original.body
@@ -274,15 +288,20 @@ def validate_message_is_unmasked(message: RawMessage) -> RawMessage:
 
 def _build_decoding_hints(properties: bytes, queue: str) -> BodyHints:
     try:
-        content_type, encoding, kind = (
-            (get_text_property(properties, name) or b"").decode(errors="replace")
-            for name in ("content_type", "content_encoding", "type")
-        )
-        raw = get_raw_headers(properties, _HINT_HEADERS)
+        values, headers = split_properties(properties)
     except CodecError:
         return BodyHints(queues=(queue,))
+    texts = values.get("content_type", b""), values.get("content_encoding", b""), values.get("type", b"")
+    raw = [(name, value[:1005]) for name, value in headers if name in _HINT_HEADERS]
+    return _decode_hints(texts, tuple(raw), queue)
+
+
+@lru_cache(maxsize=256)
+def _decode_hints(texts: tuple[bytes, ...], raw_headers: tuple[tuple[bytes, bytes], ...], queue: str) -> BodyHints:
+    content_type, encoding, kind = (text.decode(errors="replace") for text in texts)
+    raw = dict(reversed(raw_headers))
     # A raw string starts with a type tag and a 4-byte length.
-    headers = {name: value[5:1005].decode(errors="replace") for name, value in raw.items() if value[:1] in b"Sx"}
+    headers = {name: value[5:].decode(errors="replace") for name, value in raw.items() if value[:1] in b"Sx"}
     types = (kind, *(headers.get(name, "") for name in _TYPE_HEADERS))
     return BodyHints(content_type, encoding, tuple(filter(None, types)), (queue, headers.get(_SOURCE_QUEUE, "")))
 
@@ -290,8 +309,14 @@ def _build_decoding_hints(properties: bytes, queue: str) -> BodyHints:
 def _flatten_fields(value: Any, path: str) -> Iterator[tuple[str, str]]:
     if isinstance(value, dict):
         for key, member in value.items():
-            if MASK not in key:
-                yield from _flatten_fields(member, f"{path}.{key[:200]}" if path else key[:200])
+            if MASK in key:
+                continue
+            name = f"{path}.{key[:200]}" if path else key[:200]
+            # Most values are plain strings and integers, which aren't worth a generator each.
+            if type(member) is int or (type(member) is str and MASK not in member):
+                yield name, str(member)
+            else:
+                yield from _flatten_fields(member, name)
     elif isinstance(value, list):
         for member in value:
             yield from _flatten_fields(member, f"{path}[]")

@@ -9,7 +9,7 @@ from brokers.libraries.catalog import FAILURE_TIME_HEADERS, SEND_TIME_HEADERS, r
 from brokers.libraries.times import parse_time, to_unix_seconds
 from brokers.messages.death_history import DEATH, DEATHS
 from brokers.rabbitmq.amqp.fields import CodecError, decode_value
-from brokers.rabbitmq.amqp.properties import decode_properties
+from brokers.rabbitmq.amqp.properties import split_properties
 from brokers.rabbitmq.deaths import parse_deaths
 
 _LARGEST_CACHED: Final = 4096
@@ -25,13 +25,15 @@ def read_failure_time(properties: bytes, body: bytes = b"") -> int | None:
     raw = message.headers
     try:
         # A message keeps the headers of earlier retries and replays, so the latest of these times counts.
-        times = [_parse_timestamp_header(raw[name]) for name in FAILURE_TIME_HEADERS if name in raw]
-        times += [_read_last_dead_letter_time(raw[name]) for name in (DEATH, DEATHS) if name in raw]
+        times = [_TIME_READERS[name](raw[name]) for name in raw if name in _TIME_READERS]
         times += [library.read_failure_time(message) for library in message.libraries if library.read_failure_time]
         if any(times):
             return max(filter(None, times))
-        sent = (_parse_timestamp_header(raw[name]) for name in SEND_TIME_HEADERS if name in raw)
-        return next(filter(None, sent), None) or to_unix_seconds(decode_properties(properties).timestamp)
+        for name in SEND_TIME_HEADERS:
+            if name in raw and (sent := _parse_timestamp_header(raw[name])):
+                return sent
+        timestamp = split_properties(properties)[0].get("timestamp")
+        return to_unix_seconds(int.from_bytes(timestamp)) if timestamp else None
     except CodecError:
         return None
 
@@ -59,3 +61,9 @@ def _parse_timestamp_header(raw: bytes) -> int | None:
     if isinstance(value, bytes):
         return parse_time(value.decode(errors="replace"))
     return to_unix_seconds(value) if isinstance(value, int) and not isinstance(value, bool) else None
+
+
+_TIME_READERS: Final = {
+    **dict.fromkeys(FAILURE_TIME_HEADERS, _parse_timestamp_header),
+    **dict.fromkeys((DEATH, DEATHS), _read_last_dead_letter_time),
+}

@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from decimal import Decimal
 from enum import StrEnum
+from functools import lru_cache
 from typing import Any, Final
 
 import msgspec
@@ -95,16 +96,23 @@ def decode_body(body: bytes, hints: BodyHints, decoders: Decoders) -> Body:
     if "amqp-1.0" in hints.message_types:
         remark = "The body was published by an AMQP 1.0 client and uses AMQP 1.0 encoding."
         return Body(BodyForm.AMQP_1_0, body[:MAX_BYTES], remark=remark)
-    encodings = _SEPARATORS.split(hints.content_encoding.lower())
+    encodings, charset = _parse_encodings(hints.content_type, hints.content_encoding)
     data, compression, remark = decompress_body(body, encodings)
-    match = _CHARSET.search(hints.content_type.lower())
-    charset = next((name for name in ([match[1]] if match else encodings) if name in _CHARSETS), "utf-8")
     if charset.startswith("utf-16"):
         charset = _detect_utf16_charset(data, charset)
-    decoded = _decode_decompressed_body(data, charset, hints, decoders.select_decoder(hints))
+    decoded = _decode_decompressed_body(data, charset, hints, decoders)
     if not compression and not remark:
         return decoded
     return replace(decoded, compression=compression, remark=f"{remark} {decoded.remark}".strip())
+
+
+@lru_cache(maxsize=64)
+def _parse_encodings(content_type: str, content_encoding: str) -> tuple[tuple[str, ...], str]:
+    """Return the content encodings and the charset."""
+    encodings = _SEPARATORS.split(content_encoding.lower())
+    match = _CHARSET.search(content_type.lower())
+    charset = next((name for name in ([match[1]] if match else encodings) if name in _CHARSETS), "utf-8")
+    return tuple(encodings), charset
 
 
 def _detect_utf16_charset(data: bytes, label: str) -> str:
@@ -124,7 +132,7 @@ def _detect_utf16_charset(data: bytes, label: str) -> str:
     return "utf-8" if unreadable * 10 < len(as_utf8) else label
 
 
-def _decode_decompressed_body(data: bytes, charset: str, hints: BodyHints, decoder: Decoder | None) -> Body:
+def _decode_decompressed_body(data: bytes, charset: str, hints: BodyHints, decoders: Decoders) -> Body:
     plain = _read_json_or_text(data, charset, declares_json="json" in hints.media_type)
     # A queue can mix JSON with a binary format, and binary formats are almost never valid JSON objects.
     if plain.form is BodyForm.JSON:
@@ -133,6 +141,7 @@ def _decode_decompressed_body(data: bytes, charset: str, hints: BodyHints, decod
         framed = _read_json_or_text(payload, charset, declares_json=False)
         if framed.form is BodyForm.JSON:
             return replace(framed, form=BodyForm.DECODED, format="JSON (Confluent)")
+    decoder = decoders.select_decoder(hints)
     if decoder is not None:
         try:
             return _apply_decoder(decoder, data)

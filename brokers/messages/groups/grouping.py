@@ -34,6 +34,7 @@ _QUOTED: Final = re.compile(r""""[^"]*"|“[^”]*”|`[^`]*`|(?<!\w)'[^']*'(?!\
 _BETWEEN: Final = re.compile(r"([\s()\[\]{},;=]+)")
 # Words that vary between messages: anything with a digit (IDs, numbers, dates, hex), email addresses, URLs and paths.
 _VARIABLE: Final = re.compile(r"\d|@\w|://|[\\/][^\\/]+[\\/]|^[\\/]\w")
+_WITH_DIGIT: Final = re.compile(r"\b[^\W\d]*+\d\w*")
 _REPEATED: Final = re.compile(r"…(?:[\s,;=]*…)+")
 _JSON_BEGINS: Final = frozenset(bytes((byte,)) for byte in b'{["-0123456789tfn \t\r\n')
 _DIED: Final = {
@@ -69,6 +70,13 @@ def compute_group(properties: bytes, body: bytes, decoded: object = None, mapped
 
     If the body is in a format other than JSON, pass its decoded value as `decoded`.
     """
+    return read_group_and_failure(properties, body, decoded, mapped)[0]
+
+
+def read_group_and_failure(
+    properties: bytes, body: bytes, decoded: object, mapped: MappedValues
+) -> tuple[Group, Failure]:
+    """Return a message's group, and the failure that the message records without the mapped values."""
     message = read_message(properties, body, decoded)
     queue, reason = message.get_text(_QUEUE), message.get_text(_REASON)
     if FAILED_IN in message.headers and DEATH not in message.headers:
@@ -78,7 +86,8 @@ def compute_group(properties: bytes, body: bytes, decoded: object = None, mapped
         origin = find_origin(message, with_history=False)
         if origin is not None or is_delay_queue(queue):
             queue, reason = (origin.queue, origin.reason) if origin else ("", "")
-    return group_failure(message, read_failure(message), queue, reason, mapped)
+    failure = read_failure(message)
+    return group_failure(message, failure, queue, reason, mapped), failure
 
 
 def group_failure(message: Message, failure: Failure, queue: str, reason: str, mapped: MappedValues) -> Group:
@@ -109,7 +118,13 @@ def find_invalid_json(message: Message) -> Failure | None:
 @lru_cache(maxsize=4096)
 def normalize_exception_text(message: str) -> str:
     """Replace the variable parts of an exception message, such as IDs, with `…`."""
-    words = _BETWEEN.split(_QUOTED.sub("…", message[:LONGEST]))
+    # A word with a digit is replaced anyway, so texts that differ only in their IDs can share a cached result.
+    return _replace_variable_words(_WITH_DIGIT.sub("0", message[:LONGEST]))
+
+
+@lru_cache(maxsize=4096)
+def _replace_variable_words(message: str) -> str:
+    words = _BETWEEN.split(_QUOTED.sub("…", message))
     text = "".join(["…" if _VARIABLE.search(word) else word for word in words])
     return _REPEATED.sub("…", text).strip()
 

@@ -3,22 +3,22 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from collections.abc import Iterable
 from hashlib import blake2b
 from itertools import islice
 from typing import Final
+
+import msgspec
 
 from brokers.libraries.catalog import MARKER_HEADERS, TYPE_HEADERS
 from brokers.messages import groups
 from brokers.messages.content import MASK, Content, ContentReader
 from brokers.messages.failure_time import read_failure_time
-from brokers.messages.groups.details import FailureDetails, extract_failure_details
 from brokers.messages.replay.dead_lettered_again import read_replay_id
 from brokers.messages.replay.outgoing import decode_count
 from brokers.messages.scans.index import GroupSummary, Route
-from brokers.rabbitmq.amqp.fields import CodecError
-from brokers.rabbitmq.amqp.properties import Properties, decode_properties, get_raw_headers
+from brokers.rabbitmq.amqp.fields import CodecError, decode_value
+from brokers.rabbitmq.amqp.properties import get_raw_headers, split_properties
 from brokers.rabbitmq.amqp.raw_message import RawMessage
 from brokers.rabbitmq.deaths import ORIGIN_HEADERS, REPLAYS, Origin
 
@@ -32,6 +32,7 @@ _MAX_KEY_FIELD_TEXT: Final = 120
 SEPARATOR: Final = ", "
 # The field that holds the exception message.
 ERROR: Final = "error"
+_ASCII: Final = bytes(range(0x80))
 _MAX_MESSAGE: Final = 500
 _REPLAYS_HEADER: Final = frozenset({REPLAYS})
 _PROPERTIES: Final = ("message_id", "type", "app_id", "user_id", "content_type", "correlation_id", "reply_to")
@@ -45,8 +46,7 @@ _FAILURE_FIELD: Final = re.compile(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class IndexEntry:
+class IndexEntry(msgspec.Struct, frozen=True):
     """A message's entry in the index of a queue scan.
 
     Personal data is masked, except in `route`, because a replay needs the real exchange and routing key.
@@ -75,11 +75,11 @@ def extract_index_entry(reader: ContentReader, message: RawMessage) -> IndexEntr
     """Decode and mask a message, and return its index entry."""
     content = reader.read(message)
     masked, route = content.masked_message, _build_route(content.unmasked_origin)
-    shown_route = _build_route(content.origin)
+    shown_route = _build_route(content.origin) if content.masked_value_count else route
     if route is not None and route != shown_route:
         masked_key = shown_route.routing_key if shown_route else MASK.encode()
         route = Route(route.exchange, route.routing_key, route.queue, masked_key, route.has_exchange)
-    group, failure = content.failure_group, read_failure_details(content)
+    group, failure = content.failure_group, content.failure_details
     fields = {
         ERROR: " ".join(failure.message[:_MAX_MESSAGE].split()),
         "exception": group.exception,
@@ -87,9 +87,8 @@ def extract_index_entry(reader: ContentReader, message: RawMessage) -> IndexEntr
         "message_type": group.message_type,
         "reason": group.reason,
     }
-    fields |= {
-        name: text[:MAX_VALUE_TEXT] for name, text in _iter_metadata_fields(masked, shown_route) if MASK not in text
-    }
+    metadata = _list_metadata_fields(masked, shown_route)
+    fields |= {name: text[:MAX_VALUE_TEXT] for name, text in metadata if MASK not in text}
     text = _build_search_text(content, [group.title, *fields.values()])
     body_fields = list(islice(content.iter_body_fields(), _MAX_VALUES + 1))
     fields |= _join_repeated_fields(body_fields)
@@ -107,16 +106,9 @@ def extract_index_entry(reader: ContentReader, message: RawMessage) -> IndexEntr
     )
 
 
-def read_failure_details(content: Content) -> FailureDetails:
-    """Return the exception and stack trace recorded in a failed message, with personal data masked."""
-    return extract_failure_details(
-        content.masked_message.properties, content.masked_message.body, content.body.value, content.mapped_values
-    )
-
-
 def summarize_group(content: Content) -> GroupSummary:
     """Describe a group of similar failures, using one of its messages as the example."""
-    group, failure = content.failure_group, read_failure_details(content)
+    group, failure = content.failure_group, content.failure_details
     name, _, rest = group.title.partition(": ") if group.exception else (group.title, "", "")
     message = " ".join(failure.message[:_MAX_MESSAGE].split()) or rest
     return GroupSummary(
@@ -124,7 +116,10 @@ def summarize_group(content: Content) -> GroupSummary:
     )
 
 
-def _join_repeated_fields(pairs: Iterable[tuple[str, str]]) -> dict[str, str]:
+def _join_repeated_fields(pairs: list[tuple[str, str]]) -> dict[str, str]:
+    fields = {f"body.{path}": text[:MAX_VALUE_TEXT] for path, text in pairs}
+    if len(fields) == len(pairs):
+        return fields
     values: dict[str, dict[str, None]] = {}
     for path, text in pairs:
         values.setdefault(path, {})[text[:MAX_VALUE_TEXT]] = None
@@ -141,23 +136,36 @@ def _build_search_text(content: Content, shown: Iterable[str]) -> str:
         # JSON can escape any character, and users search for the text that they see.
         unescaped = set(text.split('"'))
         text = "\n".join((text, *(value for _, value in content.iter_body_fields() if value not in unescaped)))
-    text = "\n".join((text, *(value for value in shown if value not in text)))
-    return text.casefold().encode(errors="replace").decode()
+    return _fold_case("\n".join([text, *[value for value in shown if value not in text]]))
 
 
-def _iter_metadata_fields(message: RawMessage, route: Route | None) -> Iterator[tuple[str, str]]:
-    yield "routing_key", (route or message).routing_key.decode(errors="replace")
+def _fold_case(text: str) -> str:
+    data = text.encode(errors="replace")
+    # Binary properties put replacement characters in every text, and `casefold` is slow for all but pure ASCII.
+    others = data.translate(None, _ASCII).decode()
+    return data.lower().decode() if others == others.casefold() else data.decode().casefold()
+
+
+def _list_metadata_fields(message: RawMessage, route: Route | None) -> list[tuple[str, str]]:
+    fields = [("routing_key", (route or message).routing_key.decode(errors="replace"))]
     try:
-        properties = decode_properties(message.properties)
+        values, headers = split_properties(message.properties)
     except CodecError:
-        properties = Properties()
-    for name in _PROPERTIES:
-        if value := getattr(properties, name):
-            yield f"property.{name}", value.decode(errors="replace")
-    for header, field in properties.headers or ():
-        if isinstance(field.value, bytes | int | float):
-            text = field.value.decode(errors="replace") if isinstance(field.value, bytes) else str(field.value).lower()
-            yield f"header.{header.decode(errors='replace')}", text
+        return fields
+    fields += [(f"property.{name}", values[name].decode(errors="replace")) for name in _PROPERTIES if values.get(name)]
+    for header, raw in headers:
+        if raw[0] in b"Sx":
+            fields.append((f"header.{header.decode(errors='replace')}", raw[5:].decode(errors="replace")))
+        elif raw[0] not in b"FA" and (text := _format_scalar(raw)) is not None:
+            fields.append((f"header.{header.decode(errors='replace')}", text))
+    return fields
+
+
+def _format_scalar(raw: bytes) -> str | None:
+    value = decode_value(raw).value
+    if isinstance(value, bytes):
+        return value.decode(errors="replace")
+    return str(value).lower() if isinstance(value, int | float) else None
 
 
 def is_key_field(name: str) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from typing import Final
 
 import msgspec
@@ -14,7 +14,7 @@ from brokers.messages.models import Scan, ScanChunk
 from brokers.messages.scans.extract import MAX_VALUE_TEXT, IndexEntry
 from brokers.messages.scans.index import Mask, ScanIndex, Segment
 from brokers.messages.scans.segments import ANALYSIS_KINDS
-from brokers.messages.scans.store import iter_chunks, write_chunk
+from brokers.messages.scans.store import encrypt_value, iter_chunks, read_chunk
 
 _WORD_BYTES: Final = bytes(byte if byte >= 0x80 or chr(byte).isalnum() else 0x20 for byte in range(256))
 _decoder: Final = msgspec.msgpack.Decoder(dict[int, str])
@@ -32,20 +32,78 @@ def split_words(text: str) -> list[bytes]:
     return text.encode(errors="replace").translate(_WORD_BYTES).split()
 
 
+class SegmentText:
+    """The searchable form of one segment, in memory."""
+
+    def __init__(self) -> None:
+        self.texts: list[str] = []
+        self.columns: defaultdict[str, dict[int, str]] = defaultdict(dict)
+        self.size = 0
+
+    @classmethod
+    def load(cls, scan: Scan, number: int) -> SegmentText:
+        text = cls()
+        text.texts = read_chunk(scan, ScanChunk.Kind.SEARCH_TEXT, list[str], number)
+        text.columns.update(read_chunk(scan, ScanChunk.Kind.VALUES, dict[str, dict[int, str]], number))
+        text.size = sum(map(len, text.texts))
+        return text
+
+    def add(self, text: str, fields: dict[str, str]) -> None:
+        offset = len(self.texts)
+        self.texts.append(text)
+        self.size += len(text)
+        if not ("".join(fields).isascii() and "".join(fields.values()).isascii()):
+            fields = {_replace_surrogates(name): _replace_surrogates(value) for name, value in fields.items()}
+        columns = self.columns
+        for name, value in fields.items():
+            columns[name][offset] = value
+
+    def copy_without(self, erased: Container[int], dropped: Container[int] = ()) -> SegmentText:
+        """Leave out messages by offset. An erased message keeps its offset, but has no text."""
+        fields: list[dict[str, str]] = [{} for _ in self.texts]
+        for name, column in self.columns.items():
+            for offset, value in column.items():
+                fields[offset][name] = value
+        copy = SegmentText()
+        for offset, text in enumerate(self.texts):
+            if offset in dropped:
+                continue
+            if offset in erased:
+                copy.add("", {})
+            else:
+                copy.add(text, fields[offset])
+        return copy
+
+    def build_chunks(self, scan: Scan, number: int) -> list[ScanChunk]:
+        values = {
+            ScanChunk.Kind.SEARCH_TEXT: self.texts,
+            ScanChunk.Kind.VALUES: self.columns,
+            ScanChunk.Kind.WORDS: self._join_distinct_words(),
+        }
+        return [
+            ScanChunk(scan=scan, kind=kind, first=number, sealed=encrypt_value(scan, value))
+            for kind, value in values.items()
+        ]
+
+    def save(self, scan: Scan, number: int) -> None:
+        chunks = self.build_chunks(scan, number)
+        with transaction.atomic():
+            scan.chunks.filter(kind__in=ANALYSIS_KINDS, first=number).delete()
+            ScanChunk.objects.bulk_create(chunks)
+
+    def _join_distinct_words(self) -> bytes:
+        values = ["\n".join({name, *column.values()}).casefold() for name, column in self.columns.items()]
+        data = b"\n".join([text.encode() for text in (*self.texts, *values)])
+        # Headers and the lines of stack traces repeat, so most of them don't have to be split into words.
+        lines = dict.fromkeys(data.replace(b"\0", b"\n").split(b"\n"))
+        return b" ".join(dict.fromkeys(b" ".join(lines).translate(_WORD_BYTES).split()))
+
+
 def write_entries(scan: Scan, segment: Segment, entries: Sequence[IndexEntry]) -> None:
-    columns: defaultdict[str, dict[int, str]] = defaultdict(dict)
-    words: dict[bytes, None] = {}
-    for offset, entry in enumerate(entries):
-        words |= dict.fromkeys(split_words(entry.search_text))
-        for name, value in entry.fields.items():
-            columns[_replace_surrogates(name)][offset] = _replace_surrogates(value)
-    for name, column in columns.items():
-        words |= dict.fromkeys(split_words(" ".join({name, *column.values()}).casefold()))
-    with transaction.atomic():
-        scan.chunks.filter(kind__in=ANALYSIS_KINDS, first=segment.number).delete()
-        write_chunk(scan, ScanChunk.Kind.SEARCH_TEXT, [entry.search_text for entry in entries], segment.number)
-        write_chunk(scan, ScanChunk.Kind.VALUES, columns, segment.number)
-        write_chunk(scan, ScanChunk.Kind.WORDS, b" ".join(words), segment.number)
+    text = SegmentText()
+    for entry in entries:
+        text.add(entry.search_text, entry.fields)
+    text.save(scan, segment.number)
 
 
 def narrow_by_words(scan: Scan, index: ScanIndex, text: str, among: Mask) -> Mask:

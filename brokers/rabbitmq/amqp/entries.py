@@ -70,6 +70,24 @@ def get_raw_values(data: bytes, start: int, end: int, names: Container[bytes]) -
     return values
 
 
+def list_raw_values(data: bytes, start: int, end: int) -> list[tuple[bytes, bytes]]:
+    """Return the name and the raw value of every entry, including repeated names. Raises `CodecError`."""
+    values = []
+    at = start
+    try:
+        while at < end:
+            entry = at
+            at += 1 + data[at]
+            value = at
+            at += _STEPS[data[at]] or 5 + _length(data, at + 1)[0]
+            values.append((data[entry + 1 : value], data[value:at]))
+    except (IndexError, struct.error):
+        at = end + 1
+    if at != end:
+        raise _build_malformed_table_error(data[start:end])
+    return values
+
+
 def _build_malformed_table_error(table: bytes) -> CodecError:
     try:
         decode_table(table)

@@ -7,7 +7,7 @@ properties that are present.
 from __future__ import annotations
 
 import struct
-from collections.abc import Collection, Container, Mapping
+from collections.abc import Collection, Container, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from types import MappingProxyType
@@ -116,6 +116,19 @@ def get_text_property(data: bytes, name: str) -> bytes | None:
         if present == name:
             return data[start + 1 : stop]
     return None
+
+
+@lru_cache(maxsize=8)
+def split_properties(data: bytes) -> tuple[Mapping[str, bytes], Sequence[tuple[bytes, bytes]]]:
+    """Return the bytes of each property by name, and the headers without decoding their values. Raises `CodecError`."""
+    values = {}
+    headers = []
+    for name, size, start, stop in _locate_properties(data):
+        if size == _TABLE:
+            headers = entries.list_raw_values(data, start + 4, stop)
+        else:
+            values[name] = data[start:stop] if size else data[start + 1 : stop]
+    return values, headers
 
 
 def edit_properties(

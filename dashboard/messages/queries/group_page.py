@@ -17,7 +17,6 @@ from brokers.messages.content import ContentReader, load_content_reader
 from brokers.messages.groups import VERSION
 from brokers.messages.groups.details import FailureDetails
 from brokers.messages.models import FailureGroup, GroupEvent, Scan, ScanGroup
-from brokers.messages.scans.extract import read_failure_details
 from brokers.messages.scans.fields import (
     FieldSummary,
     FieldValue,
@@ -161,7 +160,7 @@ class DeadLetterGroupDetails:
             return FailureDetails()
         selected = self.selected_messages
         rows = self._list_rows_newest_first(selected.mask if selected.count else self._group_membership_mask)
-        return read_failure_details(self.reader.read(next(iter_messages(self.scan, selected.index, rows)).raw))
+        return self.reader.read(next(iter_messages(self.scan, selected.index, rows)).raw).failure_details
 
     @cached_property
     def histogram(self) -> Histogram | None:

@@ -11,7 +11,6 @@ from brokers import clock
 from brokers.content.models import FailureMapping, MaskingRule
 from brokers.messages.content import MASK, load_content_reader
 from brokers.messages.models import FailureGroup
-from brokers.messages.scans.extract import read_failure_details
 from brokers.registry.models import Broker
 from dashboard.accounts.models import AuditEntry, Role
 from tests.brokers.libraries.samples import Sample
@@ -77,7 +76,7 @@ def test_mapping_does_not_reveal_masked_values() -> None:
     MaskingRule.objects.create(kind="field", pattern="tenant")
     content = load_content_reader("dead").read(MESSAGE)
     assert content.failure_group.title == f"StockError: no stock for {MASK}"
-    assert "acme" not in repr((content.failure_group, read_failure_details(content), content.unmasked_origin))
+    assert "acme" not in repr((content.failure_group, content.failure_details, content.unmasked_origin))
 
 
 @pytest.mark.slow
