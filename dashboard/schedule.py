@@ -234,6 +234,11 @@ TASKS = (
         interval_s=600,
         queue=DEFAULT_QUEUE,
     ),
+    _cleanup(
+        name="brokers.messages.tasks.delete_old_failures",
+        label="Replay outcome cleanup",
+        run="brokers.messages.replay.watch.repeat_failures.delete_old_failures",
+    ),
     _cleanup(name="brokers.access.tasks.tidy", label="Access history cleanup", run="brokers.access.tasks.tidy"),
     _cleanup(name="brokers.alerts.tasks.tidy", label="Alert cleanup", run="brokers.alerts.tasks.tidy"),
     _cleanup(name="brokers.jobs.tasks.tidy", label="Job cleanup", run="brokers.jobs.tasks.tidy"),

@@ -8,6 +8,7 @@ from brokers.jobs import kinds
 from brokers.jobs.models import Job
 from brokers.jobs.running_job import RunningJob
 from brokers.jobs.signals import job_ended
+from brokers.messages.archive.signals import messages_stored
 from brokers.messages.models import Scan
 from brokers.messages.replay.spec import REPLAY, parse_replay_spec
 from brokers.messages.scans import SCAN
@@ -19,6 +20,7 @@ def register_jobs() -> None:
     kinds.register_job_kind(SCAN, _run_scan_job)
     job_ended.connect(_expire_unfinished_scan, dispatch_uid="expiring unfinished scans")
     job_ended.connect(_clean_up_replay, dispatch_uid="resolving messages in doubt")
+    messages_stored.connect(_record_archived_failures, dispatch_uid="counting repeat failures")
 
 
 def _run_replay_job(running: RunningJob) -> None:
@@ -63,3 +65,9 @@ def _clean_up_replay(job: Job, **_: Any) -> None:
         Job.objects.filter(pk=job.pk).update(counts=job.counts)
     doubt_decisions.copy_outcomes_to_original_replay(job)
     attachment.delete_unneeded_attachment(job)
+
+
+def _record_archived_failures(broker_id: int, vhost: str, queue: str, **stored: Any) -> None:
+    from brokers.messages.replay.watch.collecting import record_archived_failures  # noqa: PLC0415 - see above
+
+    record_archived_failures(broker_id, vhost, queue, stored["ids"], stored["messages"])

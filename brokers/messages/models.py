@@ -45,6 +45,22 @@ class ReplayEdit(models.Model):
     sealed = models.BinaryField()
 
 
+class RepeatFailure(models.Model):
+    """A replayed message that Warren has seen in a dead-letter queue. See `replay.watch.repeat_failures`."""
+
+    # A foreign key would keep older releases from deleting the job.
+    job_id = models.BigIntegerField()
+    queue = models.CharField(max_length=1020)
+    message_id = models.BinaryField()
+    # False if the message has no headers that could show whether the replay sent it.
+    is_certain = models.BooleanField()
+
+    class Meta:
+        constraints: ClassVar[list[models.BaseConstraint]] = [
+            models.UniqueConstraint(fields=["job_id", "queue", "is_certain", "message_id"], name="repeat_failure"),
+        ]
+
+
 class Place(models.TextChoices):
     """The current status of an archived message."""
 

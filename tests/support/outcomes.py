@@ -3,8 +3,11 @@
 import threading
 import time
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 
 import pika
+from django.db import connections
 
 from brokers.messages.replay.replay_outcome import get_replay_result
 from brokers.messages.replay.spec import parse_replay_spec
@@ -48,6 +51,27 @@ class Application:
     def __exit__(self, *_):
         self._stopping.set()
         self._thread.join(30)
+
+
+@contextmanager
+def repeating(step, interval_s):
+    """Call `step` in another thread while the `with` block runs."""
+    stopping = threading.Event()
+
+    def run():
+        try:
+            while not stopping.wait(interval_s):
+                step()
+        finally:
+            connections.close_all()
+
+    with ThreadPoolExecutor(1) as pool:
+        future = pool.submit(run)
+        try:
+            yield
+        finally:
+            stopping.set()
+        future.result()
 
 
 def expire_numbers(shop, count, queue="work"):

@@ -116,7 +116,8 @@ def _describe_failures(job: Job, watch: Watch) -> ReplayResult | None:
     most = min(sent, watch.failed + watch.suspected)
     of_sent = f"of {format_count(sent)} failed again"
     if failed:
-        is_final = failed == sent or (most <= failed and watch.drained_ms is not None and not watch.unread)
+        is_counted = watch.drained_ms is not None and watch.verified_ms >= watch.drained_ms
+        is_final = failed == sent or (most <= failed and is_counted)
         detail = "Check the error and fix its cause before you replay again."
         if job.is_live:
             detail = "Resuming sends only the remaining messages. Replay the failed ones afterward."
@@ -127,7 +128,7 @@ def _describe_failures(job: Job, watch: Watch) -> ReplayResult | None:
     if any(queue.suspected for queue in watch.failure_queues.values()):
         why = "Their headers don’t show whether they came from this replay. Check their errors."
     else:
-        why = "Warren doesn’t read that queue automatically. Scan it to see whether they came from this replay."
+        why = "Warren doesn’t read that queue automatically. Scan or collect it to identify them."
     detail = f"New messages arrived in the dead-letter queue. {why}"
     return ReplayResult(Outcome.POSSIBLY_FAILED, f"Up to {format_count(most)} {of_sent}", detail)
 
@@ -159,7 +160,9 @@ def _describe_sent_messages(job: Job) -> ReplayResult:
     if is_watching and watch.drained_ms is None:
         return _describe_unprocessed_messages(watch, sent)
     if is_watching and watch.verified_ms < (watch.drained_ms or 0):
-        return ReplayResult(Outcome.PROCESSING, f"{sent}, checking for failures", "The dead-letter queue is in use.")
+        return ReplayResult(
+            Outcome.PROCESSING, f"{sent}, checking for failures", "Waiting to read the dead-letter queue."
+        )
     if job.counts.get("possible_loss"):
         return ReplayResult(Outcome.UNKNOWN, f"{sent}, result unknown")
     if reason := _find_missing_evidence(watch, job.counts.get("sent", 0)):

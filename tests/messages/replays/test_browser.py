@@ -58,8 +58,9 @@ def test_user_can_complete_a_replay_after_a_dry_run(
             method, properties, _ = shop.channel.basic_get("work")
             assert (method.routing_key, properties.headers["x-retries"]) == ("order.created", 0)
             shop.channel.basic_reject(method.delivery_tag, requeue=False)
-        # Warren doesn't read a queue with a delivery limit unasked, so it can only count the arrivals.
-        expect(headline).to_have_text(f"{'Up to ' if is_quorum else ''}60 of 60 failed again", timeout=60_000)
+        # On RabbitMQ 4.0 to 4.2, a peek at a default quorum queue would use up a redelivery.
+        is_bound = is_quorum and any_broker.version in {"4.0", "4.1", "4.2"}
+        expect(headline).to_have_text(f"{'Up to ' if is_bound else ''}60 of 60 failed again", timeout=60_000)
         page.get_by_role("link", name="Replays").first.click()
         expect(page.locator("tbody tr").first).to_contain_text("60 of 60 failed again")
     finally:

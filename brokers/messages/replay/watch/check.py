@@ -7,11 +7,15 @@ from contextlib import suppress
 from functools import partial
 
 from brokers import clock
+from brokers.auto_scans.give_way import suspend_auto_scans
 from brokers.jobs.models import Job
 from brokers.messages import queue_lock
 from brokers.messages.replay.disk_write import has_rested
-from brokers.messages.replay.watch.failures import FailureCounter, SentMessages, read_failure_queue
+from brokers.messages.replay.spec import parse_replay_spec
+from brokers.messages.replay.watch.collecting import follow_collecting, request_unread_messages
+from brokers.messages.replay.watch.failures import FailureCounter, read_failure_queue
 from brokers.messages.replay.watch.queues import QueueMeter, count_removed_messages
+from brokers.messages.replay.watch.repeat_failures import SentMessages, record_removed_failures, update_failure_counts
 from brokers.messages.replay.watch.state import MAX_WATCH_MS, QUIET_MS, STATS_LAG_MS, FailureQueue, QueueSample, Watch
 from brokers.rabbitmq.structs import Queue
 
@@ -64,35 +68,62 @@ def count_retrying_messages(watch: Watch, fetch_sample: Callable[[str], QueueSam
     return any(sample.consumers or not sample.is_live for sample in samples.values())
 
 
-def check_failure_queues(
-    watch: Watch, meter: QueueMeter, job: Job, *, is_running: bool = False, source_queue: str | None = None
-) -> None:
+def check_failure_queues(watch: Watch, meter: QueueMeter, job: Job, *, is_running: bool = False) -> None:
     """Count and classify the arrivals in the failure queues. Raises BrokerError.
 
-    A running replay reads the queues at once. `source_queue` may get a temporary delivery limit, as it did for the
-    replay. A queue that is in use is left for the next check.
+    A running replay reads the queues at once. A queue that is in use is left for the next check.
     """
-    broker, vhost = meter.broker, meter.vhost
     for name, queue in watch.failure_queues.items():
+        place = meter.broker.pk, meter.vhost, name
         # Count removals first. If more happen before the depth is fetched, the level is too low and is ignored.
-        removed = count_removed_messages(broker.pk, vhost, name, queue.since_ms)
-        if queue_lock.get_read_progress(broker, vhost, name) is not None:
-            continue
-        if not is_running and not _claim_request(watch, queue, meter.fetch_record(name), removed):
-            continue
-        counts = meter.fetch_live_counts(name)
-        now_ms = queue.requested_ms = clock.now_ms()
-        if counts is None or counts[1]:
-            continue
-        depth = counts[0]
-        queue.record_level(depth + removed, now_ms)
-        is_readable = queue.is_readable or name == source_queue
-        if queue.verified_ms < now_ms and is_readable and (is_running or _is_peek_due(watch, queue, depth, now_ms)):
-            with suppress(queue_lock.QueueBusyError):
-                counter = FailureCounter(queue, SentMessages(job, watch), depth, depth + removed)
-                read_failure_queue(
-                    broker, vhost, name, counter, is_running=is_running, allow_policy=name == source_queue
-                )
+        removed = follow_collecting(job.pk, *place, queue)
+        if removed is None:
+            removed = count_removed_messages(*place, queue.since_ms)
+        else:
+            record_removed_failures(job.pk, *place, queue.since_ms)
+        update_failure_counts(job.pk, name, queue)
+        began_ms = clock.now_ms()
+        _check_failure_queue(watch, meter, job, name, removed, is_running=is_running)
+        if queue.verified_ms < began_ms:
+            request_unread_messages(*place, queue)
+
+
+def _check_failure_queue(
+    watch: Watch, meter: QueueMeter, job: Job, name: str, removed: int, *, is_running: bool
+) -> None:
+    broker = meter.broker
+    queue = watch.failure_queues[name]
+    if is_running:
+        suspend_auto_scans(broker.pk, meter.vhost, name)
+    if queue_lock.get_read_progress(broker, meter.vhost, name) is not None:
+        return
+    if not is_running and not _claim_request(watch, queue, meter.fetch_record(name), removed):
+        return
+    counts = meter.fetch_live_counts(name)
+    now_ms = queue.requested_ms = clock.now_ms()
+    if counts is None or counts[1]:
+        return
+    depth = counts[0]
+    if queue.is_collecting and count_removed_messages(broker.pk, meter.vhost, name, queue.since_ms) != removed:
+        # Messages that were collected just now are in neither number.
+        return
+    queue.record_level(depth + removed, now_ms)
+    if queue.is_collecting or queue.verified_ms >= now_ms:
+        return
+    if is_running or _is_peek_due(watch, queue, depth, now_ms):
+        counter = FailureCounter(queue, SentMessages(job, watch), depth, depth + removed)
+        allow_policy = may_set_policy(job, meter, name, is_running=is_running)
+        with suppress(queue_lock.QueueBusyError):
+            read_failure_queue(broker, meter.vhost, name, counter, is_running=is_running, allow_policy=allow_policy)
+
+
+def may_set_policy(job: Job, meter: QueueMeter, name: str, *, is_running: bool = False) -> bool:
+    """Return whether a peek may raise a queue's delivery limit. The user's action covers only the replay's queue."""
+    spec = parse_replay_spec(job.params)
+    if (meter.broker.pk, meter.vhost, name) != (job.broker_id, spec.vhost, spec.queue):
+        return False
+    # Every pass over the queue sets the same policy.
+    return spec.allow_policy or (is_running and not spec.from_archive)
 
 
 def _claim_request(watch: Watch, queue: FailureQueue, record: Queue | None, removed: int) -> bool:

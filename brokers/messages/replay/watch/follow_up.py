@@ -15,7 +15,7 @@ from brokers.messages.replay import disk_write
 from brokers.messages.replay.crash_loss import detect_possible_loss
 from brokers.messages.replay.spec import Spec, parse_replay_spec
 from brokers.messages.replay.state import load_state
-from brokers.messages.replay.watch.check import check_failure_queues, check_targets
+from brokers.messages.replay.watch.check import check_failure_queues, check_targets, may_set_policy
 from brokers.messages.replay.watch.failures import MAX_DEPTH, is_harmless_to_read
 from brokers.messages.replay.watch.queues import QueueMeter
 from brokers.messages.replay.watch.results import save_watch
@@ -92,7 +92,7 @@ def _has_all_failed(job: Job, watch: Watch) -> bool:
 def _rescan_if_outdated(job: Job, spec: Spec, watch: Watch, meter: QueueMeter, began_ms: int) -> bool:
     """Refresh the queue's scan, so that its groups include the new failures. Return whether to try again later."""
     queue = watch.failure_queues.get(spec.queue)
-    if queue is None or queue.failed + queue.suspected <= queue.scanned:
+    if queue is None or queue.is_collecting or queue.failed + queue.suspected <= queue.scanned:
         return False
     if watch.drained_ms is None and not _has_all_failed(job, watch):
         return True
@@ -102,7 +102,8 @@ def _rescan_if_outdated(job: Job, spec: Spec, watch: Watch, meter: QueueMeter, b
     if queue.requested_ms < began_ms:
         return True  # This check is leaving the queue alone.
     depth, consumers = meter.fetch_live_counts(spec.queue) or (0, 0)
-    if not is_harmless_to_read(meter.broker, meter.vhost, spec.queue, depth):
+    allow_policy = may_set_policy(job, meter, spec.queue)
+    if not is_harmless_to_read(meter.broker, meter.vhost, spec.queue, depth, allow_policy=allow_policy):
         return False
     if consumers or Job.objects.filter(source=job.source, state__in=ACTIVE).exists():
         return True

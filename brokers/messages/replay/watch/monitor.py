@@ -16,9 +16,12 @@ from brokers.messages.replay.batch import ReplayMessage
 from brokers.messages.replay.crash_loss import can_lose_dead_letters
 from brokers.messages.replay.routes import Route
 from brokers.messages.replay.spec import Spec
+from brokers.messages.replay.state import report_stall
 from brokers.messages.replay.watch.check import check_failure_queues, count_retrying_messages
+from brokers.messages.replay.watch.collecting import follow_collecting, request_unread_messages
+from brokers.messages.replay.watch.failure_rate import FailureRate
 from brokers.messages.replay.watch.failure_routes import FailureRoutes
-from brokers.messages.replay.watch.protection import TRIAL, FailureWindow, TargetFlow
+from brokers.messages.replay.watch.protection import TargetFlow
 from brokers.messages.replay.watch.queues import QueueMeter, count_removed_messages
 from brokers.messages.replay.watch.state import STATS_LAG_MS, FailureQueue, WatchedTarget, load_watch, serialize_watch
 from brokers.rabbitmq.errors import BrokerError, UnreachableError
@@ -36,8 +39,8 @@ _EXPLAIN_STALL_S = 7.0
 _MIN_INTERVAL_S, _MAX_INTERVAL_S = 0.01, 0.5
 _FAST = 50
 _IMMEDIATE_FAILURES_MS = 1500
-# A retry may still succeed, and retry queues also hold ordinary delayed messages.
-_RETRY_WEIGHT = 1 / 3
+_COLLECTING_INTERVAL_S = 0.5
+_MEASURING = "Messages are reaching the dead-letter queue. Warren is checking whether they come from this replay."
 _UNMEASURED = "Warren could not query a target queue or its dead-letter queue."
 
 
@@ -68,13 +71,14 @@ class ReplayMonitor:
         self._read: SourceRead | None = None
         self._removed: dict[str, int] = {}
         self._flows: defaultdict[str, TargetFlow] = defaultdict(TargetFlow)
-        self._window = FailureWindow()
+        self._rate = FailureRate(self._watch)
+        # Whether the last peek left the failures unexplained, and whether a baseline is being measured instead.
+        self._needs_baselines = False
+        self._is_measuring_baseline = False
         self._sent = 0
         self._fails_late = False
         self._acks_before: dict[str, int] = {}
-        self._failures_before = self._unread_before = self._retrying_before = 0
-        self._unrelated_per_s = 0.0
-        self._peeked_at = self._allowed_at = self._measure_at = clock.monotonic()
+        self._follow_at = self._allowed_at = self._measure_at = clock.monotonic()
         self._interval_s = _MIN_INTERVAL_S
 
     def begin_pass(self, topology: Topology, read: SourceRead | None) -> None:
@@ -84,16 +88,14 @@ class ReplayMonitor:
         queues = self._watch.failure_queues
         if self._read and self._spec.queue not in queues:
             queues[self._spec.queue] = FailureQueue(clock.now_ms(), self._read.depth, self._read.depth)
-        place = self._meter.broker.pk, self._meter.vhost
-        self._removed = {name: count_removed_messages(*place, name, queue.since_ms) for name, queue in queues.items()}
+        self._count_removed_messages()
         if self._read:
             self._discount_restored_messages(self._read)
         if self._spec.is_protected and self._watch.targets and not self._sent:
             # Leave out everything that happened before the replay was resumed.
             self._measure()
             self._acks_before = {name: target.acks for name, target in self._watch.targets.items()}
-            self._failures_before, self._retrying_before = self._watch.max_failures, self._watch.retrying
-            self._unread_before = self._watch.unread
+            self._rate = FailureRate(self._watch)
 
     def end_pass(self) -> None:
         self._meter.close()
@@ -150,14 +152,16 @@ class ReplayMonitor:
             self._interval_s = _MIN_INTERVAL_S if allowed >= _FAST else min(2 * self._interval_s, _MAX_INTERVAL_S)
             # Spend at most half the time measuring.
             self._measure_at = clock.monotonic() + max(self._interval_s, clock.monotonic() - now)
-        if allowed > 0:
+        is_in_doubt = self._is_waiting_for_evidence()
+        if allowed > 0 and not is_in_doubt:
             self._allowed_at = now
-        self.must_stop = self._has_too_many_failures() or now - self._allowed_at > MAX_STALL_S
-        if not self.must_stop:
-            processed = min(self._sent, sum(flow.processed for flow in self._flows.values()))
-            self._window.advance(processed, self._count_failures())
+        self.must_stop = self._is_stalled or (not is_in_doubt and self._has_too_many_failures())
+        if is_in_doubt or self.must_stop:
+            self.waits_for = _MEASURING
+            return 0
+        self._rate.advance(self._processed)
         self.waits_for = self._describe_stall(slowest) if now - self._allowed_at > _EXPLAIN_STALL_S else ""
-        return 0 if self.must_stop else max(0, allowed)
+        return max(0, allowed)
 
     def pause_if_needed(self) -> None:
         """Pause the job if the monitor stopped its pass, unless the failures turn out to be unrelated.
@@ -166,25 +170,64 @@ class ReplayMonitor:
         """
         if not self.must_stop:
             return
-        running, watch = self._running, self._watch
-        if clock.monotonic() - self._allowed_at > MAX_STALL_S:
-            running.pause(
+        if not self._is_stalled:
+            with closing(self._meter):
+                self._identify_failures()
+        if self._is_stalled:
+            self._running.pause(
                 "Paused because the sent messages haven’t been acked. Check the target’s backlog and consumers."
             )
-        before, elapsed_s = watch.max_failures, clock.monotonic() - self._peeked_at
-        with closing(self._meter):
-            check_failure_queues(watch, self._meter, running.job, is_running=True)
-        unrelated = max(0, before - watch.max_failures)
-        earlier = min(unrelated, self._unread_before)
-        self._failures_before, self._unread_before = self._failures_before - earlier, 0
-        # Allow for some variation, or every burst of unrelated failures would cause another peek.
-        self._unrelated_per_s = 1.5 * (unrelated - earlier) / max(1.0, elapsed_s)
-        self._peeked_at = clock.monotonic()
-        self._window.forget_unrelated(self._count_failures())
-        self._save_failures()
         if self._has_too_many_failures():
-            cause = "are failing" if 2 * self._count_failures(0) > self._count_failures() else "are waiting for a retry"
-            running.pause(f"Paused because too many messages {cause}. Check the consumer, then resume.")
+            cause = "are waiting for a retry" if self._rate.is_mostly_retries else "are failing"
+            self._running.pause(f"Paused because too many messages {cause}. Check the consumer, then resume.")
+        self._rate.advance(self._processed)
+
+    def _identify_failures(self) -> None:
+        """Peek at the failure queues. If that leaves the failures unexplained, measure the first baseline."""
+        running = self._running
+        self._read = None
+        self._count_removed_messages()
+        with self._rate.identifying(by_peek=True):
+            check_failure_queues(self._watch, self._meter, running.job, is_running=True)
+        has_baseline = self._needs_baselines
+        self._needs_baselines = self._has_too_many_failures()
+        while not has_baseline and self._is_waiting_for_evidence() and not self._is_stalled:
+            report_stall(running, _MEASURING)
+            running.raise_if_stop_requested()
+            clock.sleep(_MAX_INTERVAL_S)
+            self._measure()
+        report_stall(running, "")
+        self._save_failures()
+
+    def _is_waiting_for_evidence(self) -> bool:
+        """Return whether to send nothing, until collecting or a baseline shows whose messages are failing."""
+        if not self._is_measuring_baseline and not self._has_too_many_failures():
+            return False
+        is_certain = self._rate.is_certainly_too_high(self._delivered)
+        if not is_certain and self._rate.is_collecting_late:
+            self._allowed_at = clock.monotonic()
+            return True
+        flows = self._flows.values()
+        if is_certain or not self._needs_baselines or any(flow.lacks_acks(clock.monotonic()) for flow in flows):
+            self._rate.cancel_baseline()
+            self._is_measuring_baseline = False
+        else:
+            is_idle = all(flow.processed >= flow.sent for flow in flows)
+            self._is_measuring_baseline = not (is_idle and self._rate.measure_baseline())
+        return self._is_measuring_baseline
+
+    @property
+    def _is_stalled(self) -> bool:
+        return clock.monotonic() - self._allowed_at > MAX_STALL_S
+
+    @property
+    def _processed(self) -> int:
+        return min(self._sent, sum(flow.processed for flow in self._flows.values()))
+
+    @property
+    def _delivered(self) -> int:
+        # A message that fans out counts once, so that healthy subscribers don't hide a broken one.
+        return min(self._sent, sum(flow.delivered for flow in self._flows.values()))
 
     def count_immediate_failures(self) -> None:
         """Give running consumers a moment to reject the last messages, then count `came_back`.
@@ -194,13 +237,13 @@ class ReplayMonitor:
         running, watch = self._running, self._watch
         if not self._sent:
             return
-        source_queue = self._spec.queue if self._read else None
+        source_queue = self._spec.queue if self.is_local and not self._spec.from_archive else None
         try:
             with closing(self._meter) as meter:
                 samples = map(meter.fetch_sample, watch.targets)
                 if watch.blind_spot or any(sample.consumers for sample in samples if sample):
                     clock.sleep(max(0, watch.sent_ms + _IMMEDIATE_FAILURES_MS - clock.now_ms()) / 1000)
-                check_failure_queues(watch, meter, running.job, is_running=True, source_queue=source_queue)
+                check_failure_queues(watch, meter, running.job, is_running=True)
                 if source_queue and watch.failed and (counts := meter.fetch_live_counts(source_queue)):
                     running.save_progress(counts={"left": max(counts[0], running.counts["left"])})
         except BrokerError as error:
@@ -213,6 +256,25 @@ class ReplayMonitor:
         if self._watch.failed > running.counts.get("came_back", 0):
             running.save_progress(counts={"came_back": self._watch.failed})
         running.save_progress(progress=serialize_watch(self._watch))
+
+    def _count_removed_messages(self) -> None:
+        for name, queue in self._watch.failure_queues.items():
+            self._removed[name] = count_removed_messages(self._meter.broker.pk, self._meter.vhost, name, queue.since_ms)
+
+    def _follow_collecting(self) -> None:
+        if clock.monotonic() < self._follow_at:
+            return
+        meter = self._meter
+        with self._rate.identifying():
+            for name, queue in self._watch.failure_queues.items():
+                if self._read and name == self._spec.queue:
+                    # Collecting waits for this job.
+                    queue.is_collecting = False
+                    continue
+                removed = follow_collecting(self._running.job.pk, meter.broker.pk, meter.vhost, name, queue)
+                if removed is not None:
+                    self._removed[name] = removed
+        self._follow_at = clock.monotonic() + _COLLECTING_INTERVAL_S
 
     def _discount_restored_messages(self, read: SourceRead) -> None:
         """Assume that the source queue's growth since the last count consists of originals whose acks were lost.
@@ -250,22 +312,28 @@ class ReplayMonitor:
 
     def _measure(self) -> None:
         watch, meter = self._watch, self._meter
+        self._follow_collecting()
         try:
             samples = {name: meter.fetch_sample(name) for name in watch.targets}
             self._fails_late = count_retrying_messages(watch, meter.fetch_sample_between_writes)
             for name, queue in watch.failure_queues.items():
                 queue.level = max(queue.level, self._fetch_level(name))
+                if queue.unread:
+                    request_unread_messages(meter.broker.pk, meter.vhost, name, queue)
         except BrokerError as error:
             # Without new evidence, the replay runs out of allowance and waits.
             logger.info("Replay %s could not measure its targets: %s", self._running.job.pk, error.detail)
             meter.close()
             return
+        processed = self._processed
         for name, sample in samples.items():
             if sample is not None:
                 watch.targets[name].record_sample(sample, clock.now_ms())
             if sample is not None and name in self._flows:
                 acks = watch.targets[name].acks - self._acks_before.get(name, 0)
                 self._flows[name].record_sample(sample, acks, clock.monotonic())
+        if self._is_measuring_baseline and self._processed > processed:
+            self._allowed_at = clock.monotonic()
 
     def _fetch_level(self, name: str) -> int:
         """Return a failure queue's level, or 0 if it is unknown."""
@@ -275,6 +343,10 @@ class ReplayMonitor:
             read = self._read.count_deliveries()
             counts = self._meter.fetch_live_counts(name)
             return counts[0] + read + removed if counts else 0
+        if self._watch.failure_queues[name].is_collecting:
+            # The statistics would include messages that have been collected since.
+            counts = self._meter.fetch_live_counts(name)
+            return counts[0] + removed if counts else 0
         sample = self._meter.fetch_sample_between_writes(name)
         # Early statistics can include messages that were removed before the replay.
         is_early = clock.now_ms() - self._watch.failure_queues[name].since_ms < STATS_LAG_MS
@@ -288,23 +360,12 @@ class ReplayMonitor:
             limits.append(flow.count_allowed_by_backlog(self._spec.max_backlog, now))
         if self._spec.pause_on_failures:
             # Failures aren't counted per target, so each target bears its share.
-            share = flow.sent / self._sent
-            limits.append(
-                flow.count_allowed_by_successes(int(self._count_failures(1) * share), now, fails_late=self._fails_late)
-            )
+            failures = self._rate.count_failures_and_retries() * flow.sent // self._sent
+            limits.append(flow.count_allowed_by_successes(failures, now, fails_late=self._fails_late))
         return min(limits)
 
-    def _count_failures(self, retry_weight: float = _RETRY_WEIGHT) -> int:
-        watch = self._watch
-        # The estimate is capped, so that a burst of unrelated failures can't hide later ones from the next peek.
-        unrelated = min(watch.unread, TRIAL, int(self._unrelated_per_s * (clock.monotonic() - self._peeked_at)))
-        retrying = int(retry_weight * max(0, watch.retrying - self._retrying_before))
-        return max(0, watch.max_failures - self._failures_before - unrelated) + retrying
-
     def _has_too_many_failures(self) -> bool:
-        # A message that fans out counts once, so that healthy subscribers don't hide a broken one.
-        delivered = min(self._sent, sum(flow.delivered for flow in self._flows.values()))
-        return self._spec.pause_on_failures and self._window.is_exceeded(delivered, self._count_failures())
+        return self._spec.pause_on_failures and self._rate.is_too_high(self._delivered)
 
     def _describe_stall(self, queue: str) -> str:
         if self._watch.targets[queue].consumers:

@@ -71,6 +71,11 @@ class TargetFlow:
         lost = max(0, self._get_processed_at(now - STATS_LAG_S) - self.acks - failures)
         return TRIAL + _GROWTH * max(0, min(settled - failures, self.acks) - _LOSS_WEIGHT * lost) - self.sent
 
+    def lacks_acks(self, now: float) -> bool:
+        """Return whether too many messages have left the queue without an ack, whatever else is failing."""
+        processed = self._get_processed_at(now - STATS_LAG_S)
+        return FailureWindow().is_exceeded(processed, processed - self.acks)
+
     def _get_processed_at(self, moment: float) -> int:
         return next((processed for at, processed in reversed(self._history) if at <= moment), 0)
 

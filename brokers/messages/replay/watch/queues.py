@@ -7,7 +7,6 @@ import math
 from django.db.models import Q
 
 from brokers import clock
-from brokers.jobs.models import Job
 from brokers.messages import facts
 from brokers.messages.models import ArchivedMessage, LedgerBatch, Place
 from brokers.messages.replay.disk_write import DiskWriteWait, delays_writes
@@ -22,7 +21,7 @@ from brokers.registry.models import Broker
 
 _STATS_CACHE_S = 1.0
 _RETRY_S = 30.0
-_REMOVED = (MessageOutcome.SENT, MessageOutcome.DELETED, MessageOutcome.SENT_BEFORE)
+REMOVED = (MessageOutcome.SENT, MessageOutcome.DELETED, MessageOutcome.SENT_BEFORE)
 _DOUBTED = frozenset({MessageOutcome.DOUBT, MessageOutcome.ARRIVED, MessageOutcome.SENT_AGAIN, MessageOutcome.STORED})
 
 
@@ -41,28 +40,13 @@ def count_removed_messages(broker_id: int, vhost: str, queue: str, since_ms: int
     rows = batches.values_list("job_id", "outcomes", "job__params__inbox", "job__params__target__kind")
     for job_id, codes, from_archive, kind in rows:
         if not from_archive and kind != "inbox":
-            removed += sum(map(bytes(codes).count, _REMOVED))
+            removed += sum(map(bytes(codes).count, REMOVED))
             if not _DOUBTED.isdisjoint(bytes(codes)):
                 job_ids.add(job_id)
     for job_id in job_ids:
         lines = iter_logged_messages(job_id, _DOUBTED, Q(written_ms__gte=since_ms))
         removed -= sum(line.entry.repeat is Repeat.REDELIVERED for line in lines)
     return removed
-
-
-def count_removed_repeat_failures(broker_id: int, vhost: str, queue: str, since_ms: int, token: str) -> int:
-    """Count the messages of the replay `token` that failed again, and that other jobs have removed from a queue."""
-    jobs = Job.objects.filter(source=build_queue_lock_key(broker_id, vhost, queue)).exclude(ended_ms__lt=since_ms)
-    # A message keeps its deduplication key through all replays.
-    removed = {
-        (line.entry.key, line.entry.replays - 1)
-        for job_id in jobs.exclude(params__token=token).values_list("pk", flat=True)
-        for line in iter_logged_messages(job_id, _REMOVED, Q(written_ms__gte=since_ms))
-        if line.entry.replays
-    }
-    own = Job.objects.filter(params__token=token).first() if removed else None
-    sent = iter_logged_messages(own.pk, {MessageOutcome.SENT}) if own else ()
-    return sum((line.entry.key, line.entry.replays) in removed for line in sent)
 
 
 class QueueMeter:

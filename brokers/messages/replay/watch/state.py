@@ -89,7 +89,7 @@ class FailureQueue(msgspec.Struct):
     """A queue in which replayed messages would end up if they failed again.
 
     Its level is its depth plus the messages that Warren has removed from it since `since_ms`, so only arrivals raise
-    the level. Arrivals are unread until a peek sorts them into `failed`, `suspected` and unrelated ones.
+    the level. Arrivals are unread until a peek or collecting sorts them into `failed`, `suspected` and unrelated.
     """
 
     since_ms: int
@@ -108,6 +108,15 @@ class FailureQueue(msgspec.Struct):
     # When a check last sent the queue a request, and the depth that the statistics showed at the last check.
     requested_ms: int = 0
     reported_depth: int = 0
+    # The part of `suspected` that was found while archiving.
+    suspected_in_archive: int = 0
+    # Whether the queue is collected, and collecting hasn't stopped or stalled.
+    is_collecting: bool = False
+    # Since when messages have been waiting to be collected, or 0.
+    awaited_ms: int = 0
+    # How many messages had left a collected queue, and when that number last rose.
+    collected: int = 0
+    collected_ms: int = 0
 
     @property
     def unread(self) -> int:
@@ -119,6 +128,19 @@ class FailureQueue(msgspec.Struct):
             self.level, self.grown_ms = level, now_ms
         if level == self.level and not self.unread:
             self.verified_ms = now_ms
+
+    def record_collected(self, removed: int, drained_ms: int, now_ms: int) -> None:
+        """Record that `removed` messages have left, including all that were queued at `drained_ms`."""
+        if removed > self.collected:
+            self.collected = removed
+            self.collected_ms = now_ms
+        self.read_level = max(self.read_level, removed)
+        self.level = max(self.level, removed)
+        self.verified_ms = max(self.verified_ms, drained_ms)
+        if 0 < self.awaited_ms <= drained_ms:
+            self.awaited_ms = 0
+            self.level = self.read_level = removed
+            self.is_readable = True
 
 
 class Watch(msgspec.Struct):
@@ -154,7 +176,9 @@ class Watch(msgspec.Struct):
         if not any(target.has_delivered for target in self.targets.values()):
             return 0
         queues = self.failure_queues.values()
-        return sum(queue.suspected + (0 if queue.is_readable else queue.unread) for queue in queues)
+        return sum(
+            queue.suspected + (0 if queue.is_readable or queue.is_collecting else queue.unread) for queue in queues
+        )
 
     @property
     def unread(self) -> int:
