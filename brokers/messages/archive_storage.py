@@ -173,13 +173,11 @@ def _iter_loaded_batches(ids: Sequence[int], max_count: int) -> Iterator[list[Ar
         yield batch
 
 
-@transaction.atomic(savepoint=False)
-def claim_messages_for_sending(rows: Sequence[ArchivedMessage], job: Job | None) -> set[int]:
-    """Mark archived messages as being sent, and return the IDs of those successfully claimed."""
-    for queue in sorted({(row.broker_id, row.vhost, row.queue) for row in rows}):
-        segments.lock_keys(*queue)
-    messages = ArchivedMessage.objects.filter(pk__in=[row.pk for row in rows])
-    messages.filter(place=Place.HERE).update(place=Place.LEAVING, job=job)
+def claim_messages_for_sending(ids: Sequence[int], job: Job | None) -> set[int]:
+    """Mark archived messages as being sent, and return the IDs of those claimed. Lock the queue's keys first."""
+    messages = ArchivedMessage.objects.filter(pk__in=ids)
+    if messages.filter(place=Place.HERE).update(place=Place.LEAVING, job=job) == len(ids):
+        return set(ids)
     return set(messages.filter(place=Place.LEAVING, job=job).values_list("pk", flat=True))
 
 

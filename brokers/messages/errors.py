@@ -12,10 +12,6 @@ class MessagesError(Exception):
         self.remedy = remedy
 
 
-class DiskFullError(MessagesError):
-    """Warren's own disk is full. The error message says how much of the operation was completed."""
-
-
 class ReplayError(MessagesError):
     """The replay can't continue. The error message says why, and where the messages are now."""
 

@@ -58,8 +58,11 @@ def _clean_up_replay(job: Job, **_: Any) -> None:
             job.pk, job.progress, doubt_log.Cause.WARREN_STOPPED, in_flight
         )
         Job.objects.filter(pk=job.pk).update(counts=job.counts, progress=job.progress)
-    if parse_replay_spec(job.params).target.is_archive and (
-        archived := ledger.count_messages_archived_by_job(job.pk, job.progress)
+    target = parse_replay_spec(job.params).target
+    if (
+        target.is_archive
+        and not target.is_put_back
+        and (archived := ledger.count_messages_archived_by_job(job.pk, job.progress))
     ):
         job.counts = {**job.counts, "to_inbox": archived}
         Job.objects.filter(pk=job.pk).update(counts=job.counts)

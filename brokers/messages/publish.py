@@ -70,23 +70,19 @@ def publish_messages(
     messages: Iterable[RawMessage],
     *,
     key: str | None = None,
-    separate_lookalikes: bool = False,
 ) -> Iterator[PublishOutcome]:
     """Publish messages and yield the outcome of each, in order.
 
     If `key` is given, it replaces each message's routing key. Raises BrokerError if the exchange is missing or the
     broker is unreachable. If an error occurs partway through, the outcomes of the messages sent so far are yielded
     before it is raised.
-
-    A return can be attributed to the wrong one of several unconfirmed messages with the same body. If the outcomes
-    decide what is deleted, set `separate_lookalikes`, which sends such messages one at a time.
     """
     address = get_amqp_address(broker, vhost)
     rules = fetch_publish_rules(broker, address.username)
     with connect(address, "Warren: publish") as connection:
         _require_exchange(connection, broker, vhost, exchange)
         publisher = _Publisher(connection, exchange.encode(), None if key is None else key.encode(), rules)
-        yield from publisher.run(messages, separate_lookalikes=separate_lookalikes)
+        yield from publisher.run(messages)
 
 
 def check_publish_target(broker: Broker, vhost: str, exchange: str) -> tuple[PublishRules, int]:
@@ -128,10 +124,10 @@ class _Publisher:
         self._unreported: dict[int, PublishOutcome] = {}
         self._next = 1
 
-    def run(self, messages: Iterable[RawMessage], *, separate_lookalikes: bool = False) -> Iterator[PublishOutcome]:
+    def run(self, messages: Iterable[RawMessage]) -> Iterator[PublishOutcome]:
         """Publish the messages and yield their outcomes in order."""
         for number, message in enumerate(messages, 1):
-            while not self._has_capacity(len(message.body)) or (separate_lookalikes and self._has_lookalike(message)):
+            while not self._has_capacity(len(message.body)):
                 yield from self._process_connection_io(0.05)
             self._send(number, message)
             yield from self._process_connection_io(0)
@@ -141,9 +137,6 @@ class _Publisher:
     def _has_capacity(self, size: int) -> bool:
         within = len(self._in_flight) < self._window and self._bytes + size <= _WINDOW_BYTES
         return within or not self._in_flight
-
-    def _has_lookalike(self, message: RawMessage) -> bool:
-        return any(sent.body == message.body for sent in self._in_flight.values())
 
     def _send(self, number: int, message: RawMessage) -> None:
         prepared = check_message(message, self._rules, self._connection.frame_max)

@@ -6,17 +6,14 @@ ones.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-
-from django.db.models import QuerySet, Sum
-from django.db.models.functions import Coalesce, Length
 
 from brokers.messages import facts
 from brokers.messages.errors import MessagesError
 from brokers.messages.facts import QueueInfo
-from brokers.messages.models import ArchivedMessage
 from brokers.messages.queue_counts import fetch_queue_counts
+from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.rabbitmq.errors import NotFoundError
@@ -99,29 +96,27 @@ class QueueCapacity:
     info: QueueInfo
     limits: Mapping[str, int]
 
-    def require_space_for_messages(self, messages: QuerySet[ArchivedMessage]) -> None:
+    def require_space_for_messages(self, messages: Iterable[Delivery]) -> None:
         """Raise QueueFullError if adding these messages would make the queue drop any.
 
         Raises BrokerError if the queue's current length can't be fetched.
         """
-        count = messages.count()
+        sizes = self._list_sizes(messages)
+        count = len(sizes)
         if not count:
             return
-        size = self._compute_size(messages) if "max-length-bytes" in self.limits else 0
+        size = sum(sizes)
         more = {"max-length": count, "max-length-bytes": size}
         detail = describe_overflow(self.queue, self.limits, self._fetch_current_usage(size / count), more)
         if detail:
             raise QueueFullError(detail)
 
-    def _compute_size(self, messages: QuerySet[ArchivedMessage]) -> int:
-        """Return the total size of the messages in bytes, as RabbitMQ measures it for max-length-bytes."""
-        sizes = messages.aggregate(
-            bodies=Sum("size"), properties=Sum(Coalesce("properties_size", Length("plain_properties")))
-        )
+    def _list_sizes(self, messages: Iterable[Delivery]) -> list[int]:
+        """Return each message's size in bytes, as RabbitMQ measures it for max-length-bytes."""
         facts = self.info.facts
         # Since 4.3, quorum queues count properties as well as bodies.
         counts_properties = facts.queue_type == "quorum" and not () < parse_major_minor_version(facts.version) < (4, 3)
-        return int(sizes["bodies"] + (sizes["properties"] if counts_properties else 0))
+        return [len(message.body) + (len(message.properties) if counts_properties else 0) for message in messages]
 
     def _fetch_current_usage(self, mean_size: float) -> dict[str, int]:
         """Return the queue's current message count and estimated bytes, or an empty dict if unknown."""

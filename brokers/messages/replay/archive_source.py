@@ -3,24 +3,27 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Sequence
+from collections.abc import Iterator, Sequence
+from functools import lru_cache
 
-from brokers.jobs.running_job import RunningJob
+from django.db.models import QuerySet
+
+from brokers.jobs.models import Job
 from brokers.messages import archive_storage
-from brokers.messages.archive.contents import erase_messages, read_content
-from brokers.messages.archive_notes import Doubt, get_duplicate_warning, read_doubt
+from brokers.messages.archive import segments
+from brokers.messages.archive.contents import erase_messages, load_contents, read_content
+from brokers.messages.archive_notes import Doubt, read_doubt
+from brokers.messages.archiving import filter_by_ids
 from brokers.messages.models import ArchivedMessage, Place
-from brokers.messages.replay.batch import Batch, ReplayMessage, SourceMessage
+from brokers.messages.replay.attachment import Attachment
+from brokers.messages.replay.batch import ReplayMessage, SourceMessage
 from brokers.messages.replay.ledger import MessageOutcome
+from brokers.messages.replay.spec import Spec
+from brokers.messages.replay.stored_source import StoredSource, build_delivery
 from brokers.rabbitmq.amqp.channel import Delivery
 
-_BATCH = 400
-_MAX_DIGESTS = 10_000
-_PLACES = {
-    MessageOutcome.SENT: Place.REPLAYED,
-    MessageOutcome.DELETED: Place.DISCARDED,
-    MessageOutcome.SENT_BEFORE: Place.REPLAYED,
-}
+_BATCH = 500
+_BATCH_BYTES = 32 << 20
 IN_DOUBT = "A replay was interrupted and may have sent this message."
 
 
@@ -32,109 +35,89 @@ def return_unconfirmed_messages_to_archive(job_id: int) -> None:
     ArchivedMessage.objects.filter(job_id=job_id, place=Place.LEAVING).update(place=Place.HERE, note=IN_DOUBT)
 
 
-class ArchiveSource:
-    """Supplies a replay with the messages that were archived from a queue, oldest first.
+class ArchiveSource(StoredSource):
+    """Supplies a job with archived messages.
 
-    Rows with an ID greater than `newest` are left out. If a few `digests` are given, only those rows are loaded.
+    `rows` limits the messages, and so does the attachment if it has digests or IDs.
     """
 
-    one_at_a_time = has_deferred_acks = False
+    def __init__(self, job: Job, spec: Spec, rows: QuerySet[ArchivedMessage], attachment: Attachment) -> None:
+        super().__init__(spec)
+        self._job = job
+        # Don't retry messages that this job has already failed to send.
+        self._rows = rows.exclude(job_id=job.pk)
+        self._digests = {*attachment.digests, *map(bytes.fromhex, spec.select.digests)}
+        self._ids = set(attachment.archive_ids)
+        # The user has decided about these messages, or they go to no consumer.
+        self._ignores_doubts = spec.settles is not None or spec.target.is_put_back
+        self._read_segment = lru_cache(maxsize=2)(segments.read_segment)
 
-    def __init__(
-        self,
-        running: RunningJob,
-        vhost: str,
-        queue: str,
-        newest: int | None,
-        *,
-        settles: bool,
-        digests: Collection[bytes] = (),
-    ) -> None:
-        self.exhausted = False
-        self._job = running.job
-        here = ArchivedMessage.objects.filter(broker=running.job.broker, vhost=vhost, queue=queue, place=Place.HERE)
-        # Don't retry messages that this replay has already failed to send.
-        here = here.exclude(job_id=running.job.pk).order_by("pk")
-        # A replay started by Warren 0.1.0 may have no upper bound.
-        self._here = here if newest is None else here.filter(pk__lte=newest)
-        if 0 < len(digests) <= _MAX_DIGESTS:
-            self._here = self._here.filter(digest__in=digests)
-        self._last = 0
-        # A user has already decided what to do with these messages.
-        self._settles = settles
+    def iter_batches(self) -> Iterator[list[SourceMessage]]:
+        ids: list[int] = []
+        total = 0
+        for pk, size in sorted(self._iter_selected_sizes()):
+            if ids and (len(ids) == _BATCH or total + size > _BATCH_BYTES):
+                yield list(self._load_messages(ids))
+                ids = []
+                total = 0
+            ids.append(pk)
+            total += size
+        if ids:
+            yield list(self._load_messages(ids))
 
-    def renew_lock(self) -> None:
-        """Do nothing. A replay reserves archived messages individually, so there is no lock to renew."""
+    def claim(self, messages: Sequence[SourceMessage]) -> list[bool]:
+        segments.lock_keys(self._job.broker_id or 0, self.spec.vhost, self.spec.queue)
+        ours = archive_storage.claim_messages_for_sending([message.archive_id for message in messages], self._job)
+        return [message.archive_id in ours for message in messages]
 
-    def read(self) -> Sequence[SourceMessage]:
-        """Return the next batch of messages."""
-        rows = archive_storage.load_message_batch(self._here.filter(pk__gt=self._last), _BATCH)
-        self.exhausted = not rows
-        if rows:
-            self._last = rows[-1].pk
-        return [
-            SourceMessage(row_to_delivery(row), bytes(row.digest), row=row, doubt=self._get_duplicate_warning(row))
-            for row in rows
-        ]
+    def erase(self, messages: Sequence[SourceMessage], place: Place) -> None:
+        erase_messages(_get_rows([message.archive_id for message in messages]), place, self._job.by_whom)
 
-    def claim_messages(self, messages: list[ReplayMessage]) -> list[ReplayMessage]:
-        """Reserve messages for this replay and return them, skipping any that are already reserved."""
-        rows = [message.source.row for message in messages if message.source.row is not None]
-        ours = archive_storage.claim_messages_for_sending(rows, self._job)
-        return [message for message in messages if message.source.row is not None and message.source.row.pk in ours]
+    def release(self, messages: Sequence[ReplayMessage]) -> None:
+        unsent = [message.source.archive_id for message in messages if message.outcome is MessageOutcome.INTENT]
+        if unsent:
+            _get_rows(unsent).update(place=Place.HERE, job=None)
+        notes = {
+            message.source.archive_id: message.entry.note or message.outcome.description
+            for message in messages
+            if message.outcome is not MessageOutcome.INTENT
+        }
+        if notes:
+            self._release_with_notes(notes)
 
-    def record_outcomes(self, batch: Batch) -> None:
-        """Save the outcome of each message in a batch.
+    def _release_with_notes(self, notes: dict[int, str]) -> None:
+        groups: defaultdict[tuple[Doubt, str], list[int]] = defaultdict(list)
+        for pk, code, old_note in _get_rows(list(notes)).values_list("pk", "doubt", "note"):
+            doubt = Doubt.NONE if self.spec.settles else read_doubt(code, old_note)
+            groups[doubt, notes[pk]].append(pk)
+        for (doubt, note), ids in groups.items():
+            _get_rows(ids).update(place=Place.HERE, doubt=doubt, note=note)
 
-        If a message was replayed or discarded, its body is deleted from the archive.
-        """
-        groups: defaultdict[tuple[Place, str, Doubt], list[int]] = defaultdict(list)
-        unpublished = []
-        for message in batch.messages:
-            row = message.source.row
-            if row is None:
+    def _iter_selected_sizes(self) -> Iterator[tuple[int, int]]:
+        for pk, size, digest in self._rows.order_by().values_list("pk", "size", "digest").iterator():
+            if self.spec.has_archive_ids and pk not in self._ids:
                 continue
-            if message.outcome is MessageOutcome.INTENT:
-                unpublished.append(row.pk)
+            if not self._digests or bytes(digest) in self._digests:
+                yield pk, size
+
+    def _load_messages(self, ids: list[int]) -> Iterator[SourceMessage]:
+        """Model instances would take longer to build than their messages take to send."""
+        columns = ("pk", "segment", "slot", "redelivered", "digest", "group_key", "doubt", "note")
+        rows = sorted(_get_rows(ids).values_list(*columns))
+        contents = {pk: self._read_segment(segment).get(slot) if segment else None for pk, segment, slot, *_ in rows}
+        if elsewhere := [pk for pk, content in contents.items() if content is None]:
+            contents |= {row.pk: read_content(row) for row in load_contents(_get_rows(elsewhere))}
+        for pk, _, _, redelivered, digest, group_key, code, note in rows:
+            if (content := contents[pk]) is None:
                 continue
-            place = _PLACES.get(message.outcome, Place.HERE)
-            note = message.entry.note or message.outcome.description if place is Place.HERE else ""
-            groups[place, note, Doubt.NONE if self._settles else read_doubt(row.doubt, row.note)].append(row.pk)
-        for (place, note, doubt), ids in groups.items():
-            rows = ArchivedMessage.objects.filter(pk__in=ids)
-            if place is Place.HERE:
-                rows.update(place=place, job=self._job, note=note, doubt=doubt)
-            else:
-                erase_messages(rows, place, self._job.by_whom, job=self._job, doubt=doubt)
-        # Without a job, these messages can be sent later.
-        ArchivedMessage.objects.filter(pk__in=unpublished).update(place=Place.HERE, job=None)
+            doubt = str(read_doubt(code, note).label) if (code or note) and not self._ignores_doubts else ""
+            delivery = build_delivery(content, redelivered=redelivered)
+            yield SourceMessage(delivery, bytes(digest), archive_id=pk, group_key=group_key, doubt=doubt)
 
-    def remove_messages(self, messages: Sequence[SourceMessage]) -> None:
-        """Do nothing, because `record_outcomes` already removes the messages from the archive."""
 
-    def keep_messages(self, messages: Sequence[SourceMessage], why: str) -> None:
-        """Do nothing. The messages stay in the archive."""
-
-    def get_stable_digest(self, message: SourceMessage) -> bytes:
-        """Return empty bytes, because only messages read from a queue need this digest."""
-        del message
-        return b""
-
-    def read_one_more(self) -> None:
-        """Do nothing, because the archive is read to its end."""
-
-    def stop(self) -> None:
-        """Stop reading messages."""
-        self.exhausted = True
-
-    def finish(self) -> None:
-        """Do nothing. Archived messages don't need to be requeued."""
-
-    def _get_duplicate_warning(self, row: ArchivedMessage) -> str:
-        return "" if self._settles else get_duplicate_warning(row)
+def _get_rows(ids: Sequence[int]) -> QuerySet[ArchivedMessage]:
+    return filter_by_ids(ArchivedMessage.objects.all(), ids)
 
 
 def row_to_delivery(row: ArchivedMessage) -> Delivery:
-    """Rebuild the original delivery from an archived message."""
-    content = read_content(row)
-    return Delivery(0, row.redelivered, content.exchange, content.routing_key, content.properties, content.body)
+    return build_delivery(read_content(row), redelivered=row.redelivered)

@@ -15,10 +15,11 @@ from brokers.registry.credentials import get_fernet
 
 
 class Attachment(msgspec.Struct, frozen=True):
-    """A replay's input: either the digests of the selected messages or one edited message."""
+    """A replay's input: either the digests or IDs of the selected messages or one edited message."""
 
     digests: tuple[bytes, ...] = ()
     edit: Edit | None = None
+    archive_ids: tuple[int, ...] = ()
 
 
 def save_attachment(job: Job, attachment: Attachment) -> None:
@@ -46,7 +47,7 @@ def load_attachment(job: Job, spec: Spec) -> Attachment:
 
     Return an empty attachment if the replay uses neither. Raises ReplayError if it needs one that is no longer stored.
     """
-    if not spec.select.from_scan and not spec.is_edited:
+    if not spec.select.from_scan and not spec.is_edited and not spec.has_archive_ids:
         return Attachment()
     data = JobAttachment.objects.filter(job=job).values_list("data", flat=True).first() or _decrypt_edit(job)
     if data is None:

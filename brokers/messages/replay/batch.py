@@ -9,7 +9,6 @@ from typing import Protocol
 import msgspec
 
 from brokers.messages.consumer_channel import ConsumerChannel
-from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay.ledger import Entry, MessageOutcome
 from brokers.messages.replay.outgoing import Outgoing
 from brokers.messages.replay.routes import Route
@@ -25,14 +24,17 @@ GONE = frozenset({MessageOutcome.SENT, MessageOutcome.DELETED, MessageOutcome.SE
 class SourceMessage(msgspec.Struct, frozen=True, gc=False):
     """A message that a replay has read from a queue or from the archive.
 
-    `consumer` is set for a message from a queue, and `row` for a message from the archive. If the message may already
-    have been sent, `doubt` holds a warning for the user.
+    `consumer` is set for a message from a queue, and `archive_id` and `group_key` for one from the archive, and `slot`
+    (a segment ID and a position) for an undo copy. If the message may already have been sent,
+    `doubt` holds a warning for the user.
     """
 
     raw: Delivery
     digest: bytes
     consumer: ConsumerChannel | None = None
-    row: ArchivedMessage | None = None
+    archive_id: int = 0
+    group_key: str = ""
+    slot: tuple[int, int] = (0, 0)
     doubt: str = ""
 
 
@@ -62,11 +64,33 @@ class Batch:
     messages: list[ReplayMessage]
     published: bool = False
     last_tag: int = 0
+    # The segments with the undo copies of its deleted messages.
+    undo_segments: Sequence[int] = ()
+
+    def list_originals(self, outcome: MessageOutcome) -> list[Delivery]:
+        return [message.source.raw for message in self.messages if message.outcome is outcome]
 
     @property
     def outcomes(self) -> bytes:
         """The outcomes, encoded as one byte per message."""
         return bytes([message.outcome for message in self.messages])
+
+
+class Preparer(Protocol):
+    """Builds the outgoing messages. See `MessagePreparer`."""
+
+    deletes: bool
+
+    def prepare(self, message: Delivery, number: str, key: str = "") -> Outgoing: ...
+
+    def has_sent(self, message: Delivery) -> bool: ...
+
+
+class SpaceLimit(Protocol):
+    """Space that a job needs for each message, in addition to what its target accepts."""
+
+    def count_messages_that_fit(self, coming: Sequence[Delivery], in_flight: Sequence[Delivery]) -> int:
+        """Return how many of `coming` may be sent now. Raises ReplayError if waiting won't help."""
 
 
 class MessageSource(Protocol):

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
+from operator import itemgetter
 
 from brokers.messages.replay.batch import Batch, ReplayMessage
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.outgoing import Outgoing, read_publish_id
 from brokers.rabbitmq.amqp.channel import Channel, ReturnedMessage
+from brokers.rabbitmq.amqp.properties import Properties, decode_properties
 from brokers.rabbitmq.amqp.refusals import RefusalTracker
 from brokers.rabbitmq.errors import BrokerError
 
@@ -83,10 +86,10 @@ class BatchPublisher:
     def _handle_return(self, returned: ReturnedMessage) -> None:
         publish_id = read_publish_id(returned.properties)
         for message in self._under_way.values():
-            if message.outgoing.publish_id == publish_id:
+            if _is_returned_message(message, returned, publish_id):
                 message.outcome = MessageOutcome.UNROUTABLE
                 return
-        # A plugin has changed the header, so none of the pending confirms proves that a message was routed.
+        # A plugin has changed the headers, so none of the pending confirms proves that a message was routed.
         for message in self._under_way.values():
             if message.outcome is MessageOutcome.INTENT:
                 message.outcome = MessageOutcome.DOUBT
@@ -104,3 +107,18 @@ class BatchPublisher:
 def _was_sole_pending_message_rejected(error: BrokerError | None, under_way: Sequence[Outgoing]) -> bool:
     """Return whether the error is the broker's rejection of the only unconfirmed message."""
     return error is not None and error.status == _PRECONDITION_FAILED and len(under_way) == 1
+
+
+def _is_returned_message(message: ReplayMessage, returned: ReturnedMessage, publish_id: bytes) -> bool:
+    if message.outgoing.publish_id:
+        return message.outgoing.publish_id == publish_id
+    # A message that is put back has no publish ID. Among identical messages, it doesn't matter which one stays.
+    if message.outcome is not MessageOutcome.INTENT or message.body != returned.body:
+        return False
+    return _normalize_properties(message.outgoing.properties) == _normalize_properties(returned.properties)
+
+
+def _normalize_properties(properties: bytes) -> Properties:
+    """RabbitMQ may sort the headers of a message that it returns."""
+    decoded = decode_properties(properties)
+    return replace(decoded, headers=tuple(sorted(decoded.headers or (), key=itemgetter(0))))

@@ -29,7 +29,7 @@ def describe_test_batch(counts: Mapping[str, int]) -> str:
 
 def describe_replay_result(counts: Mapping[str, int]) -> str:
     """Return one sentence that lists a finished replay's message counts by outcome."""
-    done = "deleted" if "deleted" in counts else "sent"
+    done = next((name for name in ("deleted", "put_back") if name in counts), "sent")
     words = {
         "unroutable": "not delivered",
         "held": "held back",
@@ -40,7 +40,8 @@ def describe_replay_result(counts: Mapping[str, int]) -> str:
     others = [f"{counts[name]:,} {word}" for name, word in words.items() if counts.get(name)]
     if counts.get("to_inbox") and not counts.get(done):
         return f"{', '.join(others)}."
-    return f"{', '.join([f'{counts.get(done, 0):,} {done}', *others])}."
+    first = f"{counts.get(done, 0):,} {done.replace('_', ' ')}"
+    return f"{', '.join([first, *others])}."
 
 
 def read_replay_id(properties: bytes, reached: Collection[str] | None = None) -> str:

@@ -118,6 +118,8 @@ def load_redelivery_tracker(
     # Messages restored by a later restart are not part of the count, whichever replay sent them.
     later = counted_ms is not None and (restarted_ms is None or restarted_ms >= counted_ms)
     for job in jobs:
+        if job.params.get("undo_of") and job.counts.get("put_back"):
+            _forget_messages_put_back(departed, job)
         if job.params.get("inbox") or (only_own and job.pk != job_id):
             continue  # messages sent through the archive are tracked by their archive rows
         for line in _iter_redeliverable_messages(job, restarted_ms):
@@ -133,14 +135,28 @@ def load_redelivery_tracker(
     return departed
 
 
-def load_possibly_sent_messages(broker: Broker, vhost: str, queue: str, job_id: int = 0) -> dict[bytes, deque[str]]:
+def _forget_messages_put_back(departed: RedeliveryTracker, job: Job) -> None:
+    """A user returned these messages to the queue, so they are not redeliveries, although they look the same."""
+    if not departed.left:
+        return
+    for line in ledger.iter_logged_messages(job.pk, {MessageOutcome.SENT}):
+        if line.entry.is_unchanged and (earlier := departed.left.get(line.entry.digest)):
+            earlier.pop()
+
+
+def load_possibly_sent_messages(
+    broker: Broker, vhost: str, queue: str, job_id: int = 0, undo_of: int | None = None
+) -> dict[bytes, deque[str]]:
     """Return the messages that earlier replays of this queue may already have sent.
 
-    The result maps each message's digest to warnings that name those replays.
+    The result maps each message's digest to warnings that name those replays. With `undo_of`, it covers that job's
+    undo copies instead of the queue and its archive.
     """
     doubts: dict[bytes, deque[str]] = {}
     jobs = Job.objects.filter(kind=REPLAY, source=build_queue_lock_key(broker.pk, vhost, queue), counts__in_doubt__gt=0)
-    for other in jobs.exclude(pk=job_id).order_by("pk").values_list("pk", flat=True):
+    for other, params in jobs.exclude(pk=job_id).order_by("pk").values_list("pk", "params"):
+        if params.get("undo_of") != undo_of:
+            continue
         why = f"Replay {other} may have sent this message. Resolve it on that replay's page first."
         for line in ledger.iter_logged_messages(other, {MessageOutcome.DOUBT}):
             doubts.setdefault(line.entry.digest, deque()).append(why)

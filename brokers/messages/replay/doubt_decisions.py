@@ -55,6 +55,8 @@ def start_job_for_unconfirmed_messages(
         keys={which: tuple(those) for which, those in keys.items()},
         first=len(doubts),
         canary=0,
+        has_archive_ids=False,
+        is_synchronous=False,
         is_edited=edit is not None,
         hold_after=HOLD_NONE,
         settles=UnconfirmedMessages(job.pk, tuple((line.batch, line.place) for line in doubts)),
@@ -92,6 +94,8 @@ def copy_outcomes_to_original_replay(settling_job: Job) -> None:
     ledger.update_message_outcomes(job.pk, decided)
     counts = ledger.count_outcomes(job.pk)
     job.counts |= {"in_doubt": counts[MessageOutcome.DOUBT], "sent": sum(counts[outcome] for outcome in ledger.ARRIVED)}
+    if "put_back" in job.counts:
+        job.counts["put_back"] = job.counts["sent"]
     job.save(update_fields=["counts"])
     attachment.delete_unneeded_attachment(job)
 

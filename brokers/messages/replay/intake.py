@@ -9,13 +9,14 @@ from brokers.messages.replay import ledger
 from brokers.messages.replay.batch import (
     NOT_CHOSEN,
     MessageSource,
+    Preparer,
     ReplayMessage,
     SourceMessage,
 )
 from brokers.messages.replay.departures import RedeliveryCheckResult, RedeliveryTracker
 from brokers.messages.replay.exchanges import TargetExchanges
 from brokers.messages.replay.ledger import Entry, MessageOutcome, Repeat
-from brokers.messages.replay.outgoing import MessagePreparer, Outgoing
+from brokers.messages.replay.outgoing import Outgoing
 from brokers.messages.replay.selection_filter import PreviousReplayKeys, ReplayFilter
 from brokers.rabbitmq.amqp.channel import Channel
 
@@ -45,7 +46,7 @@ class MessageIntake:
         self,
         job_id: int,
         source: MessageSource,
-        preparer: MessagePreparer,
+        preparer: Preparer,
         message_filter: ReplayFilter,
         keys: PreviousReplayKeys,
         departures: RedeliveryTracker,
@@ -88,7 +89,7 @@ class MessageIntake:
             if not is_stopping and not self.has_read_enough:
                 self.source.read_one_more()
             return
-        if not self._filter.is_selected(incoming.raw, incoming.row.group_key if incoming.row else ""):
+        if not self._filter.is_selected(incoming.raw, incoming.group_key):
             self.examined += 1
             self.source.keep_messages((incoming,), NOT_CHOSEN)
             return
@@ -156,6 +157,7 @@ class MessageIntake:
             publish_id=outgoing.publish_id,
             repeat=verdict.repeat,
             body_id=outgoing.body_id,
+            is_unchanged=outgoing.is_unchanged,
             unmasked_id=None if masked_id == outgoing.message_id else outgoing.message_id,
         )
         body = incoming.raw.body if outgoing.edited_body is None else outgoing.edited_body

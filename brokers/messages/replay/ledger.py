@@ -128,6 +128,8 @@ class Entry(msgspec.Struct, array_like=True, gc=False):
     body_id: bytes = b""
     # The original ID, if masking changed `message_id`. Only a reveal shows it. None in a ledger from 1.1 or earlier.
     unmasked_id: bytes | None = None
+    # The message was put back in its queue with the same digest.
+    is_unchanged: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,13 +16,14 @@ from typing import Final
 from brokers import clock
 from brokers.jobs.running_job import Reason, RunningJob, StopJob
 from brokers.messages import safety_copies
-from brokers.messages.errors import ReplayError
+from brokers.messages.errors import MessagesError
 from brokers.messages.replay import doubt_log, ledger
 from brokers.messages.replay.batch import (
     GONE,
     NOT_SENT,
     Batch,
     ReplayMessage,
+    SpaceLimit,
 )
 from brokers.messages.replay.batch_publisher import BatchPublisher
 from brokers.messages.replay.intake import MessageIntake
@@ -30,6 +31,7 @@ from brokers.messages.replay.ledger import MessageOutcome
 from brokers.messages.replay.pace import Throttle
 from brokers.messages.replay.state import edit_state, report_stall
 from brokers.messages.replay.target_gate import TargetAvailabilityGuard
+from brokers.messages.undo.writer import UndoWriter
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.amqp.errors import build_reply_timeout_error
@@ -62,6 +64,8 @@ class MessageMover:
         gate: TargetAvailabilityGuard,
         reading: Connection,
         throttle: Throttle,
+        undo: UndoWriter,
+        space: SpaceLimit,
         saved: Callable[[], None],
         store_copies: Callable[[list[tuple[Delivery, str]]], None],
     ) -> None:
@@ -78,6 +82,8 @@ class MessageMover:
         self._ready = intake.ready
         self._throttle = throttle
         self._monitor = throttle.monitor
+        self._undo = undo
+        self._space = space
         self._saved = saved
         self._store_copies = store_copies
         self._job_id = running.job.pk
@@ -108,7 +114,7 @@ class MessageMover:
             if stop.reason is not Reason.LOST:
                 self._finish_pending_batches()
             raise
-        except ReplayError:
+        except MessagesError:
             self._finish_pending_batches()
             raise
         except BrokerError:
@@ -168,6 +174,9 @@ class MessageMover:
             is_stopping = self.has_reached_time_limit or self._has_too_many_failures
             for message in came:
                 self.intake.add(message, is_stopping=is_stopping)
+        in_flight = [message.source.raw for batch in self._batches for message in batch.messages]
+        coming = [message.source.raw for message in islice(self._ready, room)]
+        room = self._space.count_messages_that_fit(coming, in_flight)
         return [self._ready.popleft() for _ in self._select_sendable_messages(room)]
 
     def _select_sendable_messages(self, room: int) -> list[ReplayMessage]:
@@ -249,7 +258,11 @@ class MessageMover:
                 ledger.log_message_batch(
                     self._job_id, following.number, [message.entry for message in coming], following.outcomes
                 )
+            # Each copy is committed together with its message's final outcome, so a crash can't lose or repeat it.
+            following.undo_segments = self._undo.write_copies(following.list_originals(MessageOutcome.DELETED))
+            self._undo.write_copies([incoming.raw for incoming in arrived.values()])
             for batch in done:
+                self._undo.write_copies(batch.list_originals(MessageOutcome.SENT))
                 self.source.record_outcomes(batch)
                 ledger.save_batch_outcomes(self._job_id, batch.number, batch.outcomes)
             if arrived:
@@ -319,5 +332,6 @@ class MessageMover:
         """Remove a batch from the replay's log because the connection failed before it was published."""
         with self.running.transaction():
             self.source.record_outcomes(batch)
+            self._undo.discard_copies(batch.undo_segments)
             ledger.delete_logged_batch(self._job_id, batch.number)
         self.source.keep_messages([message.source for message in batch.messages], NOT_SENT)

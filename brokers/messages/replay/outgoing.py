@@ -99,6 +99,7 @@ class Outgoing:
     source: Source = _NO_SOURCE
     destination: Destination = _NO_DESTINATION
     body_id: bytes = b""
+    is_unchanged: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,7 +27,8 @@ def start_replay(
     """Queue a replay job. Raises BusyError if another job is using the same queue."""
     spec = msgspec.structs.replace(spec, token=secrets.token_hex(6))
     title = f"{spec.queue} → {describe_target(spec.target, target_broker)}"
-    source = build_queue_lock_key(broker.pk, spec.vhost, spec.queue)
+    # A synchronous job claims archived messages one by one, and must work while a replay is paused.
+    source = "" if spec.is_synchronous else build_queue_lock_key(broker.pk, spec.vhost, spec.queue)
     job = jobs.create_job(
         REPLAY, title=title, source=source, broker=broker, params=serialize_replay_spec(spec), by_whom=by_whom
     )
@@ -38,6 +39,8 @@ def start_replay(
 
 def describe_target(target: Target, broker: Broker | None = None) -> str:
     """Return a short description of a replay's target."""
+    if target.is_put_back:
+        return "put back"
     if not target.requires_publishing:
         return "deleted" if target.kind == "nowhere" else "archive"
     if target.kind == "origin":

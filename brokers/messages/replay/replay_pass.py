@@ -10,7 +10,7 @@ from brokers.messages.facts import get_api_as_management_user
 from brokers.messages.groups.former_keys import load_key_versions
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.replay import attachment, doubt_log, ledger
-from brokers.messages.replay.batch import MessageSource
+from brokers.messages.replay.batch import MessageSource, Preparer, SpaceLimit
 from brokers.messages.replay.batch_publisher import BatchPublisher
 from brokers.messages.replay.departures import RedeliveryTracker
 from brokers.messages.replay.doubt_log import Cause
@@ -20,6 +20,7 @@ from brokers.messages.replay.ledger import MessageOutcome, Repeat
 from brokers.messages.replay.mover import MessageMover
 from brokers.messages.replay.pace import ReplayRateLimiter, Throttle
 from brokers.messages.replay.preparation import build_message_preparer
+from brokers.messages.replay.put_back import PutBackPreparer
 from brokers.messages.replay.routes import Routes
 from brokers.messages.replay.selection_filter import PreviousReplayKeys, ReplayFilter
 from brokers.messages.replay.sources import SourceFinder, load_source_finder
@@ -29,6 +30,7 @@ from brokers.messages.replay.target_gate import TargetAvailabilityGuard, fetch_r
 from brokers.messages.replay.target_probe import TargetQueueInspector
 from brokers.messages.replay.watch.monitor import ReplayMonitor
 from brokers.messages.safety_copies import get_safety_copies, store_safety_copies
+from brokers.messages.undo.writer import UndoWriter
 from brokers.rabbitmq.amqp.channel import Channel, Delivery
 from brokers.rabbitmq.amqp.connection import Connection
 from brokers.rabbitmq.errors import ErrorKind, ForbiddenError, UnreachableError
@@ -99,6 +101,7 @@ class ReplayAttempt:
         departed: RedeliveryTracker,
         total: int,
         limits: ReplayLimits,
+        space: SpaceLimit | None = None,
     ) -> MessageMover:
         """Replay messages from `source` and update the job's message counts.
 
@@ -117,7 +120,8 @@ class ReplayAttempt:
                 state.stall_reason = gate.waits_for or self._throttle.waits_for
                 state.is_waiting_for_consumers = bool(self.monitor.waits_for)
 
-        preparer = build_message_preparer(self.spec, self.target, self._sources, exchanges, self._attachment.edit)
+        preparer = self._build_preparer(exchanges, publishing)
+        undo = UndoWriter(running.job, self.spec)
         mover = MessageMover(
             running,
             MessageIntake(
@@ -127,6 +131,8 @@ class ReplayAttempt:
             gate,
             connections[0],
             self._throttle,
+            undo,
+            space or undo,
             save_counts,
             self._store_safety_copies,
         )
@@ -147,6 +153,11 @@ class ReplayAttempt:
                 state.was_nacked |= gate.doubts > 0
                 state.was_target_unavailable |= gate.has_held_back
         return mover
+
+    def _build_preparer(self, exchanges: TargetExchanges, publishing: Connection) -> Preparer:
+        if self.spec.target.is_put_back:
+            return PutBackPreparer(self.target, self.spec, publishing.frame_max)
+        return build_message_preparer(self.spec, self.target, self._sources, exchanges, self._attachment.edit)
 
     def _recount_safety_copies(self) -> None:
         """Include the copies that the queue's lock saved from its safety queue."""
@@ -191,6 +202,8 @@ class ReplayAttempt:
         counts = {"deleted": by[MessageOutcome.DELETED]} if self.spec.target.kind == "nowhere" else {}
         if self.spec.target.is_archive and by[MessageOutcome.DELETED]:
             counts["to_inbox"] = by[MessageOutcome.DELETED] + load_state(self.running.progress).archived_at_limit
+        if self.spec.target.is_put_back:
+            counts["put_back"] = by[MessageOutcome.SENT]
         if by[MessageOutcome.SENT_BEFORE]:
             counts["sent_before"] = by[MessageOutcome.SENT_BEFORE]
         if self._safety_copy_count:
@@ -208,7 +221,7 @@ class ReplayAttempt:
         if self.spec.stop_after is not None and mover.failed_count >= self.spec.stop_after:
             raise ReplayError(
                 f"The replay stopped after {mover.failed_count} undeliverable messages. "
-                f"Unsent messages are still in the {'archive' if self.spec.from_archive else 'queue'}."
+                f"Unsent messages are still in the {self.spec.source_name}."
             )
 
 

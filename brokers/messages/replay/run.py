@@ -27,6 +27,7 @@ from brokers.messages.replay.spec import Spec, parse_replay_spec
 from brokers.messages.replay.state import edit_state, load_state, report_stall
 from brokers.messages.replay.watch.state import load_watch
 from brokers.messages.unacked import describe_unacked_messages
+from brokers.messages.undo.writer import UndoUnavailableError
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, UnreachableError
 from brokers.registry.connections import get_amqp_address
@@ -92,13 +93,15 @@ def _replay_with_retries(running: RunningJob, one_pass: _Attempt) -> None:
                 break
             was_interrupted = False
             backoff.reset()
+        except UndoUnavailableError as error:
+            running.pause(error.detail)
         except ForbiddenError as error:
             # A retry would be denied too.
             _save_remaining_count(running, one_pass)
             raise JobFailedError(f"{error.detail} {error.remedy}") from error
         except (BrokerError, QueueBusyError) as error:
             was_interrupted = True
-            rest_s = backoff.plan_retry(error, one_pass.moved_at)
+            rest_s = None if one_pass.spec.is_synchronous else backoff.plan_retry(error, one_pass.moved_at)
             if rest_s is None:
                 _save_remaining_count(running, one_pass)
                 _record_possible_loss(running, one_pass, is_final=True)
@@ -196,9 +199,8 @@ def _describe_messages_not_found(running: RunningJob, spec: Spec) -> str:
     missing = selected - ledger.count_first_deliveries(running.job.pk)
     if missing <= 0:
         return ""
-    place = "archive" if spec.from_archive else "queue"
     messages = "message was" if missing == 1 else "messages were"
-    detail = f"{missing:,} selected {messages} no longer in the {place}"
+    detail = f"{missing:,} selected {messages} no longer in the {spec.source_name}"
     if load_state(running.progress).has_copied_redeliveries:
         return f"{detail}, or may be among the safety copies."
     return f"{detail}."

@@ -44,6 +44,9 @@ class Target(msgspec.Struct, frozen=True, omit_defaults=True):
     masked_key: str | None = None
     # For `own_queue` and `queue`: deliver the original routing key instead of the queue's name.
     keep_routing_key: bool = False
+    # For `queue` and `inbox`: the messages return to where they were, unchanged. Releases up to 1.1 can't parse a new
+    # `kind`.
+    is_put_back: bool = False
 
     @property
     def routing_key_for_display(self) -> str | None:
@@ -59,6 +62,11 @@ class Target(msgspec.Struct, frozen=True, omit_defaults=True):
     def requires_publishing(self) -> bool:
         """Whether messages are published, as opposed to archived or deleted."""
         return self.kind not in {"inbox", "nowhere"}
+
+    @property
+    def is_for_consumers(self) -> bool:
+        """Whether the messages are sent to be processed, so that the job has an outcome to watch."""
+        return self.requires_publishing and not self.is_put_back
 
 
 class ScanSelectionReference(msgspec.Struct, frozen=True):
@@ -161,6 +169,20 @@ class Spec(msgspec.Struct, frozen=True, omit_defaults=True):
     max_backlog: int | None = None
     # Keyed by path. See `header_edits`.
     header_edits: Mapping[str, HeaderAction] = {}
+    # The job keeps an undo copy of each message that it removes, and pauses if it can't.
+    keeps_undo: bool = False
+    # Read this job's undo copies. `from_archive` is then set too, because the queue is not read.
+    undo_of: int | None = None
+    # The job's attachment selects archived messages by ID.
+    has_archive_ids: bool = False
+    # A request is waiting for the result, so the job fails instead of waiting for the broker.
+    is_synchronous: bool = False
+
+    @property
+    def source_name(self) -> str:
+        if self.undo_of is not None:
+            return "undo copies"
+        return "archive" if self.from_archive else "queue"
 
     @property
     def target_vhost(self) -> str:

@@ -1,4 +1,4 @@
-"""Audited actions on a queue's messages: peek, archive, export, restore from the archive, and publish.
+"""Audited actions on a queue's messages: peek, archive, export, and publish.
 
 The pages, the API and the command line share these functions. They raise ActionRefusedError if the broker returns an
 error or if it isn't safe to peek at the queue.
@@ -11,21 +11,16 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
 
-from django.db.models import QuerySet
-
 from brokers.messages import archiving
 from brokers.messages import publish as publishing
 from brokers.messages import scan as scanning
 from brokers.messages.archiver import ArchiveResult
-from brokers.messages.errors import DiskFullError
 from brokers.messages.export import ExportReport
 from brokers.messages.export import export_messages as exporting
-from brokers.messages.models import ArchivedMessage
 from brokers.messages.peek_planning import PeekPlan, QueueProperties
 from brokers.messages.peeking import PeekReport
 from brokers.messages.peeking import peek_queue as run_peek
 from brokers.messages.publish import PublishOutcome, PublishStatus
-from brokers.messages.queue_limits import QueueFullError
 from brokers.messages.queue_lock import QueueBusyError
 from brokers.messages.read_decision import PeekRefusedError, plan_peek
 from brokers.messages.safety_copies import describe_new_copies
@@ -138,23 +133,6 @@ def export_queue_messages(
     return report
 
 
-def restore_archived_messages(
-    actor: Actor, broker: Broker, vhost: str, queue: str, messages: QuerySet[ArchivedMessage]
-) -> int:
-    """Move archived messages back to their queue, and return how many. Requires the replay permission."""
-    with _audit_message_action(actor, "put_back", Permission.REPLAY, broker, vhost, queue) as done:
-        messages = archiving.get_archived_messages(broker, vhost, queue) & messages
-        chosen = messages.count()
-        back = archiving.republish_archived_messages(broker, vhost, queue, messages, actor.who)
-        done.detail = f"Put {format_message_count(back)} back in the queue."
-        if back < chosen:
-            why = messages.exclude(note="").values_list("note", flat=True).first() or ""
-            raise ActionRefusedError(
-                f"{chosen - back:,} of {format_message_count(chosen)} stayed in the archive. {why}".strip()
-            )
-    return back
-
-
 def publish_messages(
     actor: Actor,
     broker: Broker,
@@ -223,7 +201,7 @@ def _audit_message_action(
     ):
         try:
             yield done
-        except (PeekRefusedError, QueueBusyError, QueueFullError, DiskFullError) as error:
+        except (PeekRefusedError, QueueBusyError) as error:
             raise ActionRefusedError(f"{error.detail} {error.remedy}".strip()) from error
 
 

@@ -33,6 +33,7 @@ from dashboard.core.api.raw_path import decode_path_segment
 from dashboard.core.api.schemas import Page, build_json_response, build_page
 from dashboard.messages.actions import archive
 from dashboard.messages.actions import messages as acting
+from dashboard.messages.actions.put_back import put_back_and_wait
 from dashboard.messages.actions.reveal import get_masked_or_unmasked_content_reader
 from dashboard.messages.api import message_schemas as shapes
 from dashboard.messages.api.cross_site import reject_cross_site_request
@@ -235,9 +236,7 @@ def get_archived_message(
 def requeue_archived_messages(request: HttpRequest, broker_id: int, body: shapes.Chosen) -> shapes.PutBack:
     """Publish archived messages to the end of their source queue. Requires the permission to replay."""
     broker, selection = _parse_archive_selection(request, broker_id, body)
-    back = acting.restore_archived_messages(
-        get_api_actor(request), broker, body.vhost, body.queue, selection.find_messages(broker)
-    )
+    back = put_back_and_wait(get_api_actor(request), broker, body.vhost, body.queue, selection.find_messages(broker))
     return shapes.PutBack(put_back=back)
 
 

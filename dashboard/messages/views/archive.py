@@ -20,7 +20,6 @@ from brokers.messages.scans.store import ScanUnavailableError
 from brokers.nul_characters import remove_nul_characters
 from brokers.registry.models import Broker
 from brokers.text.queue_links import build_dead_letters_url
-from brokers.units.plurals import format_message_count
 from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import get_broker_or_404, require_permission, require_vhost_access
 from dashboard.accounts.rights import Permission, get_request_rights
@@ -30,7 +29,7 @@ from dashboard.common.failures import convert_broker_errors
 from dashboard.core.ids import parse_whole_number
 from dashboard.core.responses import build_download_response
 from dashboard.messages.actions import archive
-from dashboard.messages.actions import messages as acting
+from dashboard.messages.actions.put_back import start_put_back
 from dashboard.messages.actions.replay_request import ReplayRequest, check_source_and_target
 from dashboard.messages.actions.replays import start_audited_replay
 from dashboard.messages.queries.archive import get_archive_url, list_queues_with_archived_messages
@@ -119,7 +118,7 @@ def act_on_archive(request: HttpRequest, broker_id: int, permission: Permission)
         if permission is Permission.PURGE:
             return confirm_and_delete(request, broker, listed, found.back_url)
         return _put_messages_back(request, found, listed)
-    except (ScanUnavailableError, ActionRefusedError) as error:
+    except (ScanUnavailableError, ActionRefusedError, JobError) as error:
         return render_action_error(request, verb, str(error), back_url)
 
 
@@ -134,9 +133,8 @@ def _put_messages_back(request: HttpRequest, found: ScanSelection, listed: archi
         raise ActionRefusedError(
             "The archive has changed since you opened this page. Review the messages, then try again."
         )
-    count = acting.restore_archived_messages(get_request_actor(request), broker, listed.vhost, listed.queue, rows)
-    messages.success(request, f"Put {format_message_count(count)} back in {listed.queue}.")
-    return redirect(found.back_url)
+    job = start_put_back(get_request_actor(request), broker, listed.vhost, listed.queue, rows)
+    return redirect("pages:replay", job.pk)
 
 
 def confirm_and_delete(

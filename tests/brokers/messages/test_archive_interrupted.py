@@ -8,9 +8,10 @@ from django.db import OperationalError, connection
 from brokers.jobs import services as jobs
 from brokers.jobs.models import Job
 from brokers.messages import archiving
-from brokers.messages.errors import DiskFullError
-from brokers.messages.models import ArchivedMessage, Place
+from brokers.messages.models import ArchivedMessage, QueueHold
 from brokers.messages.replay.spec import Target
+from dashboard.accounts.audit import ActionRefusedError
+from tests.support.archive import put_back
 from tests.support.messages import Shop, enqueue_replay, register_test_broker, run_job_inline
 
 pytestmark = pytest.mark.django_db(transaction=True)
@@ -58,14 +59,17 @@ def test_interrupted_archive_job_still_counts_the_archived_messages(any_broker, 
     assert job.counts["to_inbox"] == ArchivedMessage.objects.count() == count
 
 
-def test_progress_is_reported_if_the_disk_fills_up(any_broker, vhost, shop, monkeypatch):
+def test_put_back_resumes_after_a_full_disk(any_broker, vhost, shop):
     source = register_test_broker(any_broker)
     archiving.archive_messages(source, vhost, "dead", 30, "somebody")
-    monkeypatch.setattr(archiving, "_BACK_AT_ONCE", 10)
     with (
-        full_disk(lambda: ArchivedMessage.objects.filter(place=Place.PUT_BACK).count() >= 12),
-        pytest.raises(DiskFullError, match=r"disk is full\. Messages put back so far: 20\. The last 8 of them"),
+        full_disk(lambda: shop.count("dead") > 0),
+        pytest.raises(ActionRefusedError, match=r"disk is full\. Job \d+ continues"),
     ):
-        archiving.republish_archived_messages(source, vhost, "dead", ArchivedMessage.objects.all())
-    assert shop.bodies("dead") == BODIES[:20]
-    assert ArchivedMessage.objects.exclude(segment=None).count() == 18
+        put_back(source, vhost, "dead", ArchivedMessage.objects.all())
+    Job.objects.update(claimed_until_ms=0)
+    QueueHold.objects.update(claimed_until_ms=0)
+    job = run_job_inline(Job.objects.get())
+    assert (job.counts["put_back"], job.counts["in_doubt"]) == (10, 20)
+    assert shop.bodies("dead") == BODIES[:30]
+    assert archiving.get_archived_messages(source, vhost, "dead").count() == 20

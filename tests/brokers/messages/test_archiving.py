@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from contextlib import ExitStack
 
 import pytest
 
-from brokers.clock import now_ms
 from brokers.messages import archive_storage, archiving, peeking, queue_lock
 from brokers.messages.archive_notes import Doubt
 from brokers.messages.consumer_channel import ConsumerChannel
 from brokers.messages.models import ArchivedMessage, Place, QueueHold
 from brokers.messages.peek_planning import CrashProtection, PeekMethod
-from brokers.messages.publish import PublishOutcome, PublishStatus
 from brokers.messages.queue_counts import wait_for_requeue
 from brokers.messages.read_decision import PeekRefusedError
 from brokers.messages.reader import Reader
@@ -25,8 +22,9 @@ from brokers.rabbitmq.amqp.properties import Properties, decode_headers, edit_pr
 from brokers.rabbitmq.deaths import find_message_origin
 from brokers.rabbitmq.structs import Policy
 from brokers.registry.models import Broker
+from dashboard.accounts.audit import ActionRefusedError
 from tests.brokers.messages.test_peek_planning_real import dead_letter_by_delivery_limit
-from tests.support.archive import find_ids, read_body
+from tests.support.archive import find_ids, put_back, read_body
 from tests.support.brokers import TestBroker
 from tests.support.builders import make_broker
 from tests.support.messages import enqueue_replay, register_test_broker
@@ -143,7 +141,7 @@ def _archive_without_recording_acks(here: Broker, vhost: str, address: Address) 
 def test_unarchived_messages_can_be_archived_again(broker: TestBroker, vhost: str, address: Address) -> None:
     here = register_test_broker(broker)
     _archive_without_recording_acks(here, vhost, address)
-    assert archiving.republish_archived_messages(here, vhost, "dlq", ArchivedMessage.objects.all()) == 10
+    assert put_back(here, vhost, "dlq", ArchivedMessage.objects.all()) == 10
     peeking.peek_queue(here, vhost, "dlq", 10)
     assert len(archiving.archive_messages(here, vhost, "dlq", 10, "").ids) == 10
     assert [read_body(one) for one in archiving.get_archived_messages(here, vhost, "dlq")] == BODIES[:10]
@@ -268,12 +266,7 @@ def test_unarchived_messages_keep_their_order_and_properties(
         )
         here = register_test_broker(broker)
         archiving.archive_messages(here, vhost, "dlq", 150, "ada")
-        assert (
-            archiving.republish_archived_messages(
-                here, vhost, "dlq", ArchivedMessage.objects.exclude(pk__in=find_ids(b"7"))
-            )
-            == 149
-        )
+        assert put_back(here, vhost, "dlq", ArchivedMessage.objects.exclude(pk__in=find_ids(b"7"))) == 149
         _, there = receive_unacked(connection, "dlq", 149)
     assert [one.body for one in there] == BODIES[:7] + BODIES[8:150]
     assert {edit_properties(one.properties, drop_headers={b"x-delivery-count"}) for one in there} == {b"\x10\x00\x02"}
@@ -286,7 +279,7 @@ def test_unarchived_messages_record_their_original_exchange(broker: TestBroker, 
         here = register_test_broker(broker)
         archiving.archive_messages(here, vhost, "work", 1, "ada")
         ArchivedMessage.objects.update(exchange=b"amq.topic", routing_key=b"order.created")
-        assert archiving.republish_archived_messages(here, vhost, "work", ArchivedMessage.objects.all()) == 1
+        assert put_back(here, vhost, "work", ArchivedMessage.objects.all()) == 1
         _, (message,) = receive_unacked(connection, "work", 1)
     assert (message.exchange, message.routing_key) == (b"", b"work")
     origin = find_message_origin(decode_headers(message.properties))
@@ -301,9 +294,9 @@ def test_archived_message_cannot_be_sent_by_two_processes(broker: TestBroker, vh
     archiving.archive_messages(here, vhost, "dlq", 3, "ada")
     rows = list(archiving.get_archived_messages(here, vhost, "dlq"))
     replay = enqueue_replay(here, vhost, "dlq", from_archive=True)
-    assert archive_storage.claim_messages_for_sending(rows[:2], None) == {rows[0].pk, rows[1].pk}
-    assert archive_storage.claim_messages_for_sending(rows, replay) == {rows[2].pk}
-    assert archive_storage.claim_messages_for_sending(rows, replay) == {rows[2].pk}
+    assert archive_storage.claim_messages_for_sending([row.pk for row in rows[:2]], None) == {rows[0].pk, rows[1].pk}
+    assert archive_storage.claim_messages_for_sending([row.pk for row in rows], replay) == {rows[2].pk}
+    assert archive_storage.claim_messages_for_sending([row.pk for row in rows], replay) == {rows[2].pk}
 
 
 def test_messages_stay_archived_if_their_queue_is_gone(broker: TestBroker, vhost: str, address: Address) -> None:
@@ -312,9 +305,10 @@ def test_messages_stay_archived_if_their_queue_is_gone(broker: TestBroker, vhost
         here = register_test_broker(broker)
         archiving.archive_messages(here, vhost, "dlq", 1, "ada")
         connection.channel().delete_queue(b"dlq", only_empty=True)
-    assert archiving.republish_archived_messages(here, vhost, "dlq", ArchivedMessage.objects.all()) == 0
+    with pytest.raises(ActionRefusedError, match="The message was not routed"):
+        put_back(here, vhost, "dlq", ArchivedMessage.objects.all())
     [message] = archiving.get_archived_messages(here, vhost, "dlq")
-    assert (read_body(message), message.note) == (b"1", "The message was not routed to any queue.")
+    assert (read_body(message), message.note) == (b"1", "not routed to any queue")
 
 
 def test_put_back_keeps_the_returned_one_of_two_equal_bodies(
@@ -327,15 +321,15 @@ def test_put_back_keeps_the_returned_one_of_two_equal_bodies(
     publish = Channel.publish
 
     def misroute_last(channel: Channel, exchange: bytes, key: bytes, properties: bytes, body: bytes) -> int:
-        # The broker returns this message with other properties than Warren expects.
         if properties == messages[-1].properties:
-            return publish(channel, b"amq.direct", key, b"\0\0", body)
+            return publish(channel, b"amq.direct", key, properties, body)
         return publish(channel, exchange, key, properties, body)
 
     with connect(address, "Warren tests") as connection:
         connection.channel().declare_queue(b"dlq", ((b"x-queue-type", string_field("quorum")),))
     monkeypatch.setattr(Channel, "publish", misroute_last)
-    assert archiving.republish_archived_messages(here, vhost, "dlq", ArchivedMessage.objects.all()) == 59
+    with pytest.raises(ActionRefusedError, match="1 of 60 messages stayed"):
+        put_back(here, vhost, "dlq", ArchivedMessage.objects.all())
     assert list(archiving.get_archived_messages(here, vhost, "dlq")) == rows[-1:]
 
 
@@ -349,49 +343,29 @@ def store_messages(*bodies: bytes) -> tuple[Broker, list[ArchivedMessage]]:
 
 def test_message_being_sent_cannot_be_deleted() -> None:
     _, rows = store_messages(b"1", b"2")
-    archive_storage.claim_messages_for_sending(rows[:1], None)
+    archive_storage.claim_messages_for_sending([row.pk for row in rows[:1]], None)
     assert archiving.discard_messages(ArchivedMessage.objects.all()) == 1
     assert [read_body(row) for row in ArchivedMessage.objects.order_by("pk")] == [b"1", b""]
 
 
-@pytest.fixture
-def slow(monkeypatch: pytest.MonkeyPatch) -> Iterator[list[int]]:
-    """Put messages back one at a time, letting the lock's lease expire after each.
+def test_put_back_stops_if_the_queue_lock_is_lost(
+    broker: TestBroker, vhost: str, address: Address, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    here = register_test_broker(broker)
+    publish = Channel.publish
 
-    Return a list that collects the remaining lease time at each publish, in milliseconds.
-    """
-    lasted: list[int] = []
+    def publish_and_lose_lock(channel: Channel, *parts: bytes) -> int:
+        QueueHold.objects.update(claim="other")
+        return publish(channel, *parts)
 
-    def publish(*_: object, **__: object) -> Iterator[PublishOutcome]:
-        lasted.append(QueueHold.objects.get().claimed_until_ms - now_ms())
-        yield PublishOutcome(1, PublishStatus.ROUTED)
-        QueueHold.objects.update(claimed_until_ms=0)
-
-    monkeypatch.setattr(archiving, "_BACK_AT_ONCE", 1)
-    monkeypatch.setattr(archiving, "fetch_queue_capacity", lambda *_: None)
-    monkeypatch.setattr(archiving, "publish_messages", publish)
-    return lasted
-
-
-def test_unarchiving_renews_the_queue_lock(slow: list[int]) -> None:
-    here, _ = store_messages(b"1", b"2", b"3")
-    assert archiving.republish_archived_messages(here, "/", "dlq", ArchivedMessage.objects.all()) == 3
-    assert min(slow) > 80_000
-
-
-def test_unarchiving_stops_if_the_queue_lock_is_lost(slow: list[int], monkeypatch: pytest.MonkeyPatch) -> None:
-    here, _ = store_messages(b"1", b"2", b"3")
-    publish = archiving.publish_messages
-
-    def overtaken(*_: object, **__: object) -> Iterator[PublishOutcome]:
-        yield from publish()
-        queue_lock.release_abandoned_locks()
-
-    monkeypatch.setattr(archiving, "publish_messages", overtaken)
-    with pytest.raises(queue_lock.QueueBusyError) as error:
-        archiving.republish_archived_messages(here, "/", "dlq", ArchivedMessage.objects.all())
-    assert error.value.detail.endswith("1 message was put back before the error.")
-    assert [read_body(one) for one in archiving.get_archived_messages(here, "/", "dlq")] == [b"2", b"3"]
+    with connect(address, "Warren tests") as connection:
+        declare_and_fill(connection, "dlq", BODIES[:30])
+    archiving.archive_messages(here, vhost, "dlq", 30, "ada")
+    monkeypatch.setattr(queue_lock, "_RENEW_S", 0)
+    monkeypatch.setattr(Channel, "publish", publish_and_lose_lock)
+    with pytest.raises(ActionRefusedError, match="20 put back"):
+        put_back(here, vhost, "dlq", ArchivedMessage.objects.all())
+    assert list_archived_bodies() == BODIES[20:30]
 
 
 def test_process_that_lost_its_lock_does_not_modify_messages() -> None:
@@ -400,7 +374,7 @@ def test_process_that_lost_its_lock_does_not_modify_messages() -> None:
         with queue_lock.lock_queue(here, "/", "dlq"):
             QueueHold.objects.update(claimed_until_ms=0)
             second.enter_context(queue_lock.lock_queue(here, "/", "dlq"))
-            archive_storage.claim_messages_for_sending(rows, None)
+            archive_storage.claim_messages_for_sending([row.pk for row in rows], None)
         message = ArchivedMessage.objects.get()
         assert (message.place, message.acknowledged) == (Place.LEAVING, False)
     message.refresh_from_db()

@@ -158,4 +158,4 @@ def test_unarchiving_reports_a_full_disk(shop: Shop, vhost: str, call: Call) -> 
     with full_disk(ArchivedMessage.objects.filter(place="put_back").exists):
         status, problem = call("POST", "/inbox/put-back", {"vhost": vhost, "queue": "dead", "ids": None})
     assert (status, shop.count("dead")) == (409, 3)
-    assert "disk is full. Messages put back so far: 3." in problem["detail"]
+    assert "continues once you free up space" in problem["detail"]

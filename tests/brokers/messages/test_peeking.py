@@ -26,6 +26,7 @@ from brokers.registry.details import QueueDetail
 from brokers.registry.models import Broker, BrokerObject
 from brokers.series.metrics import Kind
 from tests.brokers.messages.test_peek_planning_real import dead_letter_by_delivery_limit
+from tests.support.archive import put_back
 from tests.support.brokers import TestBroker
 from tests.support.messages import Shop, register_test_broker
 from tests.support.peeks import build_amqp_address, declare_and_fill, receive_unacked, string_field
@@ -138,7 +139,7 @@ def test_reads_message_with_oversized_headers(broker: TestBroker, vhost: str) ->
     assert len(found.messages[1].raw.properties) > FRAME_MAX
     assert len(archiving.archive_messages(here, vhost, "dead", 3, "").ids) == 3
     # The full death history doesn't fit in Warren's own header, but the origin does.
-    assert archiving.republish_archived_messages(here, vhost, "dead", ArchivedMessage.objects.all()) == 3
+    assert put_back(here, vhost, "dead", ArchivedMessage.objects.all()) == 3
     origin = find_message_origin(decode_headers(peeking.peek_queue(here, vhost, "dead", 3).messages[1].raw.properties))
     assert origin is not None
     assert (origin.exchange, origin.routing_key) == (b"orders", b"order.created")

@@ -8,10 +8,12 @@ import pytest
 
 from brokers.messages import archiving
 from brokers.messages.models import ArchivedMessage
-from brokers.messages.queue_limits import QueueFullError, describe_overflow, get_limits_that_drop_messages
+from brokers.messages.queue_limits import describe_overflow, get_limits_that_drop_messages
 from brokers.rabbitmq.amqp.connection import connect
 from brokers.rabbitmq.amqp.fields import Field, Table
 from brokers.rabbitmq.structs import Queue
+from dashboard.accounts.audit import ActionRefusedError
+from tests.support.archive import put_back
 from tests.support.brokers import TestBroker
 from tests.support.cases import all_cases
 from tests.support.messages import register_test_broker
@@ -70,11 +72,11 @@ def test_messages_stay_archived_if_the_queue_is_full(
     with connect(build_amqp_address(broker, vhost), "Warren tests") as connection:
         declare_and_fill(connection, "dlq", [b"%010d" % number for number in range(50)], arguments)
         archiving.archive_messages(here, vhost, "dlq", 50, "ada")
-        assert archiving.republish_archived_messages(here, vhost, "dlq", everything) == 50
+        assert put_back(here, vhost, "dlq", everything) == 50
         assert connection.channel().fetch_queue_counts(b"dlq")[0] == 50
         archiving.archive_messages(here, vhost, "dlq", 30, "ada")
         declare_and_fill(connection, "dlq", [b"%010d" % number for number in range(25)], arguments)
-        with pytest.raises(QueueFullError, match=limit[0].decode()[2:]):
-            archiving.republish_archived_messages(here, vhost, "dlq", everything)
+        with pytest.raises(ActionRefusedError, match=limit[0].decode()[2:]):
+            put_back(here, vhost, "dlq", everything)
         assert connection.channel().fetch_queue_counts(b"dlq")[0] == 45
     assert archiving.get_archived_messages(here, vhost, "dlq").count() == 30

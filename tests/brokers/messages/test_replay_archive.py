@@ -9,10 +9,11 @@ from brokers.messages import archiving
 from brokers.messages.archive_notes import Doubt, read_doubt
 from brokers.messages.models import ArchivedMessage
 from brokers.messages.replay.spec import MessageSelection, Target
+from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.errors import build_connection_lost_error
-from brokers.rabbitmq.errors import BrokerError
+from dashboard.accounts.audit import ActionRefusedError
 from tests.brokers.messages.test_replay import SENT, counts
-from tests.support.archive import read_body
+from tests.support.archive import put_back, read_body
 from tests.support.messages import Shop, enqueue_replay, register_test_broker, run_job_inline
 
 pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
@@ -77,9 +78,9 @@ def test_replay_and_search_match_the_same_messages(archived, vhost):
 def test_failed_unarchiving_leaves_the_messages_unchanged(archived, vhost, monkeypatch):
     source, shop = archived
     ArchivedMessage.objects.update(note="Kept for the auditor.")
-    monkeypatch.setattr(archiving, "publish_messages", lambda *_, **__: _raise_connection_lost())
-    with pytest.raises(BrokerError):
-        archiving.republish_archived_messages(source, vhost, "dead", ArchivedMessage.objects.all())
+    monkeypatch.setattr(Channel, "publish", lambda *_, **__: _raise_connection_lost())
+    with pytest.raises(ActionRefusedError):
+        put_back(source, vhost, "dead", ArchivedMessage.objects.all())
     told = set(archiving.get_archived_messages(source, vhost, "dead").values_list("place", "note"))
     assert told == {("here", "Kept for the auditor.")}
     assert shop.count("dead") == 0
@@ -87,7 +88,6 @@ def test_failed_unarchiving_leaves_the_messages_unchanged(archived, vhost, monke
 
 def _raise_connection_lost():
     raise build_connection_lost_error("shop:5672")
-    yield
 
 
 def test_selected_messages_can_be_archived(broker, vhost):

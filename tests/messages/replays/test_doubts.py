@@ -58,7 +58,7 @@ def interrupt(job: Job, owner: object, name: str) -> Job:
         patch.setattr(
             mover.MessageMover,
             "_select_sendable_messages",
-            lambda self, room: admit(self, room) if self.taken == COUNT else [],
+            lambda self, room: admit(self, room) if self.intake.taken == COUNT else [],
         )
         patch.setattr(owner, name, fail)
         with pytest.raises(OperationalError):

@@ -109,7 +109,7 @@ class ReplayMonitor:
         Raises UnreachableError if a protected replay must try again.
         """
         routes = {message.route for message in messages} - self._routes
-        if not routes:
+        if not routes or self._spec.target.is_put_back:
             return
         try:
             names = {queue.name for route in routes if route for queue in route.queues}

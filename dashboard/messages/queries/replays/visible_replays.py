@@ -54,7 +54,9 @@ class Replay:
 
     @property
     def noun(self) -> str:
-        """The word that the UI uses for this job: "replay", "deletion" or "archive job"."""
+        """The word that the UI uses for this job: "replay", "deletion" and so on."""
+        if self.spec.target.is_put_back:
+            return "put-back job"
         return {"nowhere": "deletion", "inbox": "archive job"}.get(self.spec.target.kind, "replay")
 
     @property
@@ -66,7 +68,7 @@ class Replay:
         """A description of where the messages go. If a dry run found only a few queues, they are listed by name."""
         if self.hides_target:
             return "a target you can't access"
-        if not self.spec.target.requires_publishing:
+        if not self.spec.target.is_for_consumers:
             return describe_target(self.spec.target)
         is_sent_back = self.spec.target in {Target(), Target("own_queue"), Target("own_queue", keep_routing_key=True)}
         if is_sent_back and 0 < len(self.target_queues) <= _QUEUES_NAMED:

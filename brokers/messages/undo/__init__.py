@@ -1,0 +1,1 @@
+"""Undo copies: the originals of the messages that a replay or a deletion removed."""

@@ -1,0 +1,52 @@
+"""Reads undo copies for the job that puts them back or replays them again."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from brokers.messages.archive import segments
+from brokers.messages.identity import hash_message
+from brokers.messages.models import ArchiveSegment, Place
+from brokers.messages.replay.batch import ReplayMessage, SourceMessage
+from brokers.messages.replay.stored_source import StoredSource, build_delivery
+from brokers.messages.undo.copies import iter_undo_copies
+
+_BATCH: Final = 200
+_BATCH_BYTES: Final = 8 << 20
+
+
+class UndoSource(StoredSource):
+    """Copies need no reservation, because a queue has one job at a time and its ledger lists the copies that stayed."""
+
+    def iter_batches(self) -> Iterator[list[SourceMessage]]:
+        batch: list[SourceMessage] = []
+        size = 0
+        for slot, message in iter_undo_copies(self.spec.undo_of or 0):
+            batch.append(SourceMessage(build_delivery(message), hash_message(message), slot=slot))
+            size += len(message.body)
+            if len(batch) == _BATCH or size >= _BATCH_BYTES:
+                yield batch
+                batch = []
+                size = 0
+        if batch:
+            yield batch
+
+    def claim(self, messages: Sequence[SourceMessage]) -> list[bool]:
+        """Skip the copies that have expired or were erased since they were read."""
+        stored = ArchiveSegment.objects.filter(pk__in={message.slot[0] for message in messages})
+        ids = set(stored.values_list("pk", flat=True))
+        return [message.slot[0] in ids for message in messages]
+
+    def erase(self, messages: Sequence[SourceMessage], place: Place) -> None:
+        del place
+        slots: defaultdict[int, list[int]] = defaultdict(list)
+        for message in messages:
+            segment_id, slot = message.slot
+            slots[segment_id].append(slot)
+        for segment_id, erased in slots.items():
+            segments.erase_slots(segment_id, erased)
+
+    def release(self, messages: Sequence[ReplayMessage]) -> None:
+        """Do nothing, because nothing was reserved."""

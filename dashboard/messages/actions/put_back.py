@@ -1,0 +1,118 @@
+"""Starts the jobs that put back archived messages or undo copies. Both require the replay permission."""
+
+from __future__ import annotations
+
+from contextlib import AbstractContextManager
+
+from django.db import transaction
+from django.db.models import QuerySet
+
+from brokers.auto_scans.collected import is_collected
+from brokers.jobs.models import Job
+from brokers.messages.archiving import get_archived_messages
+from brokers.messages.models import ArchivedMessage
+from brokers.messages.replay import ledger
+from brokers.messages.replay.attachment import Attachment
+from brokers.messages.replay.replay_job import start_replay
+from brokers.messages.replay.spec import Spec, Target, parse_replay_spec
+from brokers.messages.undo.copies import summarize_undo_copies
+from brokers.registry.models import Broker
+from brokers.units.plurals import format_message_count
+from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
+from dashboard.accounts.rights import Permission
+from dashboard.messages.actions.synchronous_jobs import run_job_for_request
+
+
+def start_put_back(
+    actor: Actor, broker: Broker, vhost: str, queue: str, messages: QuerySet[ArchivedMessage] | None = None
+) -> Job:
+    """Start returning archived messages, by default all, to their queue. Raises ActionRefusedError and BusyError."""
+    with _audit_put_back(actor, broker, vhost, queue) as done:
+        ids = _select_messages(broker, vhost, queue, messages)
+        if not ids:
+            raise ActionRefusedError("These messages are no longer in the archive.")
+        spec = _build_archive_spec(vhost, queue, len(ids))
+        with transaction.atomic():
+            job = start_replay(broker, spec, actor.who, attachment=Attachment(archive_ids=ids))
+            done.hand_over_to_background_job(job)
+    return job
+
+
+def put_back_and_wait(actor: Actor, broker: Broker, vhost: str, queue: str, messages: QuerySet[ArchivedMessage]) -> int:
+    """Return archived messages to their queue, and return how many. Raises ActionRefusedError if any stay."""
+    with _audit_put_back(actor, broker, vhost, queue) as done:
+        ids = _select_messages(broker, vhost, queue, messages)
+        count = 0
+        if ids:
+            job = run_job_for_request(actor, broker, _build_archive_spec(vhost, queue, len(ids)), ids)
+            count = job.counts["put_back"]
+            if count < len(ids):
+                stayed = f"{len(ids) - count:,} of {format_message_count(len(ids))} stayed in the archive."
+                raise ActionRefusedError(f"{stayed} {_explain_first_failure(job)}".strip())
+        done.detail = f"Put {format_message_count(count)} back in the queue."
+    return count
+
+
+def start_undo_put_back(actor: Actor, job: Job) -> Job:
+    """Start returning a job's undo copies to where they came from. Raises ActionRefusedError and BusyError."""
+    original = parse_replay_spec(job.params)
+    with _audit_put_back(actor, job.broker, original.vhost, original.queue) as done:
+        done.add_details(undo_of=job.pk)
+        broker, count = require_undo_copies(job)
+        target = choose_put_back_target(job)
+        spec = Spec(original.vhost, original.queue, target=target, first=count, from_archive=True, undo_of=job.pk)
+        with transaction.atomic():
+            started = start_replay(broker, spec, actor.who)
+            done.hand_over_to_background_job(started)
+    return started
+
+
+def require_undo_copies(job: Job) -> tuple[Broker, int]:
+    """Return a finished job's broker and its number of copies. Raises ActionRefusedError if it has none."""
+    if job.is_live:
+        raise ActionRefusedError(f"Job {job.pk} has not ended. Wait for it, or cancel it first.")
+    count = summarize_undo_copies(job.pk).count
+    if job.broker is None or not count:
+        raise ActionRefusedError(
+            f"Job {job.pk} has no undo copies. They may have been used or erased, or have expired."
+        )
+    return job.broker, count
+
+
+def choose_put_back_target(job: Job) -> Target:
+    spec = parse_replay_spec(job.params)
+    while spec.undo_of is not None and (earlier := Job.objects.filter(pk=spec.undo_of).first()):
+        spec = parse_replay_spec(earlier.params)
+    if spec.from_archive or is_collected(job.broker_id or 0, spec.vhost, spec.queue):
+        return Target("inbox", is_put_back=True)
+    return Target("queue", queue=spec.queue, is_put_back=True)
+
+
+def _select_messages(
+    broker: Broker, vhost: str, queue: str, messages: QuerySet[ArchivedMessage] | None
+) -> tuple[int, ...]:
+    if is_collected(broker.pk, vhost, queue):
+        raise ActionRefusedError(f"Warren collects {queue}, and would take the messages again. Stop collecting first.")
+    rows = get_archived_messages(broker, vhost, queue)
+    if messages is not None:
+        rows &= messages
+    return tuple(rows.values_list("pk", flat=True))
+
+
+def _build_archive_spec(vhost: str, queue: str, count: int) -> Spec:
+    target = Target("queue", queue=queue, is_put_back=True)
+    return Spec(vhost, queue, target=target, first=count, from_archive=True, has_archive_ids=True)
+
+
+def _explain_first_failure(job: Job) -> str:
+    for line in ledger.iter_logged_messages(job.pk, ledger.STAYS):
+        return line.entry.note or f"The message was {line.outcome.description}."
+    return ""
+
+
+def _audit_put_back(
+    actor: Actor, broker: Broker | None, vhost: str, queue: str
+) -> AbstractContextManager[AuditedAction]:
+    return act(
+        actor, "letters.put_back", needs=None, permission=Permission.REPLAY, broker=broker, vhost=vhost, subject=queue
+    )
