@@ -46,6 +46,7 @@ nav:
       - dead-letters.md
       - automatic-scans.md
       - replays.md
+      - message-storage.md
       - publishing.md
       - libraries.md
       - decoding.md

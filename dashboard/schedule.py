@@ -222,6 +222,11 @@ TASKS = (
         queue=DEFAULT_QUEUE,
     ),
     _cleanup(
+        name="brokers.messages.archive.expire",
+        label="Archive expiry",
+        run="dashboard.messages.actions.storage.delete_expired_messages",
+    ),
+    _cleanup(
         name="brokers.messages.archive.maintain",
         label="Archive maintenance",
         run="brokers.messages.archive.upkeep.maintain_archive",

@@ -180,6 +180,7 @@ MIDDLEWARE = [
     "django_htmx.middleware.HtmxMiddleware",
     "dashboard.core.time_zone.TimeZoneMiddleware",
     "dashboard.core.time_range.carried.CarriedRangeMiddleware",
+    "dashboard.messages.views.unavailable_messages.UnavailableMessagesMiddleware",
     "axes.middleware.AxesMiddleware",
 ]
 

@@ -20,9 +20,13 @@ class ArchiveFullError(MessagesError):
     """The archive has reached its size limit, or the disk is almost full. The remaining messages stay in RabbitMQ."""
 
 
-class ArchiveUnreadableError(MessagesError):
+class ContentUnavailableError(MessagesError):
+    """The content of a stored message can't be loaded."""
+
+
+class ArchiveUnreadableError(ContentUnavailableError):
     """Stored messages can't be decrypted. They are kept."""
 
 
-class MessageGoneError(MessagesError):
+class MessageGoneError(ContentUnavailableError):
     """The message left the archive while it was being loaded."""

@@ -51,6 +51,7 @@ COMMANDS: Final = {
         "backup": "back up all data to a file",
         "restore": "restore a backup",
         "move-to": "copy all data to a PostgreSQL database",
+        "compact_database": "remove the remains of erased messages",
         "drop_future_history": "delete history stored while the clock was ahead",
         "resend_audit": "forward audit log entries again",
         "make_key": "print a new encryption key for stored credentials",

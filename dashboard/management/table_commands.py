@@ -13,6 +13,7 @@ from django.core.management.base import CommandError
 from django.db import DatabaseError, OperationalError, ProgrammingError, connection
 from django.db.migrations.executor import MigrationExecutor
 
+from brokers.messages.errors import ContentUnavailableError
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.accounts.models import User
@@ -43,7 +44,7 @@ class LocalFlowCommand(SharedCommand):
                 convert_db_errors_to_command_errors(),
             ):
                 status = self.run_flow(argparse.Namespace(**options))
-        except (ActionRefusedError, CliError, CommandError) as error:
+        except (ActionRefusedError, CliError, CommandError, ContentUnavailableError) as error:
             raise CommandError(str(error), returncode=error_status) from error
         except BrokenPipeError:
             discard_stdout()  # the reader, such as `head`, has exited

@@ -19,6 +19,7 @@ from dashboard.messages.views import (
     safety_copies,
     scans,
     selection_actions,
+    storage,
 )
 
 urlpatterns = [
@@ -38,6 +39,7 @@ urlpatterns = [
     *replay_doubts.urlpatterns,
     *replays.urlpatterns,
     *auto_scans.urlpatterns,
+    *storage.urlpatterns,
     *content_settings.urlpatterns,
     *reveal.urlpatterns,
 ]

@@ -123,6 +123,7 @@ SETTINGS = Section(
             allowed=_is_global_admin,
             manual="automatic-scans.html",
         ),
+        Page("Message storage", "message_storage", allowed=_is_global_admin, manual="message-storage.html"),
         Page("Masking", "masking", subpages=("masking_*",), allowed=_is_global_admin, manual="masking.html"),
         Page("Decoding", "decoding", subpages=("decoding_*",), allowed=_is_global_admin, manual="decoding.html"),
         Page("Audit log", "audit", manual="audit.html"),

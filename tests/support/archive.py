@@ -1,11 +1,20 @@
-"""Reads the archive in tests."""
+"""Fills and reads the archive in tests."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from typing import Any
+
 from django.db.models import QuerySet
 
+from brokers import clock
 from brokers.messages.archive.contents import load_contents, read_content
-from brokers.messages.models import ArchivedMessage
+from brokers.messages.archive.segments import read_segment
+from brokers.messages.archive_storage import insert_messages
+from brokers.messages.identity import compute_digest
+from brokers.messages.models import ArchivedMessage, ArchiveSegment
+from brokers.rabbitmq.amqp.channel import Delivery
+from brokers.rabbitmq.amqp.properties import NONE
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import get_command_line_actor
 from dashboard.messages.actions.put_back import put_back_and_wait
@@ -22,3 +31,29 @@ def find_ids(body: bytes) -> list[int]:
 
 def put_back(broker: Broker, vhost: str, queue: str, messages: QuerySet[ArchivedMessage]) -> int:
     return put_back_and_wait(get_command_line_actor(), broker, vhost, queue, messages)
+
+
+def make_deliveries(bodies: Iterable[bytes]) -> list[Delivery]:
+    return [Delivery(0, False, b"orders", b"order.created", NONE, body) for body in bodies]
+
+
+def archive_bodies(broker: Broker, bodies: Iterable[bytes], **options: Any) -> list[int]:
+    """Archive messages from the queue `dead` in the default vhost."""
+    ids = insert_messages(broker, "/", "dead", make_deliveries(bodies), "ada", **options)
+    ArchivedMessage.objects.filter(pk__in=ids).update(acknowledged=True)
+    return ids
+
+
+def archive_like_1_1(broker: Broker, body: bytes, **columns: Any) -> ArchivedMessage:
+    """Add an unencrypted row."""
+    defaults = {"vhost": "/", "queue": "dead", "archived_ms": clock.now_ms(), "plain_properties": NONE}
+    digest = compute_digest(b"", b"", NONE, body)
+    return ArchivedMessage.objects.create(
+        broker=broker, plain_body=body, size=len(body), digest=digest, acknowledged=True, **defaults | columns
+    )
+
+
+def list_segment_bodies() -> list[bytes]:
+    """Return every body that can be decrypted, whether or not a row points to it."""
+    ids = ArchiveSegment.objects.values_list("pk", flat=True)
+    return sorted(message.body for pk in ids for message in read_segment(pk).values())

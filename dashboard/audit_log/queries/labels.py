@@ -63,6 +63,8 @@ _LABELS: Final = {
     "letters.discard": "Delete archived messages",
     "letters.dry_run": "Preview replay",
     "letters.edit": "Edit and replay message",
+    "letters.configure_storage": "Change message storage",
+    "letters.expire": "Delete expired messages",
     "letters.export": "Export messages",
     "letters.look": "Peek at messages",
     "letters.move_copies": "Move safety copies to archive",

@@ -30,6 +30,7 @@ _NEED_DATABASE = frozenset(
         "backup",
         "move-to",
         "rotate_keys",
+        "compact_database",
         "drop_future_history",
         "changepassword",
         "createsuperuser",

@@ -13,6 +13,7 @@ from django.views.decorators.http import require_http_methods, require_safe
 
 from brokers.jobs.services import JobError
 from brokers.messages.archive.contents import read_content
+from brokers.messages.archive.space import load_settings
 from brokers.messages.archive_notes import count_restored_messages
 from brokers.messages.archive_storage import get_messages_with_content
 from brokers.messages.content import load_content_reader
@@ -52,6 +53,7 @@ def archive_page(request: HttpRequest, broker_id: int | None = None) -> HttpResp
     context = {
         "broker": broker,
         "queues": queues,
+        "retention_days": load_settings().retention_days,
         "total": sum(queue.count for queue in queues),
         "copy_sets": list_copy_sets(rights, broker_id, vhost),
     }

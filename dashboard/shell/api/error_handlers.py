@@ -10,6 +10,7 @@ from django.http import Http404, HttpRequest, HttpResponse
 from ninja import NinjaAPI
 from ninja.errors import HttpError, ValidationError
 
+from brokers.messages.errors import ContentUnavailableError
 from brokers.registry.services import InvalidBrokerError
 from dashboard.accounts.audit import ActionRefusedError
 from dashboard.core.api.errors import ProblemError, build_error_response
@@ -25,6 +26,7 @@ def install_error_handlers(api: NinjaAPI) -> None:
     handle(Http404)(lambda _, error: build_error_response(404, str(error)))
     handle(PermissionDenied)(lambda _, error: build_error_response(403, str(error)))
     handle(ActionRefusedError)(lambda _, error: build_error_response(409, str(error)))
+    handle(ContentUnavailableError)(lambda _, error: build_error_response(409, error.detail))
     handle(InvalidBrokerError)(lambda _, error: build_error_response(422, errors=error.errors))
     handle(ValidationError)(_handle_validation_error)
     # Ninja raises this for missing authentication and for invalid JSON.

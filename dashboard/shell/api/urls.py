@@ -29,7 +29,7 @@ from dashboard.common.api import lists
 from dashboard.core.api.errors import ProblemError, build_error_response
 from dashboard.core.api.unknown_params import reject_unknown_params
 from dashboard.core.config.base_path import API_ROOT
-from dashboard.messages.api import auto_scans, content, failure_groups, message_search, messages, replays
+from dashboard.messages.api import auto_scans, content, failure_groups, message_search, messages, replays, storage
 from dashboard.operations.api import operations, policies
 from dashboard.problems.api import expectations, group_resolution, system_problems
 from dashboard.problems.api import problems as problem_list
@@ -69,6 +69,7 @@ def build_api() -> NinjaAPI:
         annotations_router,
         timeline.router,
         auto_scans.router,
+        storage.router,
         probe.router,
         load_tests.router,
         tokens.router,

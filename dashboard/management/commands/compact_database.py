@@ -1,0 +1,30 @@
+"""`warren compact_database`: removes the remains of unencrypted messages from the database's files."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from django.core.management.base import CommandError
+
+from brokers.messages.archive.compaction import compact_database
+from brokers.messages.archive.conversion import get_unconverted_rows
+from brokers.messages.errors import MessagesError
+from brokers.units.plurals import format_message_count
+from dashboard.management.base import WarrenCommand
+from dashboard.management.table_commands import convert_db_errors_to_command_errors
+
+
+class Command(WarrenCommand):
+    help = (
+        "Rewrite the database's files without the remains of erased messages. This blocks writes, so stop Warren first."
+    )
+
+    @convert_db_errors_to_command_errors()
+    def handle(self, *_args: Any, **_options: Any) -> None:
+        try:
+            compact_database()
+        except MessagesError as error:
+            raise CommandError(error.detail) from error
+        self.stdout.write("Compacted the database.")
+        if count := get_unconverted_rows().count():
+            self.stdout.write(f"Not encrypted yet: {format_message_count(count)}. See Settings › Message storage.")

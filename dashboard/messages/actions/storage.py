@@ -1,0 +1,78 @@
+"""Changes the limits of the archive and the undo copies, and deletes expired messages. Both are audited."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any, Final
+
+from django.db.models import Count, F, QuerySet
+
+from brokers.messages.archive.contents import erase_messages
+from brokers.messages.archive.expiry import get_messages_older_than, get_messages_past_ttl, list_unreadable_keys
+from brokers.messages.archive.space import load_settings, update_settings
+from brokers.messages.models import ArchivedMessage, Place
+from brokers.registry.models import Broker
+from brokers.units.plurals import format_count_with_noun, format_message_count
+from dashboard.accounts.audit import Actor, act, get_startup_actor
+from dashboard.accounts.guards import require_role
+from dashboard.accounts.rights import Role
+from dashboard.common.confirmations.contract import Consent, require_confirmation
+from dashboard.common.confirmations.preview import DestructiveAction, Loss, Preview
+
+MIN_LIMIT_BYTES: Final = 1 << 20
+MAX_LIMIT_BYTES: Final = 1 << 50
+MAX_RETENTION_DAYS: Final = 36_500
+# The name in the audit log and in a group's history.
+_EXPIRY: Final = "Expiry"
+
+
+def preview_storage_change(actor: Actor, changes: Mapping[str, Any]) -> Preview:
+    """Count the messages that a shorter retention deletes. `changes` has fields of `ArchiveSettings`."""
+    require_role(actor.rights, Role.ADMINISTRATOR)
+    days = changes.get("retention_days")
+    current_days = load_settings().retention_days
+    preview = Preview(DestructiveAction.DELETE_ARCHIVED, (), dict(changes), "Shorten retention")
+    if days is None or (current_days is not None and days >= current_days):
+        return preview
+    counts = get_messages_older_than(days).values_list("broker__name", "vhost", "queue").annotate(Count("pk"))
+    period = format_count_with_noun(days, "day")
+    return replace(
+        preview,
+        losses=tuple(
+            Loss(broker, vhost, queue, count, detail=f"Archived from {broker}.", kind="archive")
+            for broker, vhost, queue, count in counts
+        ),
+        typed="delete",
+        notes=(f"Warren deletes these messages within an hour, and others {period} after they were archived.",),
+        undo="You cannot undo this.",
+    )
+
+
+def change_storage_settings(actor: Actor, changes: Mapping[str, Any], consent: Consent) -> None:
+    """Save the settings. Raises RefusedError or ConfirmationRequiredError."""
+    with act(actor, "letters.configure_storage", needs=Role.ADMINISTRATOR, subject="Message storage") as done:
+        allowance = require_confirmation(actor, preview_storage_change(actor, changes), consent)
+        done.add_details(**allowance.to_audit_log_details())
+        before = load_settings()
+        update_settings(**changes)
+        done.record_change({name: getattr(before, name) for name in changes}, changes)
+
+
+def delete_expired_messages() -> None:
+    _expire_messages(get_messages_past_ttl(), "the queue's TTL")
+    if days := load_settings().retention_days:
+        _expire_messages(get_messages_older_than(days), f"the retention of {format_count_with_noun(days, 'day')}")
+
+
+def _expire_messages(messages: QuerySet[ArchivedMessage], period: str) -> None:
+    actor = replace(get_startup_actor(), who=_EXPIRY)
+    messages = messages.exclude(segment__key__in=list_unreadable_keys())
+    for broker_id, vhost, queue, count in list(messages.values_list("broker", "vhost", "queue").annotate(Count("pk"))):
+        broker = Broker.objects.get(pk=broker_id)
+        intent = {"messages": count}
+        with act(actor, "letters.expire", needs=None, broker=broker, vhost=vhost, subject=queue, intent=intent) as done:
+            rows = messages.filter(broker=broker, vhost=vhost, queue=queue)
+            deleted = erase_messages(rows, Place.DISCARDED, _EXPIRY)
+            update_settings(expired_count=F("expired_count") + deleted)
+            done.detail = f"Deleted {format_message_count(deleted)} from the archive after {period}."

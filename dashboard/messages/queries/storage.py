@@ -1,0 +1,42 @@
+"""The usage and state of the archive and the undo copies."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from django.db.models import Sum
+
+from brokers.messages.archive.conversion import get_unconverted_rows
+from brokers.messages.archive.expiry import list_unreadable_keys
+from brokers.messages.archive.space import Space, load_settings, measure_archive_space, measure_undo_space
+from brokers.messages.archive.upkeep import describe_conversion_delay
+from brokers.messages.models import ArchiveSegment, ArchiveSettings, Compaction
+
+
+@dataclass(frozen=True, slots=True)
+class StorageStatus:
+    """`unencrypted` and `unreadable` are numbers of messages."""
+
+    settings: ArchiveSettings
+    archive: Space
+    undo: Space
+    unencrypted: int
+    conversion_delay: str
+    unreadable: int
+
+    @property
+    def needs_compaction(self) -> bool:
+        return not self.unencrypted and self.settings.compaction != Compaction.DONE
+
+
+def load_storage_status() -> StorageStatus:
+    unencrypted = get_unconverted_rows().count()
+    unreadable = ArchiveSegment.objects.filter(key__in=list_unreadable_keys())
+    return StorageStatus(
+        load_settings(),
+        measure_archive_space(),
+        measure_undo_space(),
+        unencrypted,
+        describe_conversion_delay() if unencrypted else "",
+        unreadable.aggregate(total=Sum("count", default=0))["total"],
+    )

@@ -1,0 +1,178 @@
+"""Erasure, merging, missing keys, and what older releases can see."""
+
+from __future__ import annotations
+
+import io
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from cryptography.fernet import Fernet
+from django.core.management import call_command
+from django.db import connection
+
+from brokers import clock
+from brokers.collect.disk import DiskSpace
+from brokers.messages import archive_storage, archiving, safety_copies
+from brokers.messages.archive import compaction, conversion, segments, space, upkeep
+from brokers.messages.archive.contents import erase_messages, load_contents, read_content
+from brokers.messages.errors import ArchiveFullError, MessageGoneError
+from brokers.messages.models import ArchivedMessage, ArchiveKey, ArchiveSegment, Place
+from dashboard.accounts.models import Role
+from dashboard.messages.actions.storage import delete_expired_messages
+from dashboard.messages.queries.storage import load_storage_status
+from tests.shell.api.conftest import make_api_client
+from tests.support.archive import archive_bodies, archive_like_1_1, list_segment_bodies, make_deliveries, read_body
+from tests.support.builders import make_user
+from tests.support.pages import signed_in
+
+ROWS = ArchivedMessage.objects.order_by("pk")
+
+
+def select_like_1_1() -> list[int]:
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT id FROM letters_inboxletter WHERE place IN ('here', 'leaving') ORDER BY id")
+        return [pk for (pk,) in cursor.fetchall()]
+
+
+def test_older_releases_select_only_unencrypted_rows(shop):
+    old = archive_like_1_1(shop, b"old")
+    archive_bodies(shop, [b"new"])
+    archive_bodies(shop, [b"copy"], place=Place.COPY)
+    assert space.count_messages_by_queue(shop.pk) == {("/", "dead"): 2}
+    for change in (
+        lambda: safety_copies.move_to_open_archive(safety_copies.get_safety_copies()),
+        lambda: archive_storage.claim_messages_for_sending(list(ROWS.all()), None),
+        lambda: ROWS.update(place=Place.HERE),
+        lambda: ROWS.last().save(),
+    ):
+        change()
+        assert select_like_1_1() == [old.pk]
+        assert space.count_messages_by_queue(shop.pk) == {("/", "dead"): 3}
+    assert list(map(read_body, ROWS.filter(place=Place.HERE))) == [b"old", b"new", b"copy"]
+    with pytest.raises(TypeError):
+        ArchivedMessage.objects.bulk_update(ROWS.all(), ["place"])
+
+
+def test_erased_content_is_gone_from_its_segment(shop):
+    archive_bodies(shop, [b"a", b"b", b"c"])
+    stale = ROWS.first()
+    assert archiving.discard_messages(ROWS[:1]) == 1
+    assert list_segment_bodies() == [b"b", b"c"]
+    with pytest.raises(MessageGoneError):
+        read_content(stale)
+    assert archiving.discard_messages(ROWS.all()) == 2
+    assert (ArchiveSegment.objects.count(), ArchiveKey.objects.count()) == (0, 0)
+
+
+def test_removing_a_broker_deletes_its_segments(shop):
+    archive_bodies(shop, [b"a"])
+    shop.delete()
+    assert not ArchiveSegment.objects.exists()
+
+
+def test_a_row_loaded_before_a_merge_keeps_its_content(shop):
+    for body in (b"a", b"b", b"c"):
+        archive_bodies(shop, [body])
+    stale = list(ROWS.all())
+    upkeep.merge_small_segments()
+    assert ArchiveSegment.objects.count() == 1
+    assert list(map(read_body, stale)) == [b"a", b"b", b"c"]
+
+
+@pytest.mark.gate
+def test_100_days_of_single_arrivals_leave_no_clutter(shop, set_day):
+    for day in range(0, 100, 5):
+        set_day(day)
+        archive_bodies(shop, [b"kept"])
+        erase_messages(ROWS.filter(pk__in=archive_bodies(shop, [b"sent"])), Place.REPLAYED)
+        expires_ms = clock.now_ms() + 7 * clock.DAY_MS
+        segments.write_segments(shop.pk, "/", "dead", make_deliveries([b"undo"]), job_id=1, expires_ms=expires_ms)
+        upkeep.maintain_archive()
+    assert list_segment_bodies() == [b"kept"] * 20 + [b"undo"] * 2
+    assert ArchiveSegment.objects.filter(job_id=None).count() == 1
+    assert ROWS.filter(place=Place.REPLAYED).count() == 6
+
+
+@pytest.mark.gate
+def test_concurrent_erasures_arrivals_and_merges_lose_and_revive_nothing(shop):
+    bodies = [b"%02d" % number for number in range(60)]
+    ids = archive_bodies(shop, bodies)
+
+    def work(first: int) -> None:
+        try:
+            for pk in ids[first::4]:
+                assert erase_messages(ROWS.filter(pk=pk), Place.REPLAYED) == 1
+                archive_bodies(shop, [b"new"])
+                upkeep.merge_small_segments()
+                kept = load_contents(ROWS.filter(pk__in=ids[3::4]))
+                assert [read_content(row).body for row in kept] == bodies[3::4]
+        finally:
+            connection.close()
+
+    with ThreadPoolExecutor(3) as pool:
+        list(pool.map(work, range(3)))
+    assert list_segment_bodies() == bodies[3::4] + [b"new"] * 45
+    assert space.count_messages_by_queue(shop.pk).total() == 60
+
+
+def test_a_missing_key_is_explained_and_drops_nothing(shop, settings, set_day):
+    ids = archive_bodies(shop, [b"a"], ttl_ms=0) + archive_bodies(shop, [b"b"])
+    old_keys = list(settings.WARREN_SECRET_KEYS)
+    settings.WARREN_SECRET_KEYS = [Fernet.generate_key().decode()]
+    admin = make_user("maya", Role.ADMINISTRATOR)
+    for response in (
+        signed_in(admin).get(f"/archive/messages/{ids[0]}"),
+        make_api_client(admin).call("GET", f"/brokers/{shop.pk}/inbox/{ids[0]}"),
+    ):
+        assert response.status_code == 409
+        assert "Add the old key" in response.text
+    set_day(1)
+    archive_bodies(shop, [b"rescued"])
+    upkeep.maintain_archive()
+    delete_expired_messages()
+    assert load_storage_status().unreadable == 2
+    settings.WARREN_SECRET_KEYS += old_keys
+    assert list(map(read_body, ROWS.all())) == [b"a", b"b", b"rescued"]
+
+
+@pytest.mark.gate
+def test_conversion_waits_for_older_processes_and_resumes_after_a_crash(shop, monkeypatch):
+    bodies = [b"a", b"b", b"c", b"d"]
+    ids = [archive_like_1_1(shop, body, queue=f"q{body[0] % 2}").pk for body in bodies]
+    sending = archive_like_1_1(shop, b"e", place=Place.LEAVING)
+    departed = archive_like_1_1(shop, b"", place=Place.REPLAYED)
+    with monkeypatch.context() as patch:
+        patch.setattr(upkeep, "describe_older_process", lambda: "Warren 1.1 is still running.")
+        upkeep.maintain_archive()
+    assert load_storage_status().unencrypted == 6
+    with monkeypatch.context() as patch:
+        patch.setattr(segments, "SEGMENT_MESSAGES", 2)
+        conversion.convert_next_batch()
+        patch.setattr(conversion, "update_settings", lambda **_: 1 / 0)
+        with pytest.raises(ZeroDivisionError):
+            upkeep.maintain_archive()
+    assert select_like_1_1() == [*ids[2:], sending.pk]
+    upkeep.maintain_archive()
+    assert select_like_1_1() == [sending.pk]
+    assert (
+        list(map(read_body, ROWS.filter(pk__in=ids, place=Place.HERE, doubt=None))) == list_segment_bodies() == bodies
+    )
+    assert not ROWS.get(pk=departed.pk).plain_properties
+
+
+@pytest.mark.gate
+def test_a_large_database_is_compacted_only_on_request(shop, monkeypatch):
+    monkeypatch.setattr(compaction, "AUTOMATIC_BYTES", 0)
+    archive_like_1_1(shop, b"a")
+    upkeep.maintain_archive()
+    assert load_storage_status().needs_compaction
+    call_command("compact_database", stdout=io.StringIO())
+    assert not load_storage_status().needs_compaction
+
+
+def test_low_disk_space_stops_archiving_but_not_safety_copies(shop, monkeypatch):
+    monkeypatch.setattr(space, "get_disk_space", lambda: DiskSpace("/data", free=110 << 20, least=100 << 20))
+    with pytest.raises(ArchiveFullError, match="disk is almost full"):
+        space.require_archive_space()
+    safety_copies.store_safety_copies(shop, "/", "dead", [(*make_deliveries([b"a"]), "")], "")
+    assert list_segment_bodies() == [b"a"]
