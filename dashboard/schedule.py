@@ -178,6 +178,13 @@ TASKS = (
         brokers="brokers.auto_scans.due_check.list_due_broker_ids",
     ),
     PeriodicTask(
+        name="brokers.auto_scans.tasks.start_collecting",
+        label="Dead-letter collecting",
+        run="brokers.auto_scans.collecting.schedule.start_collecting",
+        interval_s=1,
+        brokers="brokers.auto_scans.due_check.list_collecting_broker_ids",
+    ),
+    PeriodicTask(
         name="brokers.probe.tasks.probe_due",
         label="Scheduled flow probe",
         run="brokers.probe.services.run_scheduled_probe",

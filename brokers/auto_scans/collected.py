@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from django.db.models import Count, QuerySet
+from django.db.models import QuerySet
 
 from brokers.auto_scans.models import AutoScanSchedule, CollectedQueue, FollowMode
-from brokers.messages.archive_storage import get_stored_messages
+from brokers.messages.archive.space import count_messages_by_queue
 from brokers.registry.models import Broker
 
 
@@ -23,9 +23,8 @@ def load_collected_counts(broker: Broker) -> dict[tuple[str, str], int]:
     queues = list(get_collected_queues().filter(broker=broker).values_list("vhost", "queue"))
     if not queues:
         return {}
-    rows = get_stored_messages().filter(broker=broker).values_list("vhost", "queue").annotate(Count("pk"))
-    counts = {(vhost, queue): count for vhost, queue, count in rows}
-    return {key: counts.get(key, 0) for key in queues}
+    counts = count_messages_by_queue(broker.pk)
+    return {key: counts[key] for key in queues}
 
 
 def request_collecting(broker_id: int, vhost: str, queue: str) -> None:

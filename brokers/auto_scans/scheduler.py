@@ -16,6 +16,7 @@ from django.db import transaction
 
 from brokers import clock
 from brokers.auto_scans import budget, give_way, safety
+from brokers.auto_scans.collected import get_collected_queues
 from brokers.auto_scans.due_check import find_due_rules
 from brokers.auto_scans.models import AutoScanQueue, AutoScanSchedule
 from brokers.jobs.models import ACTIVE, LIVE, Job, JobState
@@ -93,7 +94,10 @@ def _observe_covered_queues(broker: Broker, snapshot: LatestSnapshot) -> Iterato
     in_use = set(
         Job.objects.filter(match_unindexed("broker", broker.pk), state__in=LIVE).values_list("source", flat=True)
     )
+    collected = set(get_collected_queues().filter(broker=broker).values_list("vhost", "queue"))
     for index, queue in enumerate(table.objects):
+        if (queue.vhost, queue.name) in collected:
+            continue
         detail = msgspec.json.decode(queue.detail or b"{}", type=QueueDetail)
         if not detail.is_dead_letter_queue or not any(rule.matches(queue.vhost, queue.name) for rule in rules):
             continue

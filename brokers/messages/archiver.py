@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 from brokers import clock
 from brokers.messages import archive_storage, peeking, queue_lock, safety_copies
+from brokers.messages.archive import space
 from brokers.messages.archive_notes import ArchiveNote, Doubt
 from brokers.messages.consumer_channel import ConsumerChannel
+from brokers.messages.content import load_content_reader
+from brokers.messages.errors import ArchiveFullError
 from brokers.messages.facts import QueueInfo
 from brokers.messages.identity import hash_message
 from brokers.messages.memory_budget import REPLAY_SHARE
@@ -16,7 +21,7 @@ from brokers.messages.peek_planning import CrashProtection, PeekPlan, QueuePrope
 from brokers.messages.peek_planning import build_peek_plan as plan_of
 from brokers.messages.read_decision import refresh_queue_counts
 from brokers.messages.reader import Reader
-from brokers.messages.replay.departures import load_redelivery_tracker
+from brokers.messages.replay.departures import RedeliveryCheckResult, load_redelivery_tracker
 from brokers.messages.replay.ledger import MessageOutcome
 from brokers.rabbitmq.amqp.channel import Delivery
 from brokers.rabbitmq.amqp.connection import Connection
@@ -44,6 +49,15 @@ class ArchiveResult:
     fewer: str = ""
 
 
+class _Pending(NamedTuple):
+    """A message that is waiting to be stored."""
+
+    consumer: ConsumerChannel
+    message: Delivery
+    digest: bytes
+    note: ArchiveNote
+
+
 class Archiver:
     def __init__(
         self,
@@ -54,18 +68,29 @@ class Archiver:
         info: QueueInfo,
         plan: PeekPlan,
         hold: queue_lock.QueueLock,
+        *,
+        classify: Callable[[Delivery, bytes], RedeliveryCheckResult] | None = None,
+        ttl_ms: int | None = None,
     ) -> None:
+        """Raises ArchiveFullError. The messages expire from the archive after `ttl_ms`."""
         self.result = ArchiveResult(info.facts, plan)
         self._broker, self._vhost, self._queue, self._by_whom = broker, vhost, queue, by_whom
         self._info = info
         self._hold = hold
-        self._departures = load_redelivery_tracker(broker, vhost, queue)
-        # Messages waiting to be stored, each with its note.
-        self._ready: deque[tuple[ConsumerChannel, Delivery, ArchiveNote]] = deque()
+        self._classify = classify or load_redelivery_tracker(broker, vhost, queue).classify
+        self._ttl_ms = ttl_ms
+        self._content_reader = load_content_reader(queue)
+        self._free_bytes = space.require_archive_space()
+        self._ready: deque[_Pending] = deque()
         self._redelivered: list[Delivery] = []
 
-    def run(self, connection: Connection, at_most_s: float | None) -> None:
-        """Archive messages until the requested number is reached. Raises BrokerError or QueueBusyError."""
+    def run(
+        self, connection: Connection, at_most_s: float | None, must_stop: Callable[[], bool] = lambda: False
+    ) -> None:
+        """Archive messages until the requested number is reached. Raises BrokerError or QueueBusyError.
+
+        To stop early, this still stores the messages that were already delivered, because a requeue can destroy them.
+        """
         result, began = self.result, clock.monotonic()
         result.facts = refresh_queue_counts(connection, self._queue, self._info).facts
         ready = result.facts.ready
@@ -85,11 +110,13 @@ class Archiver:
                     self._handle_delivered_message(reader, came[0], message)
                 self._store_and_ack_safety_copies(reader, came[0])
             self._store_and_ack_messages(reader)
-            if at_most_s is not None and clock.monotonic() - began > at_most_s and reader.left > 0:
-                result.fewer = (
-                    f"Archiving stopped after {at_most_s:.0f} s. The remaining messages are still in the queue."
-                )
-                reader.stop()
+            elapsed_s = clock.monotonic() - began
+            is_over = must_stop() or (at_most_s is not None and elapsed_s > at_most_s)
+            if reader.left > 0:
+                stopped = f"Archiving stopped after {elapsed_s:.0f} s. The remaining messages are still in the queue."
+                result.fewer = result.fewer or (stopped if is_over else self._explain_lack_of_space())
+                if result.fewer:
+                    reader.stop()
             self._hold.renew_if_due()
         reader.requeue_held_messages()
         self._hold.record_requeued_messages(max(0, self._hold.requeued_count - len(result.ids) - result.again))
@@ -97,13 +124,23 @@ class Archiver:
             rows = archive_storage.get_unacknowledged_messages(self._broker, self._vhost, self._queue)
             archive_storage.update_in_batches(rows.filter(read_since=True), acknowledged=True)
 
+    def _explain_lack_of_space(self) -> str:
+        """Return an empty string if the archive has space left."""
+        if self._free_bytes <= 0:
+            try:
+                self._free_bytes = space.require_archive_space()
+            except ArchiveFullError as error:
+                return f"{error.detail} {error.remedy}"
+        return ""
+
     def _handle_delivered_message(self, reader: Reader, consumer: ConsumerChannel, message: Delivery) -> None:
-        times = archive_storage.read_delivery_count(message)
         if self.result.plan.guard is CrashProtection.HEAD_FIRST:
+            times = archive_storage.read_delivery_count(message)
             # The first message's delivery count determines how many can safely be read at once.
             self.result.plan = plan_of(replace(self._info.facts, highest_count=times or 0))
             reader.set_prefetch(peeking.compute_prefetch(self.result.plan, self._info))
-        verdict = self._departures.classify(message, hash_message(message))
+        digest = hash_message(message)
+        verdict = self._classify(message, digest)
         if verdict.outcome in {MessageOutcome.SENT, MessageOutcome.SENT_BEFORE}:
             # Probably only the ack was lost, but this may also be another message with the same ID.
             reader.request_more_messages(1)
@@ -113,7 +150,7 @@ class Archiver:
         if verdict.outcome is not None:
             self.result.doubtful += 1
             doubt = Doubt.SENT if verdict.outcome is MessageOutcome.HELD else Doubt.ARCHIVED_BEFORE
-        self._ready.append((consumer, message, ArchiveNote(doubt=doubt)))
+        self._ready.append(_Pending(consumer, message, digest, ArchiveNote(doubt=doubt)))
 
     def _store_and_ack_safety_copies(self, reader: Reader, consumer: ConsumerChannel) -> None:
         if not self._redelivered:
@@ -126,14 +163,22 @@ class Archiver:
 
     def _store_and_ack_messages(self, reader: Reader) -> None:
         while self._ready:
-            consumer, size = self._ready[0][0], 0
-            batch: list[tuple[ConsumerChannel, Delivery, ArchiveNote]] = []
-            while self._ready and self._ready[0][0] is consumer and len(batch) < _BATCH and size < _BATCH_BYTES:
+            consumer = self._ready[0].consumer
+            size = 0
+            batch: list[_Pending] = []
+            while self._ready and self._ready[0].consumer is consumer and len(batch) < _BATCH and size < _BATCH_BYTES:
                 batch.append(self._ready.popleft())
-                size += batch[-1][1].size
-            messages, notes = [message for _, message, _ in batch], [note for _, _, note in batch]
-            rows = archive_storage.store_messages(
-                self._broker, self._vhost, self._queue, messages, self._by_whom, notes
+                size += batch[-1].message.size
+            self.result.ids += archive_storage.insert_messages(
+                self._broker,
+                self._vhost,
+                self._queue,
+                [one.message for one in batch],
+                self._by_whom,
+                [one.note for one in batch],
+                ttl_ms=self._ttl_ms,
+                digests=[one.digest for one in batch],
+                reader=self._content_reader,
             )
-            self.result.ids += [row.pk for row in rows]
-            reader.acknowledge(consumer, [message.tag for message in messages])
+            self._free_bytes -= size + len(batch) * space.ROW_BYTES
+            reader.acknowledge(consumer, [one.message.tag for one in batch])

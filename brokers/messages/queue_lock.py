@@ -18,7 +18,7 @@ from django.db import IntegrityError, transaction
 from django.db.models import Q
 
 from brokers import clock, leases
-from brokers.auto_scans.give_way import suspend_auto_scans
+from brokers.auto_scans.give_way import suspend_auto_scans, suspend_collecting
 from brokers.jobs.models import Job, JobState
 from brokers.leases import Lease
 from brokers.messages import archive_storage, safety_net
@@ -47,6 +47,8 @@ _RENEW_S = 15.0
 _TELL_S = 1.0
 _RECORD_EVERY_MS = 5_000
 _PATIENCE_S = 5.0
+# Collecting pauses for this long, and then for as long as the queue is locked.
+_LOCKED_WITHIN_MS = 3_000
 _RESCUED = (
     "RabbitMQ removed this message from the queue while Warren was reading, and would have dropped or dead-lettered it."
 )
@@ -189,6 +191,15 @@ class QueueLock:
             self.try_renew()
         return [message.pk for message in stored]
 
+    def record_acks_as_received(self) -> None:
+        """Call this after the reader's channels have closed cleanly.
+
+        Messages in doubt stay in doubt, because only archiving can detect whether they were redelivered.
+        """
+        if self.try_renew():
+            unacknowledged = archive_storage.get_unacknowledged_messages(self.broker, self._row.vhost, self._row.queue)
+            archive_storage.update_in_batches(unacknowledged.filter(read_since=None), acknowledged=True)
+
     def release(self) -> None:
         """Delete the temporary policy and release the lock.
 
@@ -222,6 +233,7 @@ def lock_queue(broker: Broker, vhost: str, queue: str, *, job_id: int | None = N
     if job is not None and job.pk != job_id:
         raise QueueBusyError(f"Job {job.pk} is using {queue}. Pause the job, or wait for it to end.")
     suspend_auto_scans(broker.pk, vhost, queue)
+    suspend_collecting(broker.pk, vhost, queue, _LOCKED_WITHIN_MS)
     row, lease = _acquire_lease(broker, vhost, queue, job_id)
     hold = QueueLock(broker, row, lease)
     try:
@@ -229,18 +241,14 @@ def lock_queue(broker: Broker, vhost: str, queue: str, *, job_id: int | None = N
         # Remove any guard left by a crashed process.
         hold.remove_temporary_policy()
         yield hold
-        # After a clean exit the connection is closed, so the broker has received every ack. Messages in doubt stay in
-        # doubt, because only archiving can detect whether they were redelivered.
-        if hold.try_renew():
-            unacknowledged = archive_storage.get_unacknowledged_messages(broker, vhost, queue)
-            archive_storage.update_in_batches(unacknowledged.filter(read_since=None), acknowledged=True)
+        hold.record_acks_as_received()
     finally:
         hold.release()
 
 
 @contextmanager
 def lock_idle_queue(broker: Broker, vhost: str, queue: str, lease_ms: int) -> Iterator[QueueLock]:
-    """Lock a queue for a read that neither sets a policy nor archives. The lock expires after `lease_ms`.
+    """Lock a queue for an automatic read, which sets no policy. The lock expires after `lease_ms`.
 
     Set the lock's `is_reading` before the first delivery.
 

@@ -36,6 +36,8 @@ _IN_ARCHIVE: Final = "This message is already in the archive."
 _SENT_FROM_ARCHIVE: Final = "This message, or an identical one, was already sent from the archive."
 _MAY_BE_IN_ARCHIVE: Final = "This message may already be in the archive."
 _WAS_IN_ARCHIVE: Final = "This message may have been archived before."
+# A classic queue writes its acks in batches of about 2,048.
+_MAX_LOST_ACKS: Final = 20_000
 # In these states, the archive no longer has the content and no replay has sent it.
 _CONTENT_LOST: Final = (Place.PUT_BACK, Place.DISCARDED)
 
@@ -132,6 +134,38 @@ def load_redelivery_tracker(
         departed.doubted = load_possibly_sent_messages(broker, vhost, queue, job_id)
         for digest, verdict in _classify_archived_messages(broker, vhost, queue, restarted_ms, later=later):
             departed.add_possible_redelivery(digest, verdict)
+    return departed
+
+
+def load_recent_departures(
+    broker: Broker, vhost: str, queue: str, drained_ms: int, restarted_ms: int
+) -> RedeliveryTracker:
+    """Build a tracker for a locked queue that was emptied at `drained_ms`. Its cost doesn't grow with the archive.
+
+    Only an interruption or a restart since then can have brought messages back.
+    """
+    departed = RedeliveryTracker()
+    if restarted_ms < drained_ms:
+        restarted_ms = 0
+    jobs = Job.objects.filter(kind=REPLAY, source=build_queue_lock_key(broker.pk, vhost, queue))
+    recent = jobs.exclude(ended_ms__lt=drained_ms - (clock.DAY_MS if restarted_ms else 0))
+    has_read_queue = False
+    for job in recent.order_by("pk"):
+        if job.params.get("target", {}).get("is_put_back"):
+            _forget_messages_put_back(departed, job)
+        elif not job.params.get("inbox"):
+            has_read_queue = True
+            for line in _iter_redeliverable_messages(job, restarted_ms):
+                departed.add_possible_redelivery(line.entry.digest, _build_already_sent_result(job))
+    if has_read_queue:
+        departed.doubted = load_possibly_sent_messages(broker, vhost, queue)
+    rows = ArchivedMessage.objects.filter(broker=broker, vhost=vhost, queue=queue).values_list("digest", "place")
+    found = list(rows.filter(acknowledged=False, read_since=True))
+    if restarted_ms:
+        found += rows.filter(acknowledged=True, archived_ms__lte=restarted_ms).order_by("-archived_ms")[:_MAX_LOST_ACKS]
+    for digest, place in found:
+        if place != Place.COPY:
+            departed.add_possible_redelivery(bytes(digest), _classify_archived_message(place, later=False))
     return departed
 
 

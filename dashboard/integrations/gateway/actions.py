@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from typing import Any, Final, Protocol
 
-from brokers.auto_scans.give_way import suspend_auto_scans
+from brokers.auto_scans.give_way import suspend_auto_scans, suspend_collecting
 from brokers.messages.facts import fetch_queue_info
 from brokers.messages.memory_budget import count_messages_that_fit
 from brokers.messages.peek_descriptions import describe_peek
@@ -79,6 +79,7 @@ def send_and_audit_broker_request(
             if route.action in _EMPTIES:
                 check_no_active_replay(broker, vhost, names["name"])
                 suspend_auto_scans(broker.pk, vhost, names["name"])
+                suspend_collecting(broker.pk, vhost, names["name"])
             if route.action in _REMOVALS:
                 record_proxied_removal(broker, done.entry_id, route.action, {"vhost": vhost, **names})
             answer = call()

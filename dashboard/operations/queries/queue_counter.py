@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any, Final, Self
 
 from brokers import clock
-from brokers.auto_scans.give_way import suspend_auto_scans
+from brokers.auto_scans.give_way import suspend_auto_scans, suspend_collecting
 from brokers.rabbitmq.amqp.channel import Channel
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import BrokerError, ForbiddenError, ServerSideError, UnauthorizedError
@@ -168,6 +168,7 @@ class QueueCounter:
         vhost, name, kind = queue["vhost"], queue["name"], queue.get("type", "classic")
         if queue.get("state") in {"down", "crashed", "stopped", "minority"}:
             return QueueCount(None, None, None)
+        suspend_collecting(self.broker.pk, vhost, name)
         was_scanned = suspend_auto_scans(self.broker.pk, vhost, name)
         ready, consumers = self._fetch_counts_by_passive_declare(queue)
         if kind == "stream":
