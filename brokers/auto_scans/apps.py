@@ -1,9 +1,15 @@
 """Django app configuration for automatic scans."""
 
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
 from django.apps import AppConfig
-from django.utils.module_loading import import_string
 
 from brokers.auto_scans.collecting import COLLECT
+
+if TYPE_CHECKING:
+    from brokers.jobs.running_job import RunningJob
 
 
 class AutoScansConfig(AppConfig):
@@ -13,6 +19,10 @@ class AutoScansConfig(AppConfig):
     def ready(self) -> None:
         from brokers.jobs.kinds import register_job_kind  # noqa: PLC0415 - it imports models
 
-        # The job's code is imported lazily to keep startup fast.
-        run = "brokers.auto_scans.collecting.job.run_collecting"
-        register_job_kind(COLLECT, lambda running: import_string(run)(running))
+        register_job_kind(COLLECT, _run_collecting)
+
+
+def _run_collecting(running: RunningJob) -> None:
+    from brokers.auto_scans.collecting.job import run_collecting  # noqa: PLC0415 - keeps startup fast
+
+    run_collecting(running)

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from fnmatch import fnmatchcase
+from functools import cached_property
 from typing import ClassVar
 
 from django.db import models
 
 from brokers.registry.models import Broker
+from brokers.units.patterns import unescape_glob
 
 
 class FollowMode(models.TextChoices):
@@ -33,6 +35,12 @@ class AutoScanRule(models.Model):
         constraints: ClassVar[list[models.BaseConstraint]] = [
             models.UniqueConstraint(fields=["broker", "vhost", "queue"], name="auto_scan_rule"),
         ]
+
+    @cached_property
+    def only_queue(self) -> tuple[str, str] | None:
+        """The vhost and queue, if neither pattern has a wildcard."""
+        names = unescape_glob(self.vhost), unescape_glob(self.queue)
+        return names if all(names) else None
 
     def matches(self, vhost: str, queue: str) -> bool:
         return fnmatchcase(vhost, self.vhost) and fnmatchcase(queue, self.queue)

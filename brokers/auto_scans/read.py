@@ -18,7 +18,7 @@ from brokers.jobs.models import LIVE, Job
 from brokers.jobs.running_job import Reason, RunningJob, StopJob
 from brokers.messages import facts, peeking, queue_lock
 from brokers.messages.archive_storage import read_delivery_count
-from brokers.messages.memory_budget import MemoryLimit, SharedMemoryBudget
+from brokers.messages.memory_budget import MINIMUM, MemoryBudget, MemoryLimit, SharedMemoryBudget
 from brokers.messages.peek_planning import RequeueMethod, build_peek_plan
 from brokers.messages.queue_counts import wait_for_requeue
 from brokers.messages.replay.replay_job import build_queue_lock_key
@@ -78,6 +78,35 @@ def read_whole_queue(
     return report
 
 
+def predict_memory_obstacle(broker: Broker, info: facts.QueueInfo) -> safety.Obstacle | None:
+    """Return an obstacle if the queue's ready messages exceed the budget for broker memory."""
+    count = info.facts.ready or 0
+    if MemoryBudget().estimate_cost(count, count * (info.mean_size or 0)) <= MINIMUM:
+        return None
+    try:
+        _compute_size_limit(broker, info, count)
+    except _UnsafeError as error:
+        return error.obstacle
+    except queue_lock.QueueBusyError:
+        return safety.LOW_MEMORY
+    return None
+
+
+def _compute_size_limit(broker: Broker, info: facts.QueueInfo, count: int) -> int:
+    """Return how many bytes the messages may have in total, and raise if they are expected to have more."""
+    # Nothing is reserved, so that users' reads keep their whole share.
+    memory = SharedMemoryBudget(broker, info, budget.HEADROOM_SHARE)
+    allowance, limit = memory.fetch_allowance()
+    if limit in {MemoryLimit.ALARM, MemoryLimit.LOW}:
+        raise _UnsafeError(safety.LOW_MEMORY)
+    max_size = (min(allowance, budget.MAX_MEMORY) - memory.estimate_cost(count, 0)) // memory.estimate_cost(0, 1)
+    if count * (info.mean_size or _ASSUMED_SIZE) <= max_size:
+        return max_size
+    if limit is MemoryLimit.SHARED:
+        raise queue_lock.QueueBusyError("Other reads are using the broker’s memory.")
+    raise _UnsafeError(safety.UNKNOWN_MEMORY if limit is MemoryLimit.UNKNOWN else safety.TOO_LARGE)
+
+
 class _Read:
     def __init__(self, running: RunningJob, broker: Broker, lease: leases.Lease) -> None:
         self.messages: list[Delivery] = []
@@ -111,7 +140,7 @@ class _Read:
             raise _UnsafeError(obstacle)
         if not ready:
             return
-        max_size = self._compute_size_limit(info, ready)
+        max_size = _compute_size_limit(self._broker, info, ready)
         hold.is_reading = True
         self._check_in(hold)
         if info.facts.queue_type == "quorum":
@@ -131,20 +160,6 @@ class _Read:
                 channel.close()
                 wait_for_requeue(connection, self._queue, ready)
             self._lease.renew(held_ms=clock.now_ms())
-
-    def _compute_size_limit(self, info: facts.QueueInfo, count: int) -> int:
-        """Return how many bytes the messages may have in total, and raise if they are expected to have more."""
-        # Nothing is reserved, so that users' reads keep their whole share.
-        memory = SharedMemoryBudget(self._broker, info, budget.HEADROOM_SHARE)
-        allowance, limit = memory.fetch_allowance()
-        if limit in {MemoryLimit.ALARM, MemoryLimit.LOW}:
-            raise _UnsafeError(safety.LOW_MEMORY)
-        max_size = (min(allowance, budget.MAX_MEMORY) - memory.estimate_cost(count, 0)) // memory.estimate_cost(0, 1)
-        if count * (info.mean_size or _ASSUMED_SIZE) <= max_size:
-            return max_size
-        if limit is MemoryLimit.SHARED:
-            raise queue_lock.QueueBusyError("Other reads are using the broker’s memory.")
-        raise _UnsafeError(safety.UNKNOWN_MEMORY if limit is MemoryLimit.UNKNOWN else safety.TOO_LARGE)
 
     def _receive(self, connection: Connection, channel: Channel, hold: queue_lock.QueueLock, max_size: int) -> None:
         counting = connection.get_request_channel()

@@ -19,6 +19,7 @@ class Obstacle(NamedTuple):
 
 
 ARCHIVE_REMEDY: Final = "Move its messages to the archive."
+POLICY_REMEDY: Final = "Remove the limit with a policy for this queue alone."
 _RETRIES: Final = "Warren will try again."
 CONSUMERS: Final = Obstacle(
     "The queue has consumers, and a scan would withhold messages from them.", "Scans resume when it has none."

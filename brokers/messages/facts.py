@@ -90,11 +90,16 @@ def fetch_queue_info(broker: Broker, vhost: str, queue: str, max_count: int) -> 
     return replace(info, facts=facts, mean_size=_compute_mean_size(record), record=record)
 
 
-def fetch_reported_queue_info(broker: Broker, vhost: str, queue: str, max_count: int) -> QueueInfo:
-    """Fetch a queue's details like `fetch_queue_info`, but without regard to automatic scans."""
-    overview = _get_api_as_monitoring_user(broker).fetch_overview()
+def fetch_reported_queue_info(
+    broker: Broker, vhost: str, queue: str, max_count: int, sibling: QueueInfo | None = None
+) -> QueueInfo:
+    """Fetch a queue's details like `fetch_queue_info`, but without regard to automatic scans.
+
+    `sibling` is a queue in the same vhost that was just fetched. Reusing its policies saves three requests.
+    """
+    overview = sibling.overview if sibling else _get_api_as_monitoring_user(broker).fetch_overview()
     management, reported = _fetch_queue_as_either_user(broker, vhost, queue)
-    policies = VhostPolicies.fetch(management, vhost, _get_version(overview))
+    policies = sibling.policies if sibling else VhostPolicies.fetch(management, vhost, _get_version(overview))
     record = policies.apply_to_queue(reported)
     version = _get_cluster_version(broker, _get_version(overview))
     arguments, policy = record.declared_arguments, record.effective_policy or {}

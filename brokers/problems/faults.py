@@ -17,6 +17,7 @@ ADVICE_PREFIX, FINDING_PREFIX = "advice.", "permissions."
 # Followed by the ID of a failure group.
 FAILURE_PREFIX = "failure."
 SCANS_STOPPED = "scans_stopped"
+COLLECTING_STOPPED = "collecting_stopped"
 ACCESS_REFUSED = "permissions.refused_after_change"
 LINK_DOWN = "link_down"
 SHOVEL_UNLISTED = "shovel_unlisted"
@@ -64,8 +65,10 @@ class ProblemIdentity(NamedTuple):
 
     @property
     def is_queue_condition(self) -> bool:
-        """Whether the problem is about a queue itself, rather than about its scans."""
-        return self.kind == "queue" and not self.is_failure_group and self.code != SCANS_STOPPED
+        """Whether the problem is about a queue itself, rather than about how Warren follows it."""
+        return (
+            self.kind == "queue" and not self.is_failure_group and self.code not in {SCANS_STOPPED, COLLECTING_STOPPED}
+        )
 
 
 # Health checks that are missing here use their own code.

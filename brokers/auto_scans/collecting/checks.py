@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from brokers.auto_scans.safety import Obstacle
+from brokers.auto_scans.safety import POLICY_REMEDY, Obstacle
 from brokers.jobs.models import LIVE, Job
 from brokers.messages.archive import segments, space
 from brokers.messages.errors import ArchiveFullError
@@ -29,7 +29,6 @@ from brokers.topology.reading import Topology, get_recent_topology
 MAX_INTERRUPTIONS: Final = 5
 
 _RETRIES: Final = "Warren will try again."
-POLICY_REMEDY: Final = "Remove the limit with a policy for this queue."
 DISK_FULL: Final = Obstacle("Warren’s disk is full.", "Free up disk space.")
 UNREADABLE_KEY: Final = Obstacle(
     "Warren can’t decrypt the messages that it has stored.", "Add the missing key to the key list, and restart Warren."
@@ -40,12 +39,12 @@ RETRY_QUEUE: Final = Obstacle(
     "Collect the queue in which the messages end up.",
 )
 REPLAYING: Final = Obstacle("A job is using the queue.", "Collecting resumes when the job ends or is canceled.")
-MISSING: Final = Obstacle("The queue doesn’t exist.", "Collecting resumes if it is declared again.")
+MISSING: Final = Obstacle("The queue doesn’t exist.", "Declare the queue.")
 NOT_RUNNING: Final = Obstacle("The queue is not running.", _RETRIES)
 FAILED: Final = Obstacle("The last attempt failed.", f"{_RETRIES} The worker’s log has the error.")
 LEFTOVER_POLICY: Final = Obstacle("Warren could not remove a peek’s temporary policy.", _RETRIES)
 NOT_DEAD_LETTERS: Final = Obstacle(
-    "The queue is no longer a dead-letter queue.", "Mark it as a dead-letter queue, or stop collecting it."
+    "Warren doesn’t treat this as a dead-letter queue.", "If it is one, mark it as a dead-letter queue."
 )
 INTERRUPTED: Final = Obstacle(
     f"Collecting was interrupted {MAX_INTERRUPTIONS} times in a row, and could use up the queue’s delivery limit.",
@@ -72,14 +71,21 @@ def find_obstacle_in_records(broker: Broker, vhost: str, queue: str) -> Obstacle
         return REPLAYING
     if find_leftover_temporary_policy(broker, vhost, queue):
         return LEFTOVER_POLICY
+    return find_obstacle_in_role(broker, vhost, queue)
+
+
+def find_obstacle_in_role(broker: Broker, vhost: str, queue: str) -> Obstacle | None:
+    """Return an obstacle if the last poll showed that this isn't a dead-letter queue."""
     polled = broker.objects_seen.filter(kind=Kind.QUEUE, vhost=vhost, name=queue, gone_ms=None).first()
     detail = msgspec.json.decode(bytes(polled.detail if polled else b"") or b"{}", type=QueueDetail)
     is_known = detail.type is not None and not detail.role_unknown
-    return NOT_DEAD_LETTERS if is_known and not detail.is_dead_letter_queue else None
+    if not is_known or detail.is_dead_letter_queue:
+        return None
+    return RETRY_QUEUE if detail.waits else NOT_DEAD_LETTERS
 
 
 def _uses_queue(spec: Spec) -> bool:
-    return not spec.from_archive
+    return not spec.from_archive or (spec.target.is_put_back and spec.target.requires_publishing)
 
 
 def find_obstacle_in_settings(broker: Broker, vhost: str, queue: str, info: QueueInfo) -> Obstacle | None:

@@ -74,7 +74,7 @@ def _select_watched_queues(session: Session, rows: list[CollectedQueue]) -> list
 
 def _may_have_messages(session: Session, row: CollectedQueue) -> bool:
     try:
-        return session.connect(row.vhost).get_request_channel().fetch_queue_counts(row.queue.encode())[0] > 0
+        return session.fetch_counts(row.vhost, row.queue)[0] > 0
     except BrokerError as error:
         # The queue's turn reports the error if it persists.
         logger.info("Could not count the messages in %s: %s", row.queue, error.detail)

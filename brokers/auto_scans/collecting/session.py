@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import logging
 import math
+import sys
 from dataclasses import dataclass
 from typing import Final
 
 from brokers import clock
-from brokers.messages.facts import QueueInfo
+from brokers.messages.facts import QueueInfo, fetch_reported_queue_info
 from brokers.messages.replay.departures import RedeliveryTracker, fetch_last_restart_ms
 from brokers.rabbitmq.amqp.connection import Connection, connect
 from brokers.rabbitmq.errors import BrokerError
@@ -19,6 +20,7 @@ logger = logging.getLogger(__name__)
 
 # Each vhost needs its own connection, and hosted brokers allow few.
 _MAX_CONNECTIONS: Final = 3
+_POLICIES_MS: Final = 2_000
 _UPTIME_S: Final = 5.0
 
 
@@ -35,12 +37,15 @@ class QueueMemo:
 
 
 class Session:
-    def __init__(self, broker: Broker) -> None:
+    def __init__(self, broker: Broker, connection_name: str = "Warren: collecting") -> None:
         self.broker = broker
+        self._connection_name = connection_name
         # By the ID of the `CollectedQueue`.
         self.memos: dict[int, QueueMemo] = {}
         # By vhost, least recently used first.
         self.connections: dict[str, Connection] = {}
+        self._sibling: QueueInfo | None = None
+        self._sibling_ms = 0
         self._restarted_ms: int | None = None
         self._uptime_fetched_at = -math.inf
 
@@ -50,7 +55,7 @@ class Session:
         if connection is None:
             if len(self.connections) >= _MAX_CONNECTIONS:
                 self.disconnect(next(iter(self.connections)))
-            connection = connect(get_amqp_address(self.broker, vhost), "Warren: collecting")
+            connection = connect(get_amqp_address(self.broker, vhost), self._connection_name)
             self._uptime_fetched_at = -math.inf
         self.connections[vhost] = connection
         return connection
@@ -70,6 +75,20 @@ class Session:
             except BrokerError as error:
                 logger.info("Lost an idle connection to %s: %s", self.broker.name, error.detail)
                 self.disconnect(vhost)
+
+    def fetch_counts(self, vhost: str, queue: str) -> tuple[int, int]:
+        """Return the live numbers of ready messages and consumers. Raises BrokerError."""
+        return self.connect(vhost).get_request_channel().fetch_queue_counts(queue.encode())
+
+    def fetch_queue_info(self, vhost: str, queue: str, changed_ms: int = 0) -> QueueInfo:
+        """Reuse the vhost's policies if they were just fetched, and after `changed_ms`. Raises BrokerError."""
+        now_ms = clock.now_ms()
+        is_recent = max(changed_ms, now_ms - _POLICIES_MS) < self._sibling_ms <= now_ms
+        if is_recent and self._sibling and self._sibling.record.vhost == vhost:
+            return fetch_reported_queue_info(self.broker, vhost, queue, sys.maxsize, self._sibling)
+        self._sibling = fetch_reported_queue_info(self.broker, vhost, queue, sys.maxsize)
+        self._sibling_ms = now_ms
+        return self._sibling
 
     def fetch_last_restart_ms(self) -> int | None:
         if clock.monotonic() - self._uptime_fetched_at > _UPTIME_S:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import sys
 from dataclasses import dataclass
 from typing import Final
 
@@ -117,7 +116,7 @@ class _Turn:
             return obstacle
         info = self.memo.info
         if info is None or ready > _FEW or clock.monotonic() - self.memo.checked_at > _SETTINGS_S:
-            info = facts.fetch_reported_queue_info(self._broker, row.vhost, row.queue, sys.maxsize)
+            info = self._session.fetch_queue_info(row.vhost, row.queue, row.confirmed_ms)
             if obstacle := self._find_obstacle(info):
                 return obstacle
             self.memo.info = info
@@ -173,8 +172,7 @@ class _Turn:
             clock.sleep(0.02)
 
     def _fetch_counts(self) -> tuple[int, int]:
-        channel = self._session.connect(self._row.vhost).get_request_channel()
-        return channel.fetch_queue_counts(self._row.queue.encode())
+        return self._session.fetch_counts(self._row.vhost, self._row.queue)
 
     def _classify(self, message: Delivery, digest: bytes) -> RedeliveryCheckResult:
         if not message.redelivered:

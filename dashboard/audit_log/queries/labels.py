@@ -38,6 +38,8 @@ _LABELS: Final = {
     "audit.resend": "Resend audit log",
     "auto_scan_rule.add": "Add automatic scan rule",
     "auto_scan_rule.delete": "Delete automatic scan rule",
+    "collecting.start": "Start collecting",
+    "collecting.stop": "Stop collecting",
     "backup.move": "Move database",
     "backup.restore": "Restore backup",
     "broker.drop_future_history": "Delete future-dated history",

@@ -1,41 +1,202 @@
-"""Audited changes to the rules for automatic scans. They require the administrator role on all brokers."""
+"""Audited changes to how Warren follows dead-letter queues. They require the administrator role on all brokers."""
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterable
 from contextlib import AbstractContextManager
+from dataclasses import dataclass, field
 
-from brokers.auto_scans.models import AutoScanRule
-from brokers.auto_scans.safety import DELIVERY_COUNT_RISK
+from django.db import transaction
+
+from brokers import clock
+from brokers.auto_scans.collected import get_collected_queues, load_collected_counts
+from brokers.auto_scans.collecting.schedule import start_collecting
+from brokers.auto_scans.give_way import suspend_collecting
+from brokers.auto_scans.models import AutoScanRule, CollectedQueue, FollowMode
+from brokers.auto_scans.preview import MAX_QUEUES, QueueKey, QueuePreview, list_matching_queues, preview_queues
+from brokers.auto_scans.safety import DELIVERY_COUNT_RISK, POLICY_REMEDY, Obstacle
+from brokers.jobs.models import Job
+from brokers.jobs.services import BusyError
+from brokers.messages.archive.space import count_messages_by_queue
 from brokers.registry.models import Broker
-from dashboard.accounts.audit import Actor, AuditedAction, act
-from dashboard.accounts.rights import Role
+from brokers.units.plurals import format_count_with_noun, format_message_count
+from dashboard.accounts.audit import ActionRefusedError, Actor, AuditedAction, act
+from dashboard.accounts.guards import require_role
+from dashboard.accounts.rights import Permission, Role
+from dashboard.common.failures import convert_broker_errors
+from dashboard.messages.actions.limit_policy import apply_limit_policy
+from dashboard.messages.actions.put_back import start_put_back
 
 
-def add_rule(actor: Actor, broker: Broker, vhost: str, queue: str, *, raise_delivery_counts: bool) -> AutoScanRule:
-    """Enable automatic scans for the matching dead-letter queues. An empty pattern matches everything."""
-    vhost, queue = vhost or "*", queue or "*"
-    options = {"raise_delivery_counts": raise_delivery_counts}
-    with _audit(actor, "auto_scan_rule.add", broker, vhost, queue, **options) as done:
-        rule, is_new = AutoScanRule.objects.update_or_create(options, broker=broker, vhost=vhost, queue=queue)
-        done.detail = "Added the rule." if is_new else "Replaced the rule with the same patterns."
-        if raise_delivery_counts:
-            done.detail += f" Accepted this risk: {DELIVERY_COUNT_RISK}"
-    return rule
+@dataclass(frozen=True, slots=True)
+class RuleChange:
+    """What saving a rule did: the queues that it checked, and those that are no longer collected."""
+
+    checked: list[QueuePreview]
+    stopped: list[QueueKey]
 
 
-def delete_rule(actor: Actor, rule: AutoScanRule) -> None:
-    """Delete a rule. Stored scans stay until they expire."""
+@dataclass(frozen=True, slots=True)
+class RulePreview:
+    """`unchecked` is the number of further queues that match."""
+
+    queues: list[QueuePreview]
+    unchecked: int
+
+
+def load_rule(broker: Broker, vhost: str, queue: str) -> AutoScanRule:
+    """Return the rule with these patterns, or a new unsaved one. An empty pattern matches everything."""
+    patterns = {"vhost": vhost or "*", "queue": queue or "*"}
+    return broker.auto_scan_rules.filter(**patterns).first() or AutoScanRule(broker=broker, **patterns)
+
+
+def preview_rule(actor: Actor, rule: AutoScanRule) -> RulePreview:
+    """Check the matching queues, assuming that policies and raised delivery counts will be allowed.
+
+    A pattern leaves out the queues that have their own rule. Raises RefusedError and ActionRefusedError.
+    """
+    require_role(actor.rights, Role.ADMINISTRATOR)
     broker = rule.broker
-    with _audit(actor, "auto_scan_rule.delete", broker, rule.vhost, rule.queue):
+    decided = {other.only_queue for other in broker.auto_scan_rules.all()} - {rule.only_queue}
+    collected = set(get_collected_queues().filter(broker=broker).values_list("vhost", "queue"))
+    keys = sorted(set(list_matching_queues(rule)) - decided, key=lambda key: (key in collected, key))
+    with convert_broker_errors(actor.rights, broker):
+        queues = preview_queues(broker, keys[:MAX_QUEUES], allow_policy=True, may_raise_counts=True)
+    return RulePreview(queues, len(keys) - len(queues))
+
+
+def list_queues_to_stop(rule: AutoScanRule) -> dict[QueueKey, int]:
+    """Return the queues that are collected unless this rule says otherwise, with their numbers of messages."""
+    own = set(rule.collected.values_list("vhost", "queue")) if rule.pk else set()
+    counts = load_collected_counts(rule.broker)
+    return {key: counts[key] for key in sorted(counts) if key in own or key == rule.only_queue}
+
+
+def save_rule(
+    actor: Actor, rule: AutoScanRule, queues: Collection[QueueKey] = (), *, allow_policy: bool = False
+) -> RuleChange:
+    """Save a rule from `load_rule`, after checking `queues` on the broker.
+
+    Only these queues get a policy, and only they start to be collected. Raises RefusedError and ActionRefusedError.
+    """
+    collects = rule.mode == FollowMode.COLLECT
+    options = {"mode": rule.mode, "raise_delivery_counts": rule.raise_delivery_counts}
+    with _audit(actor, "auto_scan_rule.add", rule, **options) as done:
+        checked = _check_queues(actor, rule, set(queues), allow_policy=allow_policy)
+        stopped = [] if collects else _stop_collecting(actor, rule)
+        saved, is_new = AutoScanRule.objects.update_or_create(
+            options, broker=rule.broker, vhost=rule.vhost, queue=rule.queue
+        )
+        rule.pk = saved.pk
+        done.detail = "Added the rule." if is_new else "Replaced the rule with the same patterns."
+        if rule.raise_delivery_counts:
+            done.detail += f" Accepted this risk: {DELIVERY_COUNT_RISK}"
+    for number, queue in enumerate(checked):
+        try:
+            (_confirm_collecting if collects else _prepare_scans)(actor, saved, queue)
+        except ActionRefusedError as error:
+            raise ActionRefusedError(
+                f"Saved the rule, but set up only {number:,} of {format_count_with_noun(len(checked), 'queue')}. "
+                f"{queue.name}: {error}"
+            ) from error
+    if collects:
+        start_collecting(rule.broker_id)
+    return RuleChange(checked, stopped)
+
+
+def delete_rule(actor: Actor, rule: AutoScanRule) -> list[QueueKey]:
+    """Delete a rule, and return the queues that are no longer collected. Messages, scans and policies stay."""
+    broker = rule.broker
+    with _audit(actor, "auto_scan_rule.delete", rule):
+        stopped = _stop_collecting(actor, rule)
         AutoScanRule.objects.filter(pk=rule.pk).delete()
-        rules, rows = list(broker.auto_scan_rules.all()), broker.auto_scan_queues.all()
+        rules = list(broker.auto_scan_rules.all())
+        rows = broker.auto_scan_queues.all()
         # Without its queue's row, a scan that is queued or reading stops.
         uncovered = [row.pk for row in rows if not any(other.matches(row.vhost, row.queue) for other in rules)]
         rows.filter(pk__in=uncovered).delete()
+    return stopped
 
 
-def _audit(
-    actor: Actor, action: str, broker: Broker, vhost: str, queue: str, **options: bool
+def _check_queues(actor: Actor, rule: AutoScanRule, keys: set[QueueKey], *, allow_policy: bool) -> list[QueuePreview]:
+    for vhost, name in sorted(keys):
+        if not rule.matches(vhost, name):
+            raise ActionRefusedError(f"{name} in {vhost} doesn’t match the rule. Nothing was changed.")
+    with convert_broker_errors(actor.rights, rule.broker):
+        checked = preview_queues(
+            rule.broker, keys, allow_policy=allow_policy, may_raise_counts=rule.raise_delivery_counts
+        )
+    for queue in checked if rule.mode == FollowMode.COLLECT else ():
+        if obstacle := queue.collect.obstacle:
+            remedy = obstacle.remedy
+            if remedy == POLICY_REMEDY:
+                remedy = "Allow the policy that removes the limit (allow_policy in the API)."
+            raise ActionRefusedError(
+                f"{queue.name} can’t be collected. {obstacle.reason} {remedy} Nothing was changed."
+            )
+    return checked
+
+
+def _confirm_collecting(actor: Actor, rule: AutoScanRule, queue: QueuePreview) -> None:
+    broker = rule.broker
+    place = {"broker": broker, "vhost": queue.vhost, "queue": queue.name}
+    with _audit_queue(actor, "collecting.start", broker, queue.key, Permission.PEEK) as done:
+        if queue.collect.sets_policy:
+            apply_limit_policy(actor, broker, *queue.key)
+        due_now = {"attempted_ms": 0, "interruptions": 0, "reason": "", "remedy": ""}
+        values = {"rule": rule, "ttl_ms": queue.ttl_ms, **due_now}
+        with transaction.atomic():
+            # 1.1 leaves the row behind when it deletes the rule.
+            CollectedQueue.objects.filter(**place).exclude(rule__in=broker.auto_scan_rules.all()).delete()
+            CollectedQueue.objects.update_or_create(values, {**values, "confirmed_ms": clock.now_ms()}, **place)
+            broker.auto_scan_queues.filter(**place).delete()
+        done.detail = f"Confirmed collecting, with {format_message_count(queue.ready)} in the queue."
+
+
+def _prepare_scans(actor: Actor, rule: AutoScanRule, queue: QueuePreview) -> None:
+    """Save the verdict, so that no page says "enabled" until the first attempt fails."""
+    if queue.scan.sets_policy:
+        apply_limit_policy(actor, rule.broker, *queue.key)
+    obstacle = queue.scan.obstacle or Obstacle("", "")
+    values = {"attempted_ms": 0, "fingerprint": "", **obstacle._asdict()}
+    rule.broker.auto_scan_queues.update_or_create(values, vhost=queue.vhost, queue=queue.name)
+
+
+def _stop_collecting(actor: Actor, rule: AutoScanRule) -> list[QueueKey]:
+    counts = list_queues_to_stop(rule)
+    for (vhost, name), count in counts.items():
+        with _audit_queue(actor, "collecting.stop", rule.broker, (vhost, name), None) as done:
+            suspend_collecting(rule.broker_id, vhost, name)
+            CollectedQueue.objects.filter(broker=rule.broker, vhost=vhost, queue=name).delete()
+            done.detail = f"Stopped collecting, with {format_message_count(count)} in the archive."
+    return list(counts)
+
+
+def _audit(actor: Actor, action: str, rule: AutoScanRule, **options: object) -> AbstractContextManager[AuditedAction]:
+    intent = {"broker": rule.broker.name, "vhost": rule.vhost, "queue": rule.queue, **options}
+    return act(actor, action, needs=Role.ADMINISTRATOR, subject=rule.broker.name, intent=intent)
+
+
+def _audit_queue(
+    actor: Actor, action: str, broker: Broker, key: QueueKey, permission: Permission | None
 ) -> AbstractContextManager[AuditedAction]:
-    intent = {"broker": broker.name, "vhost": vhost, "queue": queue, **options}
-    return act(actor, action, needs=Role.ADMINISTRATOR, subject=broker.name, intent=intent)
+    vhost, name = key
+    return act(actor, action, needs=Role.ADMINISTRATOR, permission=permission, broker=broker, vhost=vhost, subject=name)
+
+
+@dataclass(slots=True)
+class PutBackResult:
+    jobs: list[Job] = field(default_factory=list)
+    errors: list[str] = field(default_factory=list)
+
+
+def put_back_queues(actor: Actor, broker: Broker, keys: Iterable[QueueKey]) -> PutBackResult:
+    """Start a Put back job for each queue that has archived messages. One queue's refusal doesn't stop the others."""
+    result = PutBackResult()
+    counts = count_messages_by_queue(broker.pk)
+    for vhost, name in filter(counts.get, keys):
+        try:
+            result.jobs.append(start_put_back(actor, broker, vhost, name))
+        except (ActionRefusedError, BusyError) as error:
+            result.errors.append(f"The messages of {name} stay in the archive. {error}")
+    return result

@@ -1,9 +1,9 @@
-"""API endpoints for automatic scans of dead-letter queues."""
+"""API endpoints for scanning and collecting dead-letter queues."""
 
 from __future__ import annotations
 
 from http import HTTPStatus
-from typing import Any
+from typing import Any, Literal
 
 from django.http import HttpRequest
 from django.shortcuts import get_object_or_404
@@ -11,8 +11,11 @@ from ninja import Query, Router, Schema, Status
 from pydantic import Field
 
 from brokers.auto_scans.models import AutoScanRule
+from brokers.auto_scans.preview import MAX_QUEUES, QueueKey, Verdict
 from brokers.auto_scans.safety import DELIVERY_COUNT_RISK
+from brokers.registry.models import Broker
 from dashboard.accounts.api.auth import get_api_actor, get_api_rights
+from dashboard.accounts.audit import ActionRefusedError, Actor
 from dashboard.accounts.guards import get_broker_or_404, require_role
 from dashboard.accounts.rights import Role
 from dashboard.core.api.schemas import Id, Moment, Page, PageQuery, StrictSchema, Text, build_page, format_timestamp
@@ -22,8 +25,54 @@ from dashboard.messages.queries.auto_scans import list_covered_queues
 router = Router(tags=["dead letters"])
 
 
+_Mode = Literal["scan", "collect"]
+_PUT_BACK = "Start a Put back job for each queue that is no longer collected."
+
+
+class ConfirmedQueue(StrictSchema):
+    """A queue that the rule matches."""
+
+    vhost: Text = Field(min_length=1, max_length=255)
+    queue: Text = Field(min_length=1, max_length=255)
+
+
+class RulePatterns(Schema):
+    """`vhost` and `queue` are glob patterns."""
+
+    broker_id: Id
+    vhost: Text = Field("*", min_length=1, max_length=255)
+    queue: Text = Field("*", min_length=1, max_length=255)
+
+
+class ModeVerdict(Schema):
+    """Whether one mode would work for a queue."""
+
+    reason: str | None = Field(description="Why it wouldn't. Null if it would.")
+    remedy: str | None
+    sets_policy: bool = Field(description="Whether this assumes `allow_policy`.")
+
+
+class PreviewedQueue(Schema):
+    """A queue that the patterns match, as the broker reports it now."""
+
+    vhost: str
+    queue: str
+    ready: int | None
+    retention_ms: int | None = Field(description="The queue's message TTL, after which collected messages are deleted.")
+    raises_delivery_counts: bool = Field(description="Whether scans require `raise_delivery_counts`.")
+    scan: ModeVerdict
+    collect: ModeVerdict
+
+
+class AutoScanRulePreview(Schema):
+    """What a rule would do."""
+
+    queues: list[PreviewedQueue]
+    unchecked: int = Field(description="How many more queues match.")
+
+
 class NewAutoScanRule(StrictSchema):
-    """The dead-letter queues to scan automatically. `vhost` and `queue` are glob patterns."""
+    """The dead-letter queues to scan or collect. `vhost` and `queue` are glob patterns."""
 
     broker_id: Id
     vhost: Text = Field("*", min_length=1, max_length=255)
@@ -31,16 +80,34 @@ class NewAutoScanRule(StrictSchema):
     raise_delivery_counts: bool = Field(
         default=False, description=f"Scan quorum queues despite this risk: {DELIVERY_COUNT_RISK}"
     )
+    mode: _Mode | None = Field(None, description="By default, a new rule scans and an existing rule keeps its mode.")
+    queues: list[ConfirmedQueue] = Field(
+        [],
+        max_length=MAX_QUEUES,
+        description="The queues to check now. With `collect`, this confirms them, in addition to earlier ones. Warren "
+        "then holds the only copy of their messages, losing its key loses them, and outside depth alerts read 0.",
+    )
+    allow_policy: bool = Field(
+        default=False, description="Remove the delivery limits of `queues` with a permanent policy for each."
+    )
+    put_back: bool = Field(default=False, description=_PUT_BACK)
+
+
+class RuleDeletion(Schema):
+    """What happens to the collected messages."""
+
+    put_back: bool = Field(default=False, description=_PUT_BACK)
 
 
 class SavedAutoScanRule(Schema):
-    """A rule that enables automatic scans."""
+    """A rule that enables automatic scans or collecting."""
 
     id: int
     broker_id: int
     vhost: str
     queue: str
     raise_delivery_counts: bool
+    mode: _Mode
 
 
 class AutoScannedQueue(Schema):
@@ -50,8 +117,14 @@ class AutoScannedQueue(Schema):
     vhost: str
     queue: str
     scanned_at: Moment | None
-    reason: str | None = Field(description="Why the queue is not scanned automatically. Null if it is.")
-    remedy: str | None = Field(description="What would allow automatic scans.")
+    reason: str | None = Field(
+        description="Why the queue is not scanned automatically, or not collected now. Null if it is."
+    )
+    remedy: str | None = Field(description="What would allow automatic scans or collecting.")
+    mode: _Mode
+    needs_confirmation: bool = Field(description="Whether a rule would collect the queue once it is confirmed.")
+    collected: int | None = Field(description="How many of a collected queue's messages Warren holds.")
+    retention_ms: int | None = Field(description="A collected queue's message TTL.")
 
 
 @router.get(
@@ -76,9 +149,14 @@ def list_rules(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]:
 def add_rule(request: HttpRequest, body: NewAutoScanRule) -> Status[AutoScanRule]:
     """Add a rule, or replace the one with the same patterns. Requires the administrator role on all brokers."""
     broker = get_broker_or_404(get_api_rights(request), body.broker_id)
-    rule = acting.add_rule(
-        get_api_actor(request), broker, body.vhost, body.queue, raise_delivery_counts=body.raise_delivery_counts
-    )
+    actor = get_api_actor(request)
+    rule = acting.load_rule(broker, body.vhost, body.queue)
+    rule.mode = body.mode or rule.mode
+    rule.raise_delivery_counts = body.raise_delivery_counts
+    queues = [(one.vhost, one.queue) for one in body.queues]
+    change = acting.save_rule(actor, rule, queues, allow_policy=body.allow_policy)
+    if body.put_back:
+        _put_back(actor, broker, change.stopped)
     return Status(HTTPStatus.CREATED, rule)
 
 
@@ -88,10 +166,14 @@ def add_rule(request: HttpRequest, body: NewAutoScanRule) -> Status[AutoScanRule
     response={204: None},
     summary="Delete an automatic scan rule",
 )
-def delete_rule(request: HttpRequest, rule_id: int) -> Status[None]:
-    """Delete a rule. Stored scans stay until they expire. Requires the administrator role on all brokers."""
+def delete_rule(request: HttpRequest, rule_id: int, query: Query[RuleDeletion]) -> Status[None]:
+    """Delete a rule. Stored scans and collected messages stay. Requires the administrator role on all brokers."""
     require_role(get_api_rights(request), Role.ADMINISTRATOR)
-    acting.delete_rule(get_api_actor(request), get_object_or_404(AutoScanRule, pk=rule_id))
+    actor = get_api_actor(request)
+    rule = get_object_or_404(AutoScanRule, pk=rule_id)
+    stopped = acting.delete_rule(actor, rule)
+    if query.put_back:
+        _put_back(actor, rule.broker, stopped)
     return Status(HTTPStatus.NO_CONTENT, None)
 
 
@@ -113,7 +195,46 @@ def list_queues(request: HttpRequest, query: Query[PageQuery]) -> dict[str, Any]
             scanned_at=format_timestamp(queue.scanned_ms),
             reason=queue.status.reason or None,
             remedy=queue.status.remedy or None,
+            mode="collect" if queue.status.is_collected else "scan",
+            needs_confirmation=queue.status.unconfirmed_rule is not None,
+            collected=queue.collected,
+            retention_ms=queue.ttl_ms,
         )
         for queue in queues[query.page_slice]
     ]
     return build_page(request, query, items, len(queues))
+
+
+@router.get(
+    "/automatic-scans/preview",
+    operation_id="preview_auto_scan_rule",
+    response=AutoScanRulePreview,
+    summary="Preview an automatic scan rule",
+)
+def preview_rule(request: HttpRequest, query: Query[RulePatterns]) -> AutoScanRulePreview:
+    """Check which matching queues can be scanned or collected. Requires the administrator role on all brokers."""
+    broker = get_broker_or_404(get_api_rights(request), query.broker_id)
+    preview = acting.preview_rule(get_api_actor(request), acting.load_rule(broker, query.vhost, query.queue))
+    queues = [
+        PreviewedQueue(
+            vhost=one.vhost,
+            queue=one.name,
+            ready=one.ready,
+            retention_ms=one.ttl_ms,
+            raises_delivery_counts=one.raises_counts,
+            scan=_serialize_verdict(one.scan),
+            collect=_serialize_verdict(one.collect),
+        )
+        for one in preview.queues
+    ]
+    return AutoScanRulePreview(queues=queues, unchecked=preview.unchecked)
+
+
+def _serialize_verdict(verdict: Verdict) -> ModeVerdict:
+    reason, remedy = verdict.obstacle or (None, None)
+    return ModeVerdict(reason=reason, remedy=remedy, sets_policy=verdict.sets_policy)
+
+
+def _put_back(actor: Actor, broker: Broker, stopped: list[QueueKey]) -> None:
+    if errors := acting.put_back_queues(actor, broker, stopped).errors:
+        raise ActionRefusedError(" ".join(["Collecting has stopped.", *errors]))

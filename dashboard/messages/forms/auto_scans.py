@@ -1,17 +1,43 @@
-"""The form that adds a rule for automatic scans."""
+"""The form that adds or changes a rule for following dead-letter queues."""
 
 from __future__ import annotations
 
+from typing import Annotated, Any
+
+import msgspec
+from django import forms
+
+from brokers.auto_scans.models import FollowMode
+from brokers.auto_scans.preview import MAX_QUEUES, QueueKey
 from brokers.auto_scans.safety import DELIVERY_COUNT_RISK
 from brokers.registry.models import Broker
 from dashboard.core.forms.base import Form
 from dashboard.core.forms.fields import Checkbox, Choice, Name
+
+_Name = Annotated[str, msgspec.Meta(max_length=255, pattern=r"^[^\x00]+$")]
+_Queues = Annotated[list[tuple[_Name, _Name]], msgspec.Meta(max_length=MAX_QUEUES)]
+
+
+class _ShownQueues(forms.Field):
+    """The queues that the dialog listed for one mode, as JSON."""
+
+    def to_python(self, value: Any) -> list[QueueKey]:
+        try:
+            return list(msgspec.json.decode(value or "[]", type=_Queues))
+        except msgspec.DecodeError:
+            raise forms.ValidationError("The list of queues is invalid.") from None
 
 
 class AutoScanRuleForm(Form):
     broker = Choice("Broker", required=True, choices=lambda: list(Broker.objects.values_list("pk", "name")))
     vhost = Name("Vhost", "Leave blank for all vhosts. Use * as a wildcard.", max_length=255)
     queue = Name("Dead-letter queue", "Leave blank for all dead-letter queues. Use * as a wildcard.", max_length=255)
+    mode = Choice(choices=FollowMode.choices)
+    scan_queues = _ShownQueues(required=False)
+    collect_queues = _ShownQueues(required=False)
+    scan_policy = Checkbox()
+    collect_policy = Checkbox()
+    put_back = Checkbox()
     raise_delivery_counts = Checkbox(
         "Allow raising delivery counts", f"{DELIVERY_COUNT_RISK} Without this option, Warren skips these queues."
     )

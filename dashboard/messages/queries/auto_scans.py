@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import NamedTuple
+from urllib.parse import urlencode
 
-from brokers.auto_scans.models import AutoScanQueue
+from django.urls import reverse
+
+from brokers.auto_scans.collected import get_collected_queues, load_collected_counts
 from brokers.auto_scans.status import AutoScanStatus, describe_covered_queue
 from brokers.messages.scans.store import get_usable_scans
 from brokers.registry.models import Broker
@@ -16,25 +20,43 @@ class CoveredQueue(NamedTuple):
     vhost: str
     name: str
     status: AutoScanStatus
-    scanned_ms: int | None
+    scanned_ms: int | None = None
+    collected: int | None = None
+    ttl_ms: int | None = None
 
     @property
     def url(self) -> str:
         return build_dead_letters_url(self.broker.pk, self.vhost, self.name)
 
+    @property
+    def follow_url(self) -> str:
+        return build_follow_url(self.broker.pk, self.vhost, self.name)
+
+
+def build_follow_url(broker_id: int, vhost: str, queue: str, **options: str) -> str:
+    """Return the URL of the dialog that asks how to follow one queue. The options are `mode` and `next`."""
+    query = urlencode({"broker": broker_id, "vhost": vhost, "name": queue, **options})
+    return f"{reverse('pages:auto_scans_add')}?{query}"
+
 
 def list_covered_queues() -> list[CoveredQueue]:
-    """Return the queues, starting with those that can't be scanned."""
-    scans = get_usable_scans().filter(is_archive=False).values_list("broker_id", "vhost", "queue", "scanned_ms")
-    scanned_ms = {scan[:3]: scan[3] for scan in scans}
-    queues = [
-        CoveredQueue(
-            row.broker,
-            row.vhost,
-            row.queue,
-            describe_covered_queue(row),
-            scanned_ms.get((row.broker_id, row.vhost, row.queue)),
-        )
-        for row in AutoScanQueue.objects.prefetch_related("broker")
-    ]
-    return sorted(queues, key=lambda queue: (not queue.status.reason, queue.broker.name, queue.vhost, queue.name))
+    """Return the queues, starting with those that are blocked or wait for a confirmation."""
+    brokers = Broker.objects.filter(auto_scan_rules__isnull=False).distinct()
+    queues = [queue for broker in brokers for queue in _iter_covered_queues(broker)]
+    queues.sort(key=lambda queue: (queue.broker.name, queue.vhost, queue.name))
+    return sorted(queues, key=lambda queue: (not queue.status.reason, not queue.status.unconfirmed_rule))
+
+
+def _iter_covered_queues(broker: Broker) -> Iterator[CoveredQueue]:
+    rules = list(broker.auto_scan_rules.all())
+    counts = load_collected_counts(broker)
+    for one in get_collected_queues().filter(broker=broker):
+        status = describe_covered_queue(broker, one, rules)
+        count = counts.get((one.vhost, one.queue), 0)
+        yield CoveredQueue(broker, one.vhost, one.queue, status, collected=count, ttl_ms=one.ttl_ms)
+    scans = get_usable_scans().filter(broker=broker, is_archive=False).values_list("vhost", "queue", "scanned_ms")
+    scanned_ms = {(vhost, queue): at_ms for vhost, queue, at_ms in scans}
+    for row in broker.auto_scan_queues.all():
+        if (row.vhost, row.queue) not in counts:
+            status = describe_covered_queue(broker, row, rules)
+            yield CoveredQueue(broker, row.vhost, row.queue, status, scanned_ms.get((row.vhost, row.queue)))

@@ -1,23 +1,31 @@
-"""The settings page for automatic scans."""
+"""The settings page for automatic scans and collecting, and the dialog that asks how to follow queues."""
 
 from __future__ import annotations
 
+import json
+from collections import Counter
 from http import HTTPStatus
+from typing import Any
 
 from django.contrib import messages
 from django.core.paginator import Paginator
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
-from django.urls import path
+from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_http_methods, require_safe
 
-from brokers.auto_scans.models import AutoScanRule
+from brokers.auto_scans.models import AutoScanRule, FollowMode
+from brokers.auto_scans.preview import QueueKey, QueuePreview
+from brokers.auto_scans.status import find_collecting_rule
+from brokers.messages.archive.space import load_settings
 from brokers.registry.models import Broker
 from brokers.registry.pattern_check import PatternCheck
 from brokers.units.patterns import escape_glob
-from dashboard.accounts.audit import get_request_actor
+from brokers.units.plurals import format_count_with_noun
+from dashboard.accounts.audit import ActionRefusedError, get_request_actor
 from dashboard.accounts.guards import require_global_admin
+from dashboard.core.responses import sanitize_local_path
 from dashboard.messages.actions import auto_scans as acting
 from dashboard.messages.forms.auto_scans import AutoScanRuleForm
 from dashboard.messages.queries.auto_scans import list_covered_queues
@@ -27,51 +35,139 @@ from dashboard.messages.queries.auto_scans import list_covered_queues
 @require_global_admin
 def auto_scans_page(request: HttpRequest) -> HttpResponse:
     """List the rules and the queues that they cover."""
-    queues = Paginator(list_covered_queues(), 50).get_page(request.GET.get("page"))
-    context = {"rules": AutoScanRule.objects.select_related("broker"), "queues": queues}
+    covered = list_covered_queues()
+    waiting = Counter(queue.status.unconfirmed_rule for queue in covered)
+    context = {
+        "rules": [(rule, waiting[rule]) for rule in AutoScanRule.objects.select_related("broker")],
+        "queues": Paginator(covered, 50).get_page(request.GET.get("page")),
+    }
     return render(request, "messages/auto_scans/settings.html", context)
 
 
 @require_http_methods(["GET", "POST"])
 @require_global_admin
 def add_rule(request: HttpRequest) -> HttpResponse:
-    # A link can't preselect the risky option.
-    initial = {**request.GET.dict(), "raise_delivery_counts": False}
-    form = AutoScanRuleForm(request.POST if request.method == "POST" else None, initial=initial)
-    if form.is_valid():
-        values = form.cleaned_data
-        broker = get_object_or_404(Broker, pk=values["broker"])
-        acting.add_rule(
-            get_request_actor(request),
-            broker,
-            values["vhost"],
-            values["queue"],
-            raise_delivery_counts=values["raise_delivery_counts"],
+    """Ask for the patterns, unless the link has them, and then for the mode."""
+    form = AutoScanRuleForm(
+        request.POST if request.method == "POST" else _read_link(request), initial=request.GET.dict()
+    )
+    if not form.is_valid():
+        status = HTTPStatus.UNPROCESSABLE_ENTITY if form.is_bound else HTTPStatus.OK
+        return render(request, "messages/auto_scans/add.html", {"form": form}, status=status)
+    values = form.cleaned_data
+    rule = acting.load_rule(get_object_or_404(Broker, pk=values["broker"]), values["vhost"], values["queue"])
+    if request.method == "GET" or "check" in request.POST:
+        return _render_choice(request, rule, values["mode"])
+    rule.mode = values["mode"] or rule.mode
+    rule.raise_delivery_counts = values["raise_delivery_counts"]
+    try:
+        change = acting.save_rule(
+            get_request_actor(request), rule, values[f"{rule.mode}_queues"], allow_policy=values[f"{rule.mode}_policy"]
         )
-        messages.success(request, "Enabled automatic scans.")
-        patterns = escape_glob(broker.name), values["vhost"], values["queue"]
-        if warning := PatternCheck().find_warning("queue", *patterns, entry="rule"):
-            messages.warning(request, warning)
-        return redirect("pages:auto_scans")
-    status = HTTPStatus.UNPROCESSABLE_ENTITY if form.is_bound else HTTPStatus.OK
-    return render(request, "messages/auto_scans/add.html", {"form": form}, status=status)
+    except ActionRefusedError as error:
+        return _render_choice(request, rule, rule.mode, str(error))
+    _report_verdicts(request, rule, change.checked)
+    return _finish_stopping(request, rule.broker, change.stopped)
 
 
 @require_http_methods(["GET", "POST"])
 @require_global_admin
 def delete_rule(request: HttpRequest, rule_id: int) -> HttpResponse:
     rule = get_object_or_404(AutoScanRule, pk=rule_id)
-    if request.method == "POST":
-        acting.delete_rule(get_request_actor(request), rule)
-        messages.success(request, "Deleted the rule.")
-        return redirect("pages:auto_scans")
+    if request.method == "GET":
+        return render(request, "messages/auto_scans/delete.html", {"rule": rule, **_describe_stopping(rule)})
+    stopped = acting.delete_rule(get_request_actor(request), rule)
+    messages.success(request, "Deleted the rule.")
+    return _finish_stopping(request, rule.broker, stopped)
+
+
+def _read_link(request: HttpRequest) -> dict[str, str] | None:
+    """A link has a queue's `name`, or else patterns. It can't preselect a risky option."""
+    values = {field: request.GET.get(field, "") for field in ("broker", "vhost", "queue", "mode")}
+    if name := request.GET.get("name"):
+        return values | {"vhost": escape_glob(values["vhost"]), "queue": escape_glob(name)}
+    return values if values["queue"] else None
+
+
+def _get_next_url(request: HttpRequest) -> str:
+    return sanitize_local_path(request.GET.get("next", "")) or reverse("pages:auto_scans")
+
+
+def _render_choice(request: HttpRequest, rule: AutoScanRule, mode: str, problem: str = "") -> HttpResponse:
+    status = HTTPStatus.CONFLICT if problem else HTTPStatus.OK
+    preview = None
+    try:
+        preview = acting.preview_rule(get_request_actor(request), rule)
+    except ActionRefusedError as error:
+        problem = problem or f"Warren could not check the queues. {error}"
+    queues = preview.queues if preview else []
+    in_force = rule.only_queue and find_collecting_rule(rule.broker.auto_scan_rules.all(), *rule.only_queue)
     context = {
-        "noun": "rule",
-        "name": f"{rule.broker.name} · {rule.vhost} · {rule.queue}",
-        "effect": "Warren will stop scanning these queues for new failures, unless another rule covers them.",
-        "back": "pages:auto_scans",
+        "rule": rule,
+        "mode": mode or (in_force or rule).mode,
+        "problem": problem,
+        "preview": preview,
+        "scan": _describe_mode(queues, FollowMode.SCAN),
+        "collect": _describe_mode(queues, FollowMode.COLLECT),
+        "form": AutoScanRuleForm(initial={"raise_delivery_counts": rule.raise_delivery_counts}),
+        "asks_about_counts": rule.raise_delivery_counts or not queues or any(one.raises_counts for one in queues),
+        "storage": load_settings(),
+        "next_url": _get_next_url(request),
+        **_describe_stopping(rule),
     }
-    return render(request, "messages/content/delete.html", context)
+    return render(request, "messages/auto_scans/follow.html", context, status=status)
+
+
+def _describe_mode(queues: list[QueuePreview], mode: FollowMode) -> dict[str, Any]:
+    rows = [(queue, queue.get_verdict(mode)) for queue in queues]
+    working = [queue for queue, verdict in rows if verdict.obstacle is None]
+    return {
+        "mode": mode.value,
+        "rows": sorted(rows, key=lambda row: row[1].obstacle is None),
+        "working": len(working),
+        "ready": sum(queue.ready or 0 for queue in working),
+        "policies": sum(verdict.sets_policy for _, verdict in rows),
+        "has_ttl": any(queue.ttl_ms is not None for queue in working),
+        "keys": json.dumps([queue.key for queue in (working if mode is FollowMode.COLLECT else queues)]),
+    }
+
+
+def _describe_stopping(rule: AutoScanRule) -> dict[str, int]:
+    counts = acting.list_queues_to_stop(rule)
+    return {"stopped_queues": len(counts), "stopped_messages": sum(counts.values())}
+
+
+def _report_verdicts(request: HttpRequest, rule: AutoScanRule, checked: list[QueuePreview]) -> None:
+    blocked = {one.key: obstacle for one in checked if (obstacle := one.get_verdict(rule.mode).obstacle)}
+    if working := [one.key for one in checked if one.key not in blocked]:
+        verb = "Collecting" if rule.mode == FollowMode.COLLECT else "Enabled automatic scans for"
+        messages.success(request, f"{verb} {_name_queues(working)}.")
+    elif not blocked:
+        messages.success(request, "Saved the rule.")
+    if blocked:
+        obstacles = set(blocked.values())
+        why = " ".join(obstacles.pop()) if len(obstacles) == 1 else "The settings page lists the reasons."
+        messages.warning(request, f"Saved the rule, but Warren can’t scan {_name_queues(list(blocked))}. {why}")
+    patterns = escape_glob(rule.broker.name), rule.vhost, rule.queue
+    if not checked and (warning := PatternCheck().find_warning("queue", *patterns, entry="rule")):
+        messages.warning(request, warning)
+
+
+def _finish_stopping(request: HttpRequest, broker: Broker, stopped: list[QueueKey]) -> HttpResponse:
+    if not stopped:
+        return redirect(_get_next_url(request))
+    result = acting.put_back_queues(get_request_actor(request), broker, stopped if "put_back" in request.POST else ())
+    fate = "The messages are being put back." if result.jobs else "Collected messages stay in the archive."
+    messages.success(request, f"Stopped collecting {_name_queues(stopped)}. {fate}")
+    for error in result.errors:
+        messages.warning(request, error)
+    if len(result.jobs) == 1:
+        return redirect("pages:replay", result.jobs[0].pk)
+    return redirect(_get_next_url(request))
+
+
+def _name_queues(keys: list[QueueKey]) -> str:
+    return keys[0][1] if len(keys) == 1 else format_count_with_noun(len(keys), "queue")
 
 
 urlpatterns: list[URLPattern] = [

@@ -6,7 +6,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from brokers.messages import archive_storage, archiving, peeking, queue_lock
+from brokers.messages import archive_storage, archiver, archiving, peeking, queue_lock
 from brokers.messages.archive_notes import Doubt
 from brokers.messages.consumer_channel import ConsumerChannel
 from brokers.messages.models import ArchivedMessage, Place, QueueHold
@@ -194,7 +194,7 @@ def _crash_while_archiving(
         acknowledged.extend(tags)
 
     with monkeypatch.context() as patched:
-        patched.setattr(archiving, "_BATCH", 10)
+        patched.setattr(archiver, "_BATCH", 10)
         patched.setattr(Reader, "acknowledge", acknowledge_or_crash)
         with pytest.raises(KeyboardInterrupt):
             archiving.archive_messages(here, vhost, "dlq", 100, "")

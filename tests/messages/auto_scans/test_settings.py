@@ -45,7 +45,14 @@ def test_the_api_manages_rules_for_administrators_only(shop):
     assert api.call("POST", RULES, {"broker_id": shop.pk}).json() == rule
     assert api.call("POST", RULES, {"broker_id": shop.pk + 1}).status_code == 404
     assert api.get(RULES)["items"] == [rule]
-    assert rule == {"id": rule["id"], "broker_id": shop.pk, "vhost": "*", "queue": "*", "raise_delivery_counts": False}
+    assert rule == {
+        "id": rule["id"],
+        "broker_id": shop.pk,
+        "vhost": "*",
+        "queue": "*",
+        "raise_delivery_counts": False,
+        "mode": "scan",
+    }
     block_queue(shop)
     assert api.get("/automatic-scans/queues")["items"][0]["remedy"] == safety.TOO_LARGE.remedy
     other, delete = make_api_client(operator), ("DELETE", f"{RULES}/{rule['id']}")
@@ -75,7 +82,7 @@ def test_the_status_line_shows_each_state(shop, rf):
 def test_raising_delivery_counts_is_an_audited_opt_in(shop):
     user = make_user("maya", Role.ADMINISTRATOR)
     admin, api = client_of(user), make_api_client(user)
-    form = admin.get(f"{PAGE}/add?raise_delivery_counts=on").text
+    form = admin.get(f"{PAGE}/add?broker={shop.pk}&queue=*&raise_delivery_counts=on").text
     assert safety.DELIVERY_COUNT_RISK in form
     assert "checked" not in form.partition('name="raise_delivery_counts"')[2].partition(">")[0]
     for option in {"raise_delivery_counts": "on"}, {}:

@@ -1,0 +1,140 @@
+"""The dialog and the API that choose how a queue is followed, on a real broker."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from brokers.auto_scans.collected import is_collected, load_collected_counts
+from brokers.jobs.models import Job
+from dashboard.accounts.models import AuditEntry, Role
+from dashboard.messages.queries.auto_scans import build_follow_url
+from tests.messages.pages.test_queue_page import client_of
+from tests.shell.api.conftest import make_api_client
+from tests.support.builders import make_user
+from tests.support.collecting import collect_now
+from tests.support.messages import register_test_broker, run_job_inline
+from tests.support.pages import Page
+
+QUEUE = "orders[1].dlq"
+RULES = "/automatic-scans/rules"
+
+
+@pytest.fixture
+def admin(site):
+    site.rule.delete()
+    site.channel.queue_declare(QUEUE, durable=True, arguments={"x-queue-type": "quorum"})
+    site.publish(QUEUE, 3)
+    site.wait_until_ready(QUEUE)
+    return make_user("maya", Role.ADMINISTRATOR)
+
+
+def open_dialog(site, user, queue=QUEUE, **options):
+    return Page.open(client_of(user), build_follow_url(site.broker.pk, site.vhost, queue, **options))
+
+
+def list_policies(site):
+    return site.server.api("GET", f"policies/{site.vhost}")
+
+
+@pytest.mark.gate
+def test_one_click_collects_and_stopping_puts_the_messages_back(site, admin):
+    dialog = open_dialog(site, admin, mode="collect")
+    for text in "3 messages", "only copy", "encryption key", "will read 0", "until you replay or delete it":
+        assert text in dialog.text
+    assert not list_policies(site)
+    assert f"Collecting {QUEUE}." in dialog.press("Start collecting").text
+    assert Job.objects.get().kind == "collect"
+    collect_now(site.broker)
+    assert site.count(QUEUE) == (0, 0)
+    assert load_collected_counts(site.broker) == {(site.vhost, QUEUE): 3}
+
+    dialog = open_dialog(site, admin, mode="scan")
+    assert "Put back 3 collected messages" in dialog.text
+    dialog.press("Stop collecting", put_back="on")
+    assert not is_collected(site.broker.pk, site.vhost, QUEUE)
+    run_job_inline(Job.objects.get(kind="replay"))
+    site.assert_intact(QUEUE)
+    assert len(list_policies(site)) == (site.server.release >= (4, 0))
+    assert {"collecting.start", "collecting.stop"} <= set(AuditEntry.objects.values_list("action", flat=True))
+
+
+@pytest.mark.slow
+def test_scans_are_called_enabled_only_if_they_run(broker, site, admin):
+    site.declare("capped.dlq", 1, "quorum", **{"x-delivery-limit": 3})
+    dialog = open_dialog(site, admin, "capped.dlq")
+    assert ("Before RabbitMQ 4.3" in dialog.text) == (broker.release < (4, 3))
+    page = dialog.press("Save rule")
+    assert "can’t scan capped.dlq" in page.text
+    assert "Enabled" not in page.text
+    options = {"raise_delivery_counts": "on"} if broker.release < (4, 3) else {}
+    assert "Enabled automatic scans" in open_dialog(site, admin).press("Enable scans", **options).text
+    site.poll()
+    site.run_due_scans()
+    assert (site.count_scanned(QUEUE), site.count_scanned("capped.dlq")) == (3, None)
+
+
+@pytest.mark.slow
+def test_a_pattern_collects_only_the_queues_that_were_shown(site, admin):
+    site.poll()
+    form = Page.open(client_of(admin), f"/settings/automatic-scans/add?broker={site.broker.pk}")
+    dialog = form.press("Continue", vhost=site.vhost)
+    site.declare("later.dlq", 2)
+    site.poll()
+    dialog.press("Start collecting", mode="collect")
+    collect_now(site.broker)
+    site.run_due_scans()
+    assert (site.count(QUEUE)[0], site.count("later.dlq")[0]) == (0, 2)
+    page = Page.open(client_of(admin), "/settings/automatic-scans")
+    assert "1 queue waiting for confirmation" in page.text
+    open_dialog(site, admin, "later.dlq").press("Start collecting")
+    collect_now(site.broker)
+    assert site.count("later.dlq")[0] == 0
+
+
+@pytest.mark.slow
+def test_the_api_previews_confirms_and_stops(site, admin):
+    api = make_api_client(admin)
+    site.declare("orders", 0, "quorum", **{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": QUEUE})
+    site.poll()
+    preview = f"/automatic-scans/preview?broker_id={site.broker.pk}&vhost={site.vhost}"
+    assert make_api_client(make_user("leo", Role.OPERATOR)).call("GET", preview).status_code == 403
+    [found] = api.get(preview)["queues"]
+    assert (found["queue"], found["ready"], found["collect"]["reason"]) == (QUEUE, 3, None)
+    released = {"broker_id": site.broker.pk, "vhost": site.vhost}
+
+    def confirm(queue, **options):
+        queues = [{"vhost": site.vhost, "queue": queue}]
+        return api.call("POST", RULES, {**released, "mode": "collect", "queues": queues, **options})
+
+    assert [confirm(queue, allow_policy=True).status_code for queue in ("orders", "missing")] == [409, 409]
+    if site.server.release >= (4, 3):
+        assert "allow_policy" in confirm(QUEUE).text
+    assert (api.get(RULES)["items"], list_policies(site)) == ([], [])
+    rule = confirm(QUEUE, allow_policy=True).json()
+    assert api.call("POST", RULES, released).json() == rule
+    collect_now(site.broker)
+    [listed] = api.get("/automatic-scans/queues")["items"]
+    assert (listed["mode"], listed["collected"]) == ("collect", 3)
+    assert api.call("DELETE", f"{RULES}/{rule['id']}?put_back=true").status_code == 204
+    run_job_inline(Job.objects.get(kind="replay"))
+    site.assert_intact(QUEUE)
+
+
+@pytest.mark.slow
+def test_without_the_policymaker_tag_the_dialog_shows_the_command(broker, site, admin):
+    user, password = broker.make_monitoring_user(site.vhost)
+    try:
+        broker.api("PUT", f"permissions/{site.vhost}/{user}", {"configure": ".*", "write": ".*", "read": ".*"})
+        site.broker = register_test_broker(replace(broker, username=user, password=password), "hosted")
+        dialog = open_dialog(site, admin, mode="collect")
+        if broker.release >= (4, 3):
+            assert "rabbitmqctl set_policy" in dialog.text
+            assert "Start collecting" not in dialog.text
+        else:
+            dialog.press("Start collecting")
+            collect_now(site.broker)
+            assert load_collected_counts(site.broker) == {(site.vhost, QUEUE): 3}
+    finally:
+        broker.delete_user(user)
