@@ -22,7 +22,7 @@ from brokers.alerts.selection import (
 )
 from brokers.alerts.state_machine import ActiveAlerts, AlertTransitions, Slots, Stage, create_empty_state
 from brokers.clock import HOUR_MS
-from brokers.metrics.read import read_metrics_by_object
+from brokers.metrics.collected import read_metrics_with_collected
 from brokers.metrics.registry import Form, get_metric_definition
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex, build_deleted_filter, iter_objects
@@ -117,7 +117,7 @@ def _find_objects_that_may_trigger_rule(
     candidates = []
     for first in range(0, len(slots), 2_000):
         part = slots[first : first + 2_000]
-        many = read_metrics_by_object(
+        many = read_metrics_with_collected(
             broker_id, kind, part.tolist(), [name, *made_of], start_ms, end_ms, step_ms=COARSE_MS
         )
         low, high = many.low[name], many.high[name]

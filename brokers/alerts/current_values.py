@@ -16,7 +16,7 @@ from brokers.alerts.problems import PROBLEMS, compute_problem_flags
 from brokers.alerts.record import load_evaluation_state, to_storable_float
 from brokers.alerts.rule_values import LINE_STEP_MS, MetricSamples, RuleSampleReader, compute_ratios_to_usual_range
 from brokers.alerts.selection import RuleScope, build_scope_matcher
-from brokers.metrics.current_values import get_metric_column
+from brokers.metrics.collected import get_column_with_collected, get_value_with_collected
 from brokers.registry.models import Broker
 from brokers.registry.slots import KnownObject
 from brokers.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
@@ -82,7 +82,7 @@ def _read_current_metric_values(
         # Forecasts and windows are recomputed every minute.
         moments = RuleSampleReader(snapshot.broker_id, now_ms - 2 * LINE_STEP_MS, now_ms).read_samples(rule, slots)
         return moments.values[:, -1] if len(moments.times_ms) else np.full(len(slots), np.nan)
-    table, values = snapshot.table(kind), get_metric_column(snapshot, kind, rule.measure)
+    table, values = snapshot.table(kind), get_column_with_collected(snapshot, kind, rule.measure)
     if not len(table.slots):  # a depth-only poll has no broker-level metrics
         return np.full(len(slots), np.nan)
     values = values[np.searchsorted(table.slots, slots)]
@@ -146,5 +146,4 @@ def get_current_value(snapshot: LatestSnapshot | None, kind: Kind, slot: int, me
         return math.nan
     if (kind, measure) in PROBLEMS:
         return float(compute_problem_flags(snapshot, kind, measure, np.array([slot], np.uint32))[0])
-    row = snapshot.table(kind).find_row(slot)
-    return math.nan if row is None else float(get_metric_column(snapshot, kind, measure)[row])
+    return get_value_with_collected(snapshot, kind, slot, measure)

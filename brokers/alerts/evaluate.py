@@ -18,6 +18,7 @@ from brokers.alerts.models import Watch
 from brokers.alerts.rule_values import MetricSamples, RuleSampleReader
 from brokers.alerts.selection import RemovedObjects, RuleMatchCache, add_out_of_scope_objects, merge_object_ids
 from brokers.alerts.state_machine import ActiveAlerts, AlertTransitions, advance_alert_states, create_empty_state
+from brokers.auto_scans.poll_metrics import has_collected_queues
 from brokers.by_broker import BrokerCache
 from brokers.collect.models import PollState
 from brokers.metrics.read import UnknownMetricError
@@ -59,7 +60,7 @@ def evaluate_rules(broker_id: int, directory: ObjectIndex | None = None, *, sile
     Concurrent calls are safe, because only one of them saves its result.
     """
     began = time.perf_counter()
-    broker = Broker.objects.filter(id=broker_id, paused=False).first()
+    broker = Broker.objects.filter(id=broker_id, paused=False).annotate(is_collecting=has_collected_queues()).first()
     if broker is None:
         return 0
     enabled = load_enabled_rules()
@@ -78,7 +79,9 @@ def evaluate_rules(broker_id: int, directory: ObjectIndex | None = None, *, sile
     objects = directory or ObjectIndex(broker_id)
     if directory is None and not silent:
         objects.refresh()
-    reader = RuleSampleReader(broker_id, after_ms, until_ms, one_poll=previous_ms == watch.at_ms)
+    reader = RuleSampleReader(
+        broker_id, after_ms, until_ms, one_poll=previous_ms == watch.at_ms, is_collecting=broker.is_collecting
+    )
     # If this fails, each rule reads its own metric.
     objects_seen = run_part(PREFETCH_PART, broker_id, partial(_prefetch_metrics, rules, reader, objects), default=0)
     remembered = record.load_evaluation_state(watch)

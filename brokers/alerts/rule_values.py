@@ -20,6 +20,7 @@ from brokers.alerts.problems import PROBLEMS, compute_problem_flags
 from brokers.alerts.selection import merge_object_ids
 from brokers.alerts.state_machine import COUNTS_MOST_MS, Slots
 from brokers.clock import HOUR_MS, MINUTE_MS
+from brokers.metrics.collected import read_metrics_with_collected
 from brokers.metrics.derive import compute_rolling_slope
 from brokers.metrics.read import SeriesByObject, UnknownMetricError, read_metrics_by_object
 from brokers.metrics.registry import get_metric_definition
@@ -82,6 +83,8 @@ class RuleSampleReader:
     after_ms: int
     until_ms: int
     one_poll: bool = False
+    # Whether the broker has collected queues, if that is known.
+    is_collecting: bool | None = None
     _read: dict[Kind, SeriesByObject] = field(default_factory=dict)
 
     def prefetch_metrics(self, rules: Sequence[tuple[CompiledRule, Slots]]) -> None:
@@ -175,7 +178,15 @@ class RuleSampleReader:
         """
         chosen, live = slots.tolist(), self.until_ms - self.after_ms <= LIVE_MS
         ask = partial(
-            read_metrics_by_object, self.broker_id, kind, chosen, names, self.after_ms, self.until_ms, step_ms=1
+            read_metrics_with_collected,
+            self.broker_id,
+            kind,
+            chosen,
+            names,
+            self.after_ms,
+            self.until_ms,
+            step_ms=1,
+            is_collecting=self.is_collecting,
         )
         series = ask(context_ms=LIVE_MS) if live else ask()
         if live and any(np.isnan(column).all(axis=0).any() for column in series.values.values()):
@@ -218,7 +229,7 @@ class RuleSampleReader:
         first, last = (moment // LINE_STEP_MS * LINE_STEP_MS for moment in (self.after_ms, self.until_ms))
         if first == last:
             return MetricSamples(np.empty(0, np.int64), slots, np.empty((len(slots), 0)))
-        series = read_metrics_by_object(
+        series = read_metrics_with_collected(
             self.broker_id, kind, slots.tolist(), (name,), first - LINE_MS, last - 1, step_ms=LINE_STEP_MS
         )
         values = series.values[name]

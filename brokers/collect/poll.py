@@ -8,6 +8,7 @@ import time
 from django.db import DatabaseError
 
 from brokers import by_broker, clock
+from brokers.auto_scans.poll_metrics import has_collected_queues
 from brokers.collect import clock_reset, previous_snapshots
 from brokers.collect.claims import POLL_SPAN_MS, extend_claim, release_claim_after_storage_error
 from brokers.collect.disk import record_disk_full_error
@@ -34,7 +35,8 @@ def poll_broker(broker_id: int, token: str) -> PollOutcome:
     Broker errors are recorded in the PollState. Database errors are raised.
     """
     began_ms = clock.now_ms()
-    broker = Broker.objects.select_related("poll_state").filter(id=broker_id).first()
+    brokers = Broker.objects.select_related("poll_state").annotate(is_collecting=has_collected_queues())
+    broker = brokers.filter(id=broker_id).first()
     if broker is None:
         by_broker.clear_broker_caches(broker_id)
         return PollOutcome.LOST
@@ -53,7 +55,7 @@ def poll_broker(broker_id: int, token: str) -> PollOutcome:
             return PollOutcome.FAILED
         record_capabilities(poll, responses)
         poll.renew_claim_if_needed()
-        built = build_poll_snapshot(poll, responses)
+        built = build_poll_snapshot(poll, responses, is_collecting=broker.is_collecting)
         poll.renew_claim_if_needed()
     except ClaimLostError:
         return PollOutcome.LOST

@@ -82,10 +82,16 @@ def _measure_traffic(history: ExitHistory, slots: Collection[int]) -> dict[int, 
     )
     start = ledger.find_start(SPAN_S, ledger.acked, 0)
     depths = select_series(history.readings[-1:], ledger.slots)["total"][0]
+    growth = depths - pick(ledger.total, start)
+    collected = history.readings[-1].collected
+    for column in np.flatnonzero(np.isin(ledger.slots, list(collected))).tolist():
+        slot = int(ledger.slots[column])
+        before = history.readings[start[column]].collected.get(slot, ledger.total[start[column], column])
+        growth[column] = collected[slot] - before
     columns = (
         *(dead_lettered, whole.moved, whole.acked),
         *(compute_increase(ledger.acked, start), compute_increase(ledger.published, start), ledger.was_reported),
-        *(recent.failed + recent.expired, np.fmax(depths - pick(ledger.total, start), 0)),
+        *(recent.failed + recent.expired, np.fmax(growth, 0)),
     )
     rows = zip(*(values.tolist() for values in columns), strict=True)
     return {slot: _Traffic(*row) for slot, row in zip(ledger.slots.tolist(), rows, strict=True)}

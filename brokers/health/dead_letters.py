@@ -9,6 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from brokers.health.details import get_queue_traits
+from brokers.series.collected import ARCHIVED_BEFORE, COLLECTED_TOTAL
 from brokers.series.current import get_metric_values_for_objects
 from brokers.series.latest_snapshot import TOTAL, LatestSnapshot
 from brokers.series.metrics import Kind
@@ -19,7 +20,7 @@ _SPAN_MS, _LEAST_MS = 600_000, 60_000
 
 @dataclass(frozen=True, slots=True)
 class DeadLetters:
-    """The size and growth of one vhost's dead-letter queues. Counts include unacked messages.
+    """The size and growth of one vhost's dead-letter queues. Counts include unacked and collected messages.
 
     - `messages`: the total number of messages, or NaN if any queue's depth is unknown.
     - `known`: the total for only the queues whose depth is known.
@@ -54,6 +55,8 @@ def summarize_dead_letters(snapshot: LatestSnapshot) -> tuple[DeadLetters, ...]:
         + np.nan_to_num(table.get_metric_values("unacked"))
         + np.nan_to_num(table.get_metric_values("held_back"))
     )
+    with_collected = table.get_metric_values(COLLECTED_TOTAL)
+    total = np.where(np.isnan(with_collected), total, with_collected)
     filled = np.flatnonzero(~(total <= 0))
     rows = np.array(
         [row for row in filled.tolist() if get_queue_traits(table.objects[row]).holds_dead_letters], dtype=np.intp
@@ -93,7 +96,11 @@ def _compute_recent_queue_growth(
         return np.zeros(len(rows)), 0.0
     then = next((frame for frame in reversed(past) if frame.at_ms <= snapshot.at_ms - _SPAN_MS), past[0])
     table = snapshot.table(Kind.QUEUE)
-    before = get_metric_values_for_objects(then.table(Kind.QUEUE), table.slots[rows], TOTAL)
+    slots = table.slots[rows]
+    before = get_metric_values_for_objects(then.table(Kind.QUEUE), slots, TOTAL)
+    before += np.nan_to_num(snapshot.get_last_counter_values(Kind.QUEUE, ARCHIVED_BEFORE)[rows])
+    with_collected = get_metric_values_for_objects(then.table(Kind.QUEUE), slots, COLLECTED_TOTAL)
+    before = np.where(np.isnan(with_collected), before, with_collected)
     born = np.array([table.objects[row].first_seen_ms > then.at_ms for row in rows.tolist()], dtype=np.bool_)
     before = np.where(np.isnan(before) & born, 0.0, before)
     # Past values are stored as float32.

@@ -310,6 +310,7 @@ _GREATEST = frozenset(
     {
         "statistics_interval",
         "time_lag",
+        "collected_age",
         "lag_source",
         "consumer_state",
         "failure_state",
@@ -327,6 +328,9 @@ _GREATEST = frozenset(
 _LEAST = frozenset({"capacity", "running", "uptime"})
 
 _LABELS = {
+    "collected_total": "Messages, including collected",
+    "collected_growth": "Growth, including collected",
+    "collected_age": "Oldest message, including collected",
     "unacked": "Unacked",
     "time_lag": "Consumer lag",
     "lag_source": "Consumer lag source",
@@ -362,7 +366,12 @@ _LABELS = {
 }
 _PROBE = "the flow probe, which sends a message through each node"
 _SLOWEST_NODE = "on the slowest node; unknown if the probe is failing or has not run in the last 3 minutes"
+_ARCHIVE = "Warren's archive; unknown if the queue is not collected"
 _COMPUTED_AT_POLL = {
+    "collected": ("counted at each poll", _ARCHIVE),
+    "collected_total": ("total + collected, without the messages that both still count", _ARCHIVE),
+    "collected_growth": ("60 × least-squares slope of collected_total over the last minute", _ARCHIVE),
+    "collected_age": ("time in the archive, plus time in the queue if known", _ARCHIVE),
     "time_lag": (
         "now − the time when total messages in equaled the current total messages out",
         "queue depths and counters, head_message_timestamp or stream offsets; see lag_source",

@@ -20,6 +20,7 @@ from brokers.by_broker import BrokerCache
 from brokers.clock import HOUR_MS
 from brokers.registry.slots import KnownObject, ObjectIndex
 from brokers.series.codec import CorruptSnapshotError, Snapshot, Table, decode_snapshot
+from brokers.series.collected import ARCHIVED_BEFORE, COLLECTED_TOTAL
 from brokers.series.compact import KEEP_MS
 from brokers.series.current import (
     compute_current_rate,
@@ -139,7 +140,7 @@ class LatestSnapshot:
     def build_sparklines(self, kind: Kind, slots: NDArray[np.uint32], metric: str) -> NDArray[np.float64]:
         """Return a gauge metric's values over the last hour for each object, with one point per minute.
 
-        Points without data are NaN. For queues, only the metrics `ready` and `total` are available.
+        Points without data are NaN. For queues, only `ready`, `total` and `collected_total` are available.
         """
         times = np.append(self.spark_times_ms, self.at_ms)
         values = np.full((len(slots), len(times)), np.nan)
@@ -308,7 +309,7 @@ def _load_sparklines_from_blocks(broker_id: int, start_ms: int, end_ms: int) -> 
     by_time: dict[int, dict[Kind, Table]] = {}
     for kind in Kind:
         names = sorted(_SPARK_COLUMNS.intersection(list_stored_metric_names(kind)))
-        names = list(STOCKS) if kind is Kind.QUEUE else names
+        names = [*STOCKS, COLLECTED_TOTAL] if kind is Kind.QUEUE else names
         for moment, snapshot in zip(
             moments, read_snapshots_at(broker_id, kind, names, moments) if names else [], strict=False
         ):
@@ -365,8 +366,10 @@ def _cache_rarely_polled_gauges(cache: _Cache, snapshot: Snapshot) -> None:
             cache.readings[kind, name] = _CachedGaugeValue(snapshot.at_ms, snapshot.at_ms + span_ms, reading)
 
 
-_SPARK_COLUMNS = frozenset({*STOCKS, "published", "acknowledged", "delivered", "confirmed", "connections"})
-_COUNTERS = frozenset({*RATES.values(), *DISCARDED.values()})
+_SPARK_COLUMNS = frozenset(
+    {*STOCKS, COLLECTED_TOTAL, "published", "acknowledged", "delivered", "confirmed", "connections"}
+)
+_RECENT_COLUMNS = frozenset({*RATES.values(), *DISCARDED.values(), COLLECTED_TOTAL, ARCHIVED_BEFORE})
 
 
 # The column with the total message count in reduced snapshots.
@@ -374,7 +377,7 @@ TOTAL = "total"
 
 
 def _select_columns_to_cache(_kind: Kind, table: Table) -> dict[str, NDArray[np.float64]]:
-    kept = {name: values for name, values in table.columns.items() if name in _COUNTERS}
+    kept = {name: values for name, values in table.columns.items() if name in _RECENT_COLUMNS}
     if "consumer_state" in table.columns:
         kept["consumer_state"] = table.columns["consumer_state"].astype(np.float32)
     return kept | _build_total_messages_column(table)
@@ -394,6 +397,8 @@ def _select_sparkline_columns(kind: Kind, table: Table) -> dict[str, NDArray[np.
     total = _build_total_messages_column(table)
     if kind is Kind.QUEUE:
         kept = {"ready": table.columns["ready"]} if "ready" in table.columns else {}
+        if COLLECTED_TOTAL in table.columns and not np.isnan(table.columns[COLLECTED_TOTAL]).all():
+            kept[COLLECTED_TOTAL] = table.columns[COLLECTED_TOTAL]
         return {name: values.astype(np.float32) for name, values in (kept | total).items()}
     return {name: values for name, values in table.columns.items() if name in _SPARK_COLUMNS} | total
 

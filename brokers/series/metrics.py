@@ -110,6 +110,10 @@ METRICS: dict[Kind, tuple[Metric, ...]] = {
         Metric("tentative", MetricType.STATE, "code", "Whether the consumer state is too recent to be a problem"),
         Metric("failure_state", MetricType.STATE, "code", "Whether messages are failing, looping or expiring"),
         _define_gauge("failure_ratio", "ratio", "Fraction of attempts to process a message that failed"),
+        _define_gauge("collected", "messages", "Messages of a collected queue that are in Warren's archive"),
+        _define_gauge("collected_total", "messages", "Messages of a collected queue, in RabbitMQ or in the archive"),
+        _define_gauge("collected_growth", "messages/min", "How fast a collected queue is growing, with its archive"),
+        _define_gauge("collected_age", "s", "Age of a collected queue's oldest message (a lower bound)"),
     ),
     Kind.VHOST: (
         _define_gauge("queues", "count", "Queues"),

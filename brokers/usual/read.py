@@ -11,8 +11,8 @@ from numpy.typing import NDArray
 
 from brokers.by_broker import BrokerCache
 from brokers.clock import HOUR_MS, WEEK_MS
+from brokers.metrics.collected import read_metrics_with_collected
 from brokers.metrics.derive import Values
-from brokers.metrics.read import read_metrics_by_object
 from brokers.metrics.registry import Form, get_metric_definition
 from brokers.series.levels import Level, get_window_start
 from brokers.series.metrics import Kind
@@ -72,7 +72,7 @@ def _read_averages(
     The columns cover `steps` 10-minute intervals from `start_ms`, plus MARGIN_STEPS intervals before and after.
     """
     start_ms, steps = start_ms - MARGIN_STEPS * STEP_MS, steps + 2 * MARGIN_STEPS
-    series = read_metrics_by_object(
+    series = read_metrics_with_collected(
         broker_id, kind, slots, names, start_ms, start_ms + steps * STEP_MS - 1, step_ms=STEP_MS
     )
     columns = (series.times_ms - start_ms) // STEP_MS

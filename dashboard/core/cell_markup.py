@@ -47,6 +47,7 @@ _LINES: dict[str, tuple[str, ...]] = {
     "out": ("ack",),
     "redeliver": ("redeliver",),
     "dead": ("dead",),
+    "collected": ("dead",),
     "flow": ("publish", "ack"),
     "lag": ("lag",),
 }

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import numpy as np
 
+from brokers.auto_scans.poll_metrics import add_collected_metrics
 from brokers.collect import previous_snapshots
 from brokers.collect.pacing import reasons
 from brokers.collect.pacing.definitions_refresh import (
@@ -34,7 +35,7 @@ from brokers.series.current import get_metric_values_for_objects
 from brokers.series.metrics import Kind
 
 
-def build_poll_snapshot(poll: PollContext, responses: PollResponses) -> BuiltSnapshot:
+def build_poll_snapshot(poll: PollContext, responses: PollResponses, *, is_collecting: bool) -> BuiltSnapshot:
     """Build a snapshot of the broker's metrics from a poll's responses.
 
     As a side effect, update `poll` with the reasons for any missing metrics and with how soon the broker's definitions
@@ -55,12 +56,14 @@ def build_poll_snapshot(poll: PollContext, responses: PollResponses) -> BuiltSna
     poll.refresh = determine_refresh_urgency(
         broker.id, build_definitions_fingerprint(built, answers, labels), poll.began_ms
     )
-    poll.consumers_changed = _has_any_consumer_count_changed(labels, base.last, built.frame)
     positions = decode_stream_consumers(broker.poll_state.stream_readers).positions
     facts = derived_columns.PollInputs(
         reading.counters_exposed, built.heads, base.last, count_non_amqp091_traffic(answers), positions
     )
     frame = derived_columns.add_derived_columns(broker.id, built.frame, labels.directory, facts)
+    if is_collecting:
+        frame = add_collected_metrics(broker, frame, labels.directory, base.last)
+    poll.consumers_changed = _has_any_consumer_count_changed(labels, base.last, frame)
     built = replace(built, frame=_add_probe_metrics(broker.id, add_nack_rates(labels.directory, frame)))
     poll.unknown = (
         _explain_incomplete_totals(built)

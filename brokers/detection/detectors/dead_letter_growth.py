@@ -16,7 +16,7 @@ from brokers.health.dead_letters import DeadLetters
 from brokers.health.problem import Code
 from brokers.health.steps import Step
 from brokers.health.text.failures import format_names
-from brokers.metrics.current_values import get_metric_value
+from brokers.metrics.collected import get_value_with_collected
 from brokers.problems.finding import Finding
 from brokers.series.latest_snapshot import LatestSnapshot
 from brokers.series.metrics import Kind
@@ -58,7 +58,7 @@ def _iter_findings(
         origin = f", from {format_names(names)}" if names else ""
         # The average takes ten minutes to reach the rate of a new failure.
         average = 60 * count / growth.span_s
-        latest = get_metric_value(snapshot, Kind.QUEUE, slot, "growth")
+        latest = get_value_with_collected(snapshot, Kind.QUEUE, slot, "growth")
         yield msgspec.structs.replace(
             finding,
             detail=f"{format_quantity(count, 'new message')} in the last {span}{origin}.",

@@ -15,6 +15,7 @@ from brokers.lag.exits.routes import ExitSettings
 from brokers.lag.statistics_interval import BEAT_MS
 from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.series.codec import Snapshot
+from brokers.series.collected import COLLECTED_TOTAL, include_collected
 from brokers.series.latest_snapshot import TOTAL, LatestSnapshot
 from brokers.series.metrics import DISCARDED, Kind
 
@@ -66,6 +67,10 @@ def find_drops(
     leaving = polls.count_outflow(counted, slots[rows])
     delivered = polls.read_queues(counted[-1] if counted else before, slots[rows], "delivered")
     falls = depths[rows] - np.nan_to_num(rest[rows])
+    if COLLECTED_TOTAL in after.table(Kind.QUEUE).columns:
+        # Messages that Warren collected haven't vanished.
+        with_collected = include_collected(partial(polls.read_queues, before, slots[rows]), TOTAL)
+        falls = np.fmin(falls, with_collected - polls.read_queues(after, slots[rows], COLLECTED_TOTAL))
     for index in np.flatnonzero(falls > leaving).tolist():
         row = rows[index]
         slot = int(slots[row])
@@ -136,8 +141,12 @@ class DropJudge:
         frames = polls.select_covering(self._snapshot.recent, *period)
         if targets and frames:
             slots = np.array(sorted(targets), dtype=np.uint32)
-            growth = polls.read_queues(frames[-1], slots, TOTAL) - polls.read_queues(frames[0], slots, TOTAL)
-            accounted = max(accounted, float((np.fmax(growth, 0) + polls.count_outflow(frames, slots)).max()))
+            growth = include_collected(partial(polls.read_queues, frames[-1], slots), TOTAL)
+            growth -= include_collected(partial(polls.read_queues, frames[0], slots), TOTAL)
+            # A collected queue's outflow is already part of its growth.
+            is_collected = polls.read_queues(frames[-1], slots, COLLECTED_TOTAL) >= 0
+            outflow = np.where(is_collected, 0, polls.count_outflow(frames, slots))
+            accounted = max(accounted, float((np.fmax(growth, 0) + outflow).max()))
         return accounted
 
     def count_deleted(self, drop: Drop, own: ExitSettings, gone_ms: int) -> int:

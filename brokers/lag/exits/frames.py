@@ -10,6 +10,7 @@ from numpy.typing import NDArray
 
 from brokers.lag.statistics_interval import Floats
 from brokers.series.codec import Snapshot, Table
+from brokers.series.collected import COLLECTED_TOTAL
 from brokers.series.current import compute_total_messages, get_metric_values_for_objects
 from brokers.series.latest_snapshot import TOTAL, LatestSnapshot
 from brokers.series.metrics import STOCKS, Kind
@@ -18,7 +19,7 @@ from brokers.series.past_snapshots import read_snapshots_at
 Slots = NDArray[np.uint32]
 OUTFLOWS = ("delivered", "acknowledged")
 _COUNTERS = (*OUTFLOWS, "published")
-_GAUGES = (*STOCKS, "consumers", "uncounted")
+_GAUGES = (*STOCKS, COLLECTED_TOTAL, "consumers", "uncounted")
 
 
 def load_frames(snapshot: LatestSnapshot, since_ms: int) -> list[Snapshot]:

@@ -168,9 +168,11 @@ def _match_acks(published: Floats, acks: Floats) -> Flags:
 
 
 def _count_traffic(readings: Sequence[Reading], slots: NDArray[np.uint32]) -> tuple[Floats, Floats]:
-    """Return each queue's publishes and acks between consecutive readings."""
+    """Return each queue's publishes and acks between consecutive readings. A collected queue's acks are Warren's."""
     series = select_series(readings if len(slots) else (), slots)
     acked = series["acknowledged"] + series["auto_acked"]
+    if readings and readings[-1].collected:
+        acked[:, np.isin(slots, list(readings[-1].collected))] = 0
     return np.fmax(np.diff(series["published"], axis=0), 0), np.fmax(np.diff(acked, axis=0), 0)
 
 

@@ -15,7 +15,8 @@ from numpy.typing import NDArray
 
 from brokers.by_broker import BrokerCache
 from brokers.lag.statistics_interval import Floats
-from brokers.series.codec import CorruptSnapshotError, Snapshot, decode_snapshot
+from brokers.series.codec import CorruptSnapshotError, Snapshot, Table, decode_snapshot
+from brokers.series.collected import ARCHIVED_BEFORE, COLLECTED_TOTAL
 from brokers.series.compact import KEEP_MS
 from brokers.series.current import find_common_indexes
 from brokers.series.metrics import DISCARDED, STOCKS, Kind
@@ -34,6 +35,7 @@ _BROKER_COLUMNS = frozenset(
         "statistics_interval",
     }
 )
+_DECODED_COLUMNS = _BROKER_COLUMNS | {*_COLUMNS, COLLECTED_TOTAL, ARCHIVED_BEFORE}
 # Only the first reading of each such period is used. RabbitMQ updates its statistics twice in that time.
 STEP_MS = 10_000
 
@@ -52,6 +54,8 @@ class Reading:
     values: Floats
     # Metrics of the whole broker.
     totals: Mapping[str, float] = field(default_factory=dict)
+    # The depths that collected queues would have without collecting, by queue ID.
+    collected: Mapping[int, float] = field(default_factory=dict)
 
     @cached_property
     def balances(self) -> Floats:
@@ -75,7 +79,22 @@ def extract_reading(snapshot: Snapshot) -> Reading | None:
     as_bytes = by_queue.view(f"V{by_queue.itemsize * len(_COLUMNS)}").ravel()
     _, distinct, columns = np.unique(as_bytes, return_index=True, return_inverse=True)
     totals = {name: snapshot.table(Kind.BROKER).value(0, name) for name in _BROKER_COLUMNS}
-    return Reading(snapshot.at_ms, table.slots, columns.astype(np.uint32), by_queue[distinct].T.copy(), totals)
+    return Reading(
+        snapshot.at_ms,
+        table.slots,
+        columns.astype(np.uint32),
+        by_queue[distinct].T.copy(),
+        totals,
+        _extract_collected_depths(table),
+    )
+
+
+def _extract_collected_depths(table: Table) -> dict[int, float]:
+    if COLLECTED_TOTAL not in table.columns:
+        return {}
+    depths = table.column(COLLECTED_TOTAL) - table.column(ARCHIVED_BEFORE)
+    rows = np.flatnonzero(~np.isnan(depths))
+    return dict(zip(table.slots[rows].tolist(), depths[rows].tolist(), strict=True))
 
 
 def is_reading_due(readings: Sequence[Reading], at_ms: int) -> bool:
@@ -102,9 +121,7 @@ def _load_reading(snapshot_id: int) -> Reading | None:
     if payload is None:
         return None
     try:
-        return extract_reading(
-            decode_snapshot(payload, {Kind.QUEUE, Kind.BROKER}, metrics=_BROKER_COLUMNS.union(_COLUMNS))
-        )
+        return extract_reading(decode_snapshot(payload, {Kind.QUEUE, Kind.BROKER}, metrics=_DECODED_COLUMNS))
     except CorruptSnapshotError as error:
         logger.warning("Message outcomes skip snapshot %s, which can't be read: %s", snapshot_id, error)
         return None

@@ -14,7 +14,7 @@ from brokers.alerts.current_values import (
 from brokers.alerts.models import Alert
 from brokers.alerts.problems import PROBLEMS
 from brokers.alerts.text.rule_descriptions import format_current_metric_value
-from brokers.metrics.read import read_metrics_by_object
+from brokers.metrics.collected import read_metrics_with_collected
 from brokers.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 from brokers.series.metrics import Kind
 from dashboard.alerts.queries.open_alerts import OpenAlert, OpenAlertStatus
@@ -78,7 +78,7 @@ def _build_last_hour_sparkline(
 @lru_cache(maxsize=1024)
 def _build_cached_sparkline(broker_id: int, kind: Kind, slot: int, measure: str, minute: int) -> SparklinePaths | None:
     end_ms = (minute + 1) * _SPARK_MS
-    history = read_metrics_by_object(
+    history = read_metrics_with_collected(
         broker_id, kind, [slot], [measure], end_ms - HOUR_POINTS * _SPARK_MS, end_ms, step_ms=_SPARK_MS
     )
     if not len(history.times_ms):

@@ -14,7 +14,8 @@ from brokers.alerts.problems import PROBLEMS
 from brokers.alerts.rule_values import MetricSamples, compute_ratios_to_usual_range, read_downtime_samples
 from brokers.alerts.selection import find_matching_object_ids
 from brokers.alerts.state_machine import Slots
-from brokers.metrics.read import rank_objects_by_metric, read_metrics_by_object
+from brokers.metrics.collected import read_metrics_with_collected
+from brokers.metrics.read import rank_objects_by_metric
 from brokers.registry.models import Broker, BrokerObject
 from brokers.registry.slots import ObjectIndex
 from brokers.series.metrics import Kind
@@ -131,7 +132,9 @@ def _read_rule_metric_history(
         return times_ms, np.where(np.isnan(values) & (times_ms >= broker.created_at.timestamp() * 1000), 0.0, values)
     if (rule.scope.kind, rule.measure) in PROBLEMS:
         return np.empty(0, np.int64), np.empty(0)
-    many = read_metrics_by_object(broker.pk, rule.scope.kind, [slot], [rule.measure], start_ms, end_ms, points=_POINTS)
+    many = read_metrics_with_collected(
+        broker.pk, rule.scope.kind, [slot], [rule.measure], start_ms, end_ms, points=_POINTS
+    )
     side = many.low if rule.condition.below is not None else many.high
     if rule.condition.usual and len(many.times_ms):
         averages = MetricSamples(many.times_ms, many.slots, many.values[rule.measure])

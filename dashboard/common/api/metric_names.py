@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from brokers.metrics.registry import Form, get_metric_definition, list_metrics
+from brokers.series.collected import COLLECTED_METRICS
 from brokers.series.metrics import Kind
 
 # Clients may read columns by position, so metrics added after the first release come last.
@@ -16,6 +17,7 @@ _LATER = {
     "failure_state",
     "failure_ratio",
     "nack_rate",
+    *COLLECTED_METRICS,
 }
 
 

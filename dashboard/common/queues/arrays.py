@@ -21,6 +21,7 @@ from brokers.metrics.current_values import get_metric_column
 from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.registry.details import QueueDetail
 from brokers.registry.slots import KnownObject
+from brokers.series.collected import include_collected
 from brokers.series.current import compute_total_messages
 from brokers.series.latest_snapshot import LatestMetrics, LatestSnapshot
 from brokers.series.metrics import STOCKS, Kind
@@ -282,7 +283,7 @@ class BrokerQueues:
 
 
 # Metrics that are derived from recent trends. They are unknown if the broker's data is stale.
-_OF_PACE = frozenset({"growth", "drain_time", "drain_time_recent", "redeliver_ratio"})
+_OF_PACE = frozenset({"growth", "collected_growth", "drain_time", "drain_time_recent", "redeliver_ratio"})
 
 
 class QueueRows:
@@ -317,6 +318,11 @@ class QueueRows:
                     [_get_visible_metric_values(part, name) for part in self.parts], np.float64
                 )
         return self._figures[name]
+
+    def get_metric_with_collected(self, name: str) -> Floats:
+        return self.get_or_compute_numeric_column(
+            f"{name}.with_collected", lambda _: include_collected(self.get_metric, name)
+        )
 
     def get_or_compute_numeric_column(self, name: str, make: Callable[[QueueRows], Floats]) -> Floats:
         """Return the column cached under `name`, calling `make` to compute it on first use.

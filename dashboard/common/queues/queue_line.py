@@ -72,6 +72,15 @@ class QueueRowData:
         """Return a metric for display. If the broker's data is out of date, gauges keep their last known value."""
         return self.rows.get_metric(name).item(self.row)
 
+    def get_metric_with_collected(self, name: str) -> float:
+        return self.rows.get_metric_with_collected(name).item(self.row)
+
+    @property
+    def collected(self) -> int | None:
+        """The number of messages in Warren's archive, or None if the queue is not collected."""
+        count = self.get_metric("collected")
+        return None if math.isnan(count) else int(count)
+
     def get_api_metric(self, name: str) -> float:
         """Return a metric for the API. If the broker's data is out of date, derived metrics such as rates are NaN."""
         # A consumer lag can't be interpreted without its source: it may be only a lower bound.
@@ -98,6 +107,12 @@ class QueueRowData:
 
 
 QueueColumn = Column[QueueRows, QueueRowData]
+COLLECTED_COLUMN = QueueColumn(
+    key="collected",
+    says="Messages that Warren holds for the queue, which `ready` and `total` leave out. Null if it is not collected.",
+    value=lambda line: line.collected,
+    kind=int | None,
+)
 
 
 def build_queue_row_data(rows: QueueRows, chosen: Indices) -> list[QueueRowData]:
@@ -152,20 +167,25 @@ def build_metric_column(
     measure: str = "",
     css: str = "",
     depends_on: Callable[[QueueRowData], Hashable] | None = None,
+    with_collected: bool = False,
     **more: object,
 ) -> QueueColumn:
     """Build a table column for a queue metric.
 
     If a value is out of date, its tooltip shows when it was collected. The cells of known values are cached, so
-    `depends_on` must return anything other than the value that `draw` uses for them.
+    `depends_on` must return anything other than the value that `draw` uses for them. `with_collected` makes that
+    value and the sort order include collected messages, but not the API's value.
     """
     name = measure or key
+
+    def get_values(rows: QueueRows) -> Floats:
+        return rows.get_metric_with_collected(name) if with_collected else rows.get_metric(name)
 
     def render_cell(line: QueueRowData) -> Cell:
         return add_read_time_to_tooltip(draw(line), line.part.get_measurement_time_ms(name))
 
     def list_inputs(lines: Sequence[QueueRowData]) -> list[Hashable]:
-        values = lines[0].rows.get_metric(name)[[line.row for line in lines]].tolist()
+        values = get_values(lines[0].rows)[[line.row for line in lines]].tolist()
         # The explanation of an unknown value can contain a broker's name and a local time.
         return [
             None
@@ -178,7 +198,7 @@ def build_metric_column(
         key=key,
         head=head,
         says=says,
-        order=build_metric_sort_function(name),
+        order=get_values,
         falls=True,
         cells=CellCache(render_cell, list_inputs),
         measure=name,

@@ -123,6 +123,7 @@ def _collect_state_inputs(rows: QueueRows) -> StateInputs:
         ready=rows.get_metric("ready"),
         unacked=rows.get_metric("unacked"),
         held_back=rows.get_metric("held_back"),
+        collected=rows.get_metric("collected"),
         consumers=rows.get_metric("consumers"),
         named=_get_consumer_states(rows),
         still=_flag_queues_without_traffic(rows),
@@ -154,6 +155,7 @@ class StateInputs:
     ready: Floats
     unacked: Floats
     held_back: Floats
+    collected: Floats
     consumers: Floats
     named: Floats
     still: Flags
@@ -189,7 +191,7 @@ def compute_state_ranks(facts: StateInputs) -> Floats:
     rank[empty & (facts.held_back > 0)] = _RANKS[State.WAITING]
     # Workers hold delayed tasks until they are due.
     rank[(named == ConsumerState.IDLE) & (facts.consumers > 0) & (facts.unacked > 0)] = _RANKS[State.WAITING]
-    rank[facts.dead_letters & waiting] = _RANKS[State.HOLDING]
+    rank[facts.dead_letters & (waiting | (facts.collected > 0))] = _RANKS[State.HOLDING]
     rank[facts.flow] = _RANKS[State.FLOW]
     for state, consumer_state in _CONSUMER_STATES.items():
         rank[named == consumer_state] = _RANKS[state]
@@ -214,7 +216,7 @@ def determine_queue_state(detail: QueueDetail, figures: Mapping[str, float], *, 
     """Return one queue's state from its metrics, using the same rules as the queue list."""
     flows = [figures.get(name, np.nan) for name in _FLOWS]
     # The rules compare counts only with zero, so few combinations remain, and their results can be cached.
-    counts = {name: figures.get(name, np.nan) for name in ("ready", "unacked", "held_back", "consumers")}
+    counts = {name: figures.get(name, np.nan) for name in ("ready", "unacked", "held_back", "collected", "consumers")}
     numbers = {
         **{name: 1.0 if count > 0 else count for name, count in counts.items()},
         "named": figures.get("consumer_state", np.nan),

@@ -8,11 +8,13 @@ from collections.abc import Callable
 from brokers.lag.uncounted import COUNTERS, MissedTraffic
 from brokers.metrics.registry import get_metric_definition
 from brokers.registry.details import DOWN, QueueDetail
+from brokers.series.collected import COLLECTED_METRICS
 from brokers.series.metrics import Kind
 
 _QOS_0 = "RabbitMQ has no metrics for MQTT QoS 0 queues, which don’t store messages."
 _DOWN = "The queue is down, so RabbitMQ reports no metrics for it."
 _NO_FIGURES = "RabbitMQ lists this queue, but no node reports its metrics."
+_NOT_COLLECTED = "Warren doesn’t collect this queue’s messages."
 _PACES = frozenset({"growth", "drain_time", "drain_time_recent"})
 _NO_BACKLOG = "This metric doesn’t apply to streams, which keep messages after they are consumed."
 _NO_CAPACITY = "Quorum queues don’t report this metric since RabbitMQ 4.3."
@@ -39,6 +41,8 @@ def explain_why_queue_metric_is_unknown(
         if detail.type is None:  # The queue's definition has not been read yet.
             return ""
         return _DOWN if detail.state in DOWN else _NO_FIGURES
+    if name in COLLECTED_METRICS and math.isnan(figure("collected")):
+        return _NOT_COLLECTED
     # Both counts come in one response, so if only one is missing, it was rejected as invalid.
     if any(unknown) and name in _OF_DEPTH:
         return _BELOW_ZERO

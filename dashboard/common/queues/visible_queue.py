@@ -75,6 +75,11 @@ class VisibleQueue:
         """Whether the queue looks stalled merely because Warren itself is holding its messages."""
         return self.facts.snapshot is not None and self.slot in summarize_snapshot(self.facts.snapshot).held
 
+    @property
+    def is_collected(self) -> bool:
+        """Whether Warren was collecting the queue at the last poll."""
+        return self.get_metric("collected") >= 0
+
     @cached_property
     def verdicts(self) -> Verdicts:
         return load_verdicts(self.facts)

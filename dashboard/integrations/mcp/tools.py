@@ -185,6 +185,8 @@ def dead_letters(broker: str) -> str:
     for dlq in body["items"]:
         total = dlq["figures"]["total"]
         messages = "an unknown number of messages" if total is None else f"{total:,.0f} {pluralize('message', total)}"
+        if dlq["collected"] is not None:
+            messages = f"{dlq['collected']:,} collected in Warren's archive, and in RabbitMQ {messages}"
         lines.append(f"- {dlq['name']} in {dlq['vhost']}: {messages} from {', '.join(dlq['sources']) or 'unknown'}")
     lines += [f"- Lost: {dlq['name']} in {dlq['vhost']}. {dlq['fault']['sentence']}" for dlq in body["lost"][:_MOST]]
     return mark_as_untrusted([*lines, asker.build_url(reverse("pages:broker_dead_letters", args=[row.pk]))])

@@ -21,6 +21,7 @@ from brokers.collect.state import Condition, get_broker_state, is_data_expired
 from brokers.metrics.current_values import get_metric_column
 from brokers.metrics.registry import Form, MetricDefinition, list_metrics
 from brokers.registry.models import Broker
+from brokers.series.collected import COLLECTED, COLLECTED_METRICS
 from brokers.series.latest_snapshot import LatestSnapshot, get_latest_snapshot
 from brokers.series.metrics import Kind
 from dashboard.integrations.prometheus.queue_selection import QueueSelection
@@ -31,8 +32,9 @@ logger = logging.getLogger(__name__)
 QUEUE_MEASURES = (
     *("total", "ready", "unacked", "consumers", "time_lag", "lag_source", "growth", "drain_time", "consumer_state"),
     *("redeliver_ratio", "prefetch_used", "publish_rate", "ack_rate", "failure_state", "failure_ratio"),
+    *COLLECTED_METRICS,
 )
-# Per broker. Each queue has up to 15 series.
+# Per broker. Each queue has up to 15 series, or 19 if it is collected.
 MAX_SELECTED_QUEUES = 10_000
 # Consumer states from this code upward are exported: falling behind, starved by prefetch, stalled and stopped.
 _BAD_STATE = 2
@@ -157,7 +159,15 @@ class BrokerMetricsCollector(Collector):
         self, families: _MetricFamilies, broker: str, snapshot: LatestSnapshot, selected: list[int]
     ) -> None:
         objects = snapshot.table(Kind.QUEUE).objects
-        rows = sorted({*selected, *find_indices_of_unhealthiest_queues(snapshot, self.bounds.queues).tolist()})
+        # RabbitMQ reports collected queues as empty, so outside alerts need all of them.
+        collected = np.flatnonzero(get_metric_column(snapshot, Kind.QUEUE, COLLECTED) >= 0)[:MAX_SELECTED_QUEUES]
+        rows = sorted(
+            {
+                *selected,
+                *collected.tolist(),
+                *find_indices_of_unhealthiest_queues(snapshot, self.bounds.queues).tolist(),
+            }
+        )
         labels = [{"broker": broker, "vhost": objects[row].vhost, "queue": objects[row].name} for row in rows]
         for measure in _list_exported_metrics(Kind.QUEUE):
             values = get_metric_column(snapshot, Kind.QUEUE, measure.name)[rows].tolist()

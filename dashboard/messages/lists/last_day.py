@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 
 from brokers.by_broker import BrokerCache
 from brokers.clock import DAY_MS
-from brokers.metrics.read import read_metrics_by_object
+from brokers.metrics.collected import read_metrics_with_collected
 from brokers.series.metrics import Kind
 from dashboard.common.queues.arrays import Floats
 
@@ -54,7 +54,7 @@ def get_queue_depths_for_last_24h(
 
 def _load_queue_depths_into_cache(broker_id: int, slots: Sequence[int], first: int, at_ms: int) -> None:
     last = at_ms // STEP_MS
-    history = read_metrics_by_object(
+    history = read_metrics_with_collected(
         broker_id, Kind.QUEUE, slots, ("total",), first * STEP_MS, at_ms + 1, step_ms=STEP_MS
     )
     if sum(map(len, list(_cache.values()))) + len(slots) > _MOST_CACHED:

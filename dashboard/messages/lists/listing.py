@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -18,6 +19,7 @@ from brokers.health.text.dead_letter_routes import LabelWithTooltip
 from brokers.rabbitmq.dead_letter_problems import Code, DeadLetterProblem
 from brokers.rabbitmq.dead_letter_routes import Reason
 from brokers.registry.details import QueueDetail
+from brokers.series.collected import include_collected
 from brokers.series.metrics import Kind
 from brokers.series.read import find_history_start_ms
 from brokers.text import formats
@@ -32,13 +34,13 @@ from dashboard.common.metrics.facts import VisibleBrokerState
 from dashboard.common.metrics.metric_cells import describe_lag_calculation
 from dashboard.common.queues.arrays import BrokerQueues, Flags, Floats, QueueRows
 from dashboard.common.queues.queue_line import (
+    COLLECTED_COLUMN,
     QueueColumn,
     QueueRowData,
     add_sparkline_values,
     build_metric_column,
     build_queue_row_data,
     build_text_sort_function,
-    render_count_cell,
 )
 from dashboard.common.queues.visible_queues import build_visible_queue_rows
 from dashboard.core.cells import Cell, Cells
@@ -121,9 +123,14 @@ def _serialize_misconfigured_queues(group: LossyQueueGroup) -> dict[str, Any]:
     return {"vhost": group.vhost, "name": group.name, "queues": group.queues, "fault": fault}
 
 
+def _render_message_count_cell(line: QueueRowData) -> Cell:
+    count = line.get_metric_with_collected("total")
+    return cell_builders.build_count_cell(count, line.explain_why_metric_is_unknown("total"))
+
+
 def _render_growth_cell(line: QueueRowData) -> Cell:
     """Render the queue's growth in whole messages per minute."""
-    a_minute = line.get_metric("growth")
+    a_minute = line.get_metric_with_collected("growth")
     if np.isnan(a_minute):
         return Cell(text=formats.UNKNOWN, unknown=line.explain_why_metric_is_unknown("growth"))
     rounded = round(a_minute)
@@ -134,11 +141,13 @@ def _render_growth_cell(line: QueueRowData) -> Cell:
 
 def _render_oldest_message_age_cell(line: QueueRowData) -> Cell:
     """Render the age of the oldest message. The tooltip explains how the age was determined."""
-    seconds, source = line.get_metric("time_lag"), line.get_metric("lag_source")
+    seconds, source = line.get_metric_with_collected("time_lag"), line.get_metric("lag_source")
     if np.isnan(seconds):
         return Cell(text=formats.UNKNOWN, unknown=line.explain_why_metric_is_unknown("time_lag"))
-    if not line.get_metric("total") > 0:
+    if not line.get_metric_with_collected("total") > 0:
         return Cell(text="no messages", zero=True)
+    if line.collected:
+        source = AT_LEAST
     sign = {AT_LEAST: "> ", ABOUT: "~ "}.get(int(source), "") if not np.isnan(source) else ""
     # The largest unit is precise enough for an age.
     unit = next((size for size in (3600, 60) if seconds >= size), 1)
@@ -152,9 +161,10 @@ COLUMNS: tuple[QueueColumn, ...] = (
     build_metric_column(
         "letters",
         "Messages",
-        "Ready and unacked messages in the queue",
-        lambda line: render_count_cell(line, "total"),
+        "Ready, unacked and collected messages",
+        _render_message_count_cell,
         measure="total",
+        with_collected=True,
     ),
     QueueColumn(
         key="day",
@@ -165,7 +175,12 @@ COLUMNS: tuple[QueueColumn, ...] = (
         field=lambda _: "day.dead.spark",
     ),
     build_metric_column(
-        "growth", "Per minute", "How fast the queue grew over the last minute", _render_growth_cell, css="m0"
+        "growth",
+        "Per minute",
+        "How fast the queue grew over the last minute",
+        _render_growth_cell,
+        css="m0",
+        with_collected=True,
     ),
     QueueColumn(
         key="sources",
@@ -210,8 +225,13 @@ COLUMNS: tuple[QueueColumn, ...] = (
         "Age of the oldest message",
         _render_oldest_message_age_cell,
         measure="time_lag",
+        with_collected=True,
         css="p2",
-        depends_on=lambda line: (line.get_metric("lag_source"), line.get_metric("total") > 0),
+        depends_on=lambda line: (
+            line.get_metric("lag_source"),
+            bool(line.collected),
+            line.get_metric_with_collected("total") > 0,
+        ),
     ),
     QueueColumn(key="lag_source", says="How the age of the oldest message was determined.", measure="lag_source"),
     QueueColumn(
@@ -223,6 +243,7 @@ COLUMNS: tuple[QueueColumn, ...] = (
             line.part, line.queue.name, line.detail, line.get_metric("consumers")
         ),
     ),
+    COLLECTED_COLUMN,
 )
 
 
@@ -330,9 +351,9 @@ class DeadLetters(Listing[LettersQuery, QueueRows, QueueRowData]):
             at_ms = part.snapshot.at_ms if part.snapshot else 0
             # In a broker's first hour there are too few 15-minute steps to draw a line.
             if part.snapshot and (find_history_start_ms(part.broker_id) or 0) > at_ms - HOUR_MS:
-                return part.snapshot.build_sparklines(Kind.QUEUE, slots, "ready")
+                return include_collected(partial(part.snapshot.build_sparklines, Kind.QUEUE, slots), "ready")
             return get_queue_depths_for_last_24h(
-                part.broker_id, slots.tolist(), at_ms, rows.get_metric("total")[places], read=live
+                part.broker_id, slots.tolist(), at_ms, rows.get_metric_with_collected("total")[places], read=live
             )
 
         return add_sparkline_values(rows, lines, load_depths)
@@ -393,12 +414,12 @@ def _build_filter_masks(rows: QueueRows) -> dict[Show, Flags]:
 
     A queue doesn't match if the metric that the filter tests is unknown.
     """
-    messages = rows.get_metric("total")
+    messages = rows.get_metric_with_collected("total")
     return {
         Show.WITH_MESSAGES: messages > 0,
         Show.ALL: np.ones(len(rows), dtype=np.bool_),
-        Show.GROWING: rows.get_metric("growth") >= summary.GROWS,
-        Show.OLD: (messages > 0) & (rows.get_metric("time_lag") >= OLD_S),
+        Show.GROWING: rows.get_metric_with_collected("growth") >= summary.GROWS,
+        Show.OLD: (messages > 0) & (rows.get_metric_with_collected("time_lag") >= OLD_S),
     }
 
 

@@ -24,7 +24,7 @@ def build_summary_cells(rows: QueueRows, in_scope: Flags, counts: Mapping[str, i
     `counts` holds the number of queues that match each filter.
     """
     return {
-        "page.said": Cell(text=_describe_totals(rows.get_metric("total")[in_scope], counts["letters"])),
+        "page.said": Cell(text=_describe_totals(rows.get_metric_with_collected("total")[in_scope], counts["letters"])),
         "page.grow": Cell(text=_describe_growing_queue_count(counts["growing"])),
         **{
             f"page.growing_{place}": cell
@@ -56,7 +56,7 @@ def _describe_growing_queue_count(growing: int) -> str:
 
 def _build_links_to_growing_queues(rows: QueueRows, in_scope: Flags) -> list[Cell]:
     """Return links to the fastest-growing queues, such as `payments.dlq +24/min`."""
-    growth = np.where(in_scope, np.nan_to_num(rows.get_metric("growth")), 0)
+    growth = np.where(in_scope, np.nan_to_num(rows.get_metric_with_collected("growth")), 0)
     most = [row for row in np.argsort(-growth, kind="stable")[:_NAMED].tolist() if growth[row] >= GROWS]
     names, vhosts = rows.get_text_column("name"), rows.get_text_column("vhost")
     links = [

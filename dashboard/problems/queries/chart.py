@@ -14,10 +14,12 @@ from brokers.alerts.text import words
 from brokers.alerts.text.rule_descriptions import has_boolean_metric
 from brokers.clock import HOUR_MS, MINUTE_MS
 from brokers.incidents.problem import Problem
-from brokers.metrics.read import read_metrics_by_object
+from brokers.metrics.collected import read_metrics_with_collected
 from brokers.metrics.registry import get_metric_definition
 from brokers.problems.faults import BACKLOG, DELIVERY_LIMIT_LOSS, REJECTS_LOST
 from brokers.registry.models import BrokerObject
+from brokers.series.collected import COLLECTED, SUBSTITUTES
+from brokers.series.latest_snapshot import get_latest_snapshot
 from brokers.series.metrics import Kind
 from brokers.text import formats
 from dashboard.charts.plots.chart_axes import get_axis_floor
@@ -65,7 +67,7 @@ def build_problem_chart(
     if rule is None or slot is None:
         return None
     (start_ms, end_ms), metric = window, rule.measure
-    history = read_metrics_by_object(
+    history = read_metrics_with_collected(
         problem.broker.pk, Kind(rule.kind), [slot], [metric], start_ms, end_ms + 1, points=_POINTS
     )
     values = history.values[metric][0] if len(history.times_ms) else np.empty(0)
@@ -79,6 +81,10 @@ def build_problem_chart(
     limit = rule.above if rule.above is not None else rule.below
     label, hours = words.get_metric_label_for_sentence(rule), (end_ms - start_ms) // HOUR_MS
     title = _TITLES.get(metric) or f"{label[:1].upper()}{label[1:]}"
+    snapshot = get_latest_snapshot(problem.broker.pk) if metric in SUBSTITUTES else None
+    if snapshot and snapshot.table(Kind(rule.kind)).get_value(slot, COLLECTED) >= 0:
+        metric = SUBSTITUTES[metric]
+        title = get_chartable_metrics(Kind.QUEUE)[metric].word
     period = f"Last {minutes} minutes" if minutes else "Last hour" if hours == 1 else f"Last {hours} hours"
     if end_ms != now_ms:
         period = f"{formats.format_time_of_day(start_ms)} to {formats.format_time_of_day(end_ms)}"

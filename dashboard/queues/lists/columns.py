@@ -20,9 +20,11 @@ from dashboard.common.queues.arrays import list_feature_abbreviations
 from dashboard.common.queues.badges import DELETED, compute_urgency_sort_keys, get_alert_weights
 from dashboard.common.queues.owners import get_owner_column
 from dashboard.common.queues.queue_line import (
+    COLLECTED_COLUMN,
     QueueColumn,
     QueueRowData,
     build_metric_column,
+    build_metric_sort_function,
     build_text_sort_function,
     render_count_cell,
 )
@@ -240,6 +242,15 @@ _ALL: tuple[QueueColumn, ...] = (
         field=lambda line: "dead.spark" if line.detail.is_dead_letter_queue else "ready.spark",
         css="m0",
     ),
+    QueueColumn(
+        key="collected_count",
+        head="Collected",
+        says="Dead letters that Warren collected from the queue and still holds",
+        order=build_metric_sort_function("collected"),
+        falls=True,
+        cell=lambda line: Cell(text="") if line.collected is None else render_count_cell(line, "collected"),
+        css="num m0",
+    ),
     # These two matter most after the backlog, so they stay visible on narrow screens.
     build_metric_column(
         "time_lag",
@@ -307,6 +318,7 @@ _ALL: tuple[QueueColumn, ...] = (
         value=_has_problem,
         kind=bool,
     ),
+    COLLECTED_COLUMN,
 )
 COLUMNS = {column.key: column for column in _ALL}
 # The columns that the user can hide.

@@ -99,8 +99,9 @@ class Queues(Listing[QueuesQuery, QueueRows, QueueRowData]):
         return options
 
     def list_empty_columns(self, rows: QueueRows) -> tuple[str, ...]:
-        """Return the key of the Owner column if no queue has an owner, so that the column is hidden."""
-        return () if list_owner_names(rows) else ("owner",)
+        """Return the keys of the columns to hide because no queue has an owner or is collected."""
+        is_used = {"owner": bool(list_owner_names(rows)), "collected_count": (rows.get_metric("collected") >= 0).any()}
+        return tuple(key for key in is_used if not is_used[key])
 
     def build_summary_cells(
         self, rows: QueueRows, selection: Selection, query: QueuesQuery, broker: VisibleBrokerState | None

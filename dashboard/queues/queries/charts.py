@@ -10,7 +10,7 @@ from django.urls import reverse
 
 from brokers.series.metrics import Kind
 from dashboard.charts.plots.chart_url import ChartSeries, ChartUrl
-from dashboard.charts.plots.figures import ChartDefinition, get_queue_chart_definitions, list_metrics_in_charts
+from dashboard.charts.plots.figures import ChartDefinition, Trace, get_queue_chart_definitions, list_metrics_in_charts
 from dashboard.charts.queries.cards import ChartCard, Charts, read_chart_points_for_live_update
 from dashboard.charts.queries.series import ChartTarget
 from dashboard.charts.queries.usual import build_usual_range_legend
@@ -26,6 +26,11 @@ _FIGURES = tuple(
     msgspec.structs.replace(figure, title=_TITLES.get(figure.key, figure.title))
     for figure in get_queue_chart_definitions()
 )
+_COLLECTED = Trace("collected", "collected", "--x-2")
+_FIGURES_WITH_COLLECTED = tuple(
+    msgspec.structs.replace(figure, traces=(*figure.traces, _COLLECTED)) if figure.key == "waiting" else figure
+    for figure in _FIGURES
+)
 
 
 def build_queue_chart_target(queue: VisibleQueue, figures: tuple[ChartDefinition, ...]) -> ChartTarget:
@@ -33,21 +38,24 @@ def build_queue_chart_target(queue: VisibleQueue, figures: tuple[ChartDefinition
     return ChartTarget(queue.facts.id, Kind.QUEUE, (queue.slot,), list_metrics_in_charts(figures))
 
 
-def select_queue_charts(params: Mapping[str, str]) -> tuple[ChartDefinition, ...]:
+def select_queue_charts(queue: VisibleQueue, params: Mapping[str, str]) -> tuple[ChartDefinition, ...]:
     """Return the chart named by the `chart` parameter, or all charts if the parameter is missing."""
+    figures = _FIGURES_WITH_COLLECTED if queue.is_collected else _FIGURES
     if not params.get("chart"):
-        return _FIGURES
-    return tuple(figure for figure in _FIGURES if figure.key == CHART_KEYS.get(params["chart"], "waiting"))
+        return figures
+    return tuple(figure for figure in figures if figure.key == CHART_KEYS.get(params["chart"], "waiting"))
 
 
 def build_queue_charts(queue: VisibleQueue, params: Mapping[str, str], now_ms: int, zone: str) -> Charts:
     """Return the queue's empty charts. The browser fetches their points after the page has loaded."""
-    broker_id, target = queue.facts.id, build_queue_chart_target(queue, _FIGURES)
+    broker_id = queue.facts.id
+    figures = select_queue_charts(queue, {})
+    target = build_queue_chart_target(queue, figures)
     window = parse_window(params, now_ms, get_earliest_chart_time_ms(broker_id))
     query = urlencode({"vhost": queue.vhost, "name": queue.name})
     points_url, charts_url = f"{reverse('pages:queue_points', args=[broker_id])}?{query}", reverse("pages:charts")
     cards = {}
-    for figure in _FIGURES:
+    for figure in figures:
         if figure.key == "failures" and queue.detail.type == "stream":
             continue  # A stream's consumers can't reject messages.
         series = tuple(ChartSeries(name, Kind.QUEUE, broker_id, queue.vhost, queue.name) for name in figure.metrics)
@@ -67,5 +75,5 @@ def build_queue_charts(queue: VisibleQueue, params: Mapping[str, str], now_ms: i
 
 def read_live_queue_chart_points(queue: VisibleQueue, params: Mapping[str, str], now_ms: int) -> dict[str, ChartPoints]:
     """Return the data points for live updates of a queue's charts."""
-    figures = select_queue_charts(params)
+    figures = select_queue_charts(queue, params)
     return read_chart_points_for_live_update(build_queue_chart_target(queue, figures), figures, params, now_ms)

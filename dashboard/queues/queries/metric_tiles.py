@@ -36,7 +36,7 @@ _SPARKLINES = {
 STRIP_METRICS = tuple(metric for metric, *_ in _SPARKLINES.values())
 DERIVED = ("time_lag", "lag_source", "drain_time", "drain_time_recent", "growth", "prefetch_used")
 SIZES = ("message_bytes", "memory", "capacity", "prefetch", "stream_lag")
-METRICS = (*STOCKS.values(), *FLOWS.values(), *DERIVED, *SIZES, "held_back", "uncounted", "consumer_state")
+METRICS = (*STOCKS.values(), *FLOWS.values(), *DERIVED, *SIZES, "held_back", "collected", "uncounted", "consumer_state")
 RATES_MATCH = "Matches publish rate"
 STRIP_MS, STRIP_STEP_MS = HOUR_MS, 60_000
 

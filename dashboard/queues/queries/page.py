@@ -5,13 +5,15 @@ from __future__ import annotations
 import datetime as dt
 import math
 from dataclasses import dataclass, replace
+from functools import partial
 
 import numpy as np
 
 from brokers.health.queue_capacity import find_reached_length_limit
 from brokers.health.text.overflow import describe_full_queue
 from brokers.lag.consumer_evidence import ConsumerStateMetrics
-from brokers.metrics.current_values import get_metric_value
+from brokers.metrics.collected import get_value_with_collected
+from brokers.series.collected import COLLECTED_TOTAL, include_collected
 from brokers.series.metrics import Kind
 from brokers.text import formats
 from dashboard.accounts.rights import Rights
@@ -93,7 +95,15 @@ class QueuePage:
     def static_content_hash(self) -> str:
         """A hash of the content that isn't updated live. If the hash changes, the page is rendered again."""
         queue = self.queue
-        own = queue.slot, queue.stale, queue.gone_ms, queue.closed, queue.detail, self.dead_letter_queues
+        own = (
+            queue.slot,
+            queue.stale,
+            queue.gone_ms,
+            queue.closed,
+            queue.is_collected,
+            queue.detail,
+            self.dead_letter_queues,
+        )
         return hash_static_content(
             own,
             [(badge.icon, badge.word) for badge in self.status.badges],
@@ -131,6 +141,7 @@ def build_queue_page(
         lasts=_format_state_start_time(queue, figures, zone, now_ms),
         is_new=queue.is_new,
         is_purged=queue.is_purged,
+        collected=figures.now["collected"],
     )
     times = lately.times_ms[~np.isnan(lately.values["ready"])]
     begun = formats.format_time_with_seconds(int(times[0]), zone) if len(times) else ""
@@ -146,7 +157,8 @@ def build_queue_page(
     cells: Cells = {
         **status.cells,
         **build_outcome_cells(queue, figures),
-        **_build_dead_letter_count_tile(queue, targets, anchor),
+        **_build_dead_letter_count_tile(queue, targets),
+        **_build_collected_tile(queue),
         **metric_tiles.build_metric_tile_values(
             queue.key,
             figures,
@@ -161,7 +173,7 @@ def build_queue_page(
         "page.evidence": Cell(text=standing.evidence, hidden=not standing.evidence),
         "page.age": cell_builders.build_data_age_cell(facts),
     }
-    if not queue.stale and not gone:
+    if not (queue.stale or gone or queue.is_collected):
         cells |= _build_usual_range_captions(queue, now_ms)
     ack_caption = f"{queue.key}.ack.detail"
     if queue.verdict != NO_VERDICT and cells[ack_caption].text == metric_tiles.RATES_MATCH:
@@ -191,23 +203,33 @@ def _build_usual_range_captions(queue: VisibleQueue, now_ms: int) -> Cells:
     return {f"{queue.key}.{tiles[metric]}.detail": Cell(text=text) for metric, text in captions.items()}
 
 
-def _build_dead_letter_count_tile(queue: VisibleQueue, targets: tuple[DeadLetterQueue, ...], end_ms: int) -> Cells:
+def _build_dead_letter_count_tile(queue: VisibleQueue, targets: tuple[DeadLetterQueue, ...]) -> Cells:
     facts = queue.facts
     if not targets or facts.snapshot is None:
         return {}
     slots = tuple(target.slot for target in targets)
-    hour = read_chart_series(
-        ChartTarget(facts.id, Kind.QUEUE, slots, ("ready",)),
-        _build_recent_time_window(end_ms, metric_tiles.STRIP_MS, metric_tiles.STRIP_STEP_MS),
-    )
-    ready = sum(get_metric_value(facts.snapshot, Kind.QUEUE, slot, "ready") for slot in slots)
+    read_hour = partial(facts.snapshot.build_sparklines, Kind.QUEUE, np.array(slots, dtype=np.uint32))
+    hour = include_collected(read_hour, "ready").sum(axis=0)
+    ready = sum(get_value_with_collected(facts.snapshot, Kind.QUEUE, slot, "ready") for slot in slots)
     where = (
         formats.isolate_bidi_text(targets[0].name) if len(targets) == 1 else formats.format_queue_count(len(targets))
     )
     return {
         f"{queue.key}.dead": cell_builders.build_count_cell(ready, cell_builders.explain_missing_data(facts)),
-        f"{queue.key}.dead.spark": cell_builders.build_sparkline_cell(hour.values["ready"], hour.times_ms, floor=50),
+        f"{queue.key}.dead.spark": cell_builders.build_sparkline_cell(hour, floor=50),
         f"{queue.key}.dead.detail": Cell(text=f"In {where}"),
+    }
+
+
+def _build_collected_tile(queue: VisibleQueue) -> Cells:
+    snapshot = queue.facts.snapshot
+    if snapshot is None or not queue.is_collected:
+        return {}
+    [hour] = snapshot.build_sparklines(Kind.QUEUE, np.array([queue.slot], dtype=np.uint32), COLLECTED_TOTAL)
+    return {
+        f"{queue.key}.collected": cell_builders.build_count_cell(queue.get_metric("collected"), ""),
+        f"{queue.key}.collected.spark": cell_builders.build_sparkline_cell(hour, floor=50),
+        f"{queue.key}.collected.detail": Cell(text="In Warren’s archive"),
     }
 
 

@@ -70,6 +70,7 @@ class QueueContext:
     no_figures: str = ""
     is_new: bool = False
     is_purged: bool = False
+    collected: float = math.nan
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,7 +158,7 @@ def _describe_running_queue(
 ) -> tuple[str, str, str]:
     signs, badge = judged.signs, STATE_BADGES[judged.state]
     if detail.is_dead_letter_queue and judged.state in {State.HOLDING, State.OK, State.NEW, State.IDLE}:
-        return badge.icon, badge.word, f"{_describe_dead_letter_queue(detail, signs)} {around.full}".strip()
+        return badge.icon, badge.word, f"{_describe_dead_letter_queue(detail, signs, around)} {around.full}".strip()
     if judged.state in FOUND_STATES:
         return badge.icon, badge.word, around.failure or badge.says
     if judged.state is State.PAUSED:
@@ -199,8 +200,11 @@ def _describe_delayed_messages(detail: QueueDetail, signs: ConsumerStateMetrics)
     return f"{waiting} to be retried or dead-lettered."
 
 
-def _describe_dead_letter_queue(detail: QueueDetail, signs: ConsumerStateMetrics) -> str:
+def _describe_dead_letter_queue(detail: QueueDetail, signs: ConsumerStateMetrics, around: QueueContext) -> str:
     count = f"{format_quantity(signs.ready, 'message')} waiting." if signs.ready > 0 else "No messages waiting."
+    if around.collected >= 0:
+        rest = f", {formats.format_count(signs.ready)} still in RabbitMQ" if signs.ready > 0 else ""
+        count = f"{format_quantity(around.collected, 'message')} collected in Warren{rest}."
     if not detail.dead_letter_sources and detail.dead_letter_override:
         return f"{count} A member marked this queue as a dead-letter queue."
     if not detail.dead_letter_sources:

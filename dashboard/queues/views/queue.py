@@ -179,7 +179,7 @@ def queue_points_json(request: HttpRequest, broker_id: int) -> HttpResponse:
     if params.get("part") == "markers":
         target = TimelineTarget(broker_id, queue.vhost, "queue", queue.name)
         return JsonResponse(serialize_markers(list_chart_markers(get_request_rights(request), [target])))
-    figures, cadence_ms = select_queue_charts(params), int(queue.facts.cadence_s * 1000)
+    figures, cadence_ms = select_queue_charts(queue, params), int(queue.facts.cadence_s * 1000)
     return JsonResponse(
         read_chart_points_for_window(
             build_queue_chart_target(queue, figures), figures, params, clock.now_ms(), cadence_ms
