@@ -17,8 +17,9 @@ from brokers.clock import MINUTE_MS
 from brokers.lag.exits.failure_state import FailureState
 from brokers.lag.state import ConsumerState
 from brokers.lag.statistics_interval import BEAT_MS, Floats
+from brokers.messages.archive.place_field import SEALED_PLACES
 from brokers.messages.archive_storage import get_stored_messages
-from brokers.messages.models import ArchivedMessage
+from brokers.messages.models import ArchivedMessage, Place
 from brokers.metrics.derive import compute_latest_slope
 from brokers.registry.models import Broker
 from brokers.registry.slots import ObjectIndex, ObjectName
@@ -157,7 +158,10 @@ class _CollectedQueues:
         for row in np.flatnonzero(is_due & (counts > 0)).tolist():
             times = ArchivedMessage.objects.filter(**self._places[row]).order_by("pk").values_list("archived_ms")
             # The index is in ID order only within one stored place.
-            firsts = [times.filter(place__stored_in=[place]).first() for place in ("here", "sealed")]
+            firsts = [
+                times.filter(place__stored_in=[place]).first()
+                for place in (Place.HERE.value, SEALED_PLACES[Place.HERE])
+            ]
             times_ms[row] = min((first[0] for first in firsts if first), default=np.nan)
         return times_ms
 

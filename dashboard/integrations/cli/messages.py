@@ -83,7 +83,7 @@ class _RemoteTransport:
         messages = response["messages"]
         archived = sum(message["inbox_id"] is not None for message in messages)
         empty_note = "" if messages or response["fewer"] else "The queue has no ready messages."
-        notes = (response["plan"]["left_on_broker"], empty_note)
+        notes = (response["plan"]["left_on_broker"], response.get("collected_note") or empty_note)
         return ReadResult(map(_convert_api_message, messages), archived, response["fewer"], notes)
 
 

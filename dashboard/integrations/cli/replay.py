@@ -51,6 +51,7 @@ class StartedReplay(NamedTuple):
     id: int
     url: str
     title: str = ""
+    collected_note: str = ""
 
 
 class ReplayTransport(Protocol):
@@ -70,21 +71,18 @@ def run(client: Client, options: Namespace) -> int:
 
 def run_replay(transport: ReplayTransport, options: Namespace, *, compact_dry_run: bool = False) -> int:
     """Print the counts to standard output, and progress and errors to standard error."""
-    fields = {name: getattr(options, name) for name in _FIELDS}
-    # Older servers reject these fields.
-    if options.pause_on_failures or options.max_backlog is not None:
-        fields |= {"pause_on_failures": options.pause_on_failures, "max_backlog": options.max_backlog}
-    if options.keep_routing_key:
-        fields["keep_routing_key"] = True
-    if header_edits := _collect_header_edits(options):
-        fields["header_edits"] = header_edits
+    fields = _build_request_fields(options)
     if options.dry_run:
         report = transport.dry_run(options, fields)
         print_json(report, indent=None, compact=compact_dry_run)
         for line in _describe_dry_run(report):
             print_to_stderr(line)
+        if note := report.get("collected_note"):
+            print_to_stderr(note)
         return int(bool(report["why"] or report["stay"] or report["full"]))
-    replay_id, url, title = transport.start_replay(options, fields)
+    replay_id, url, title, note = transport.start_replay(options, fields)
+    if note:
+        print_to_stderr(note)
     try:
         print_to_stderr(f"Started replay {replay_id} on {options.broker}: {title or url}")
         replay = _wait_for_outcome(transport.follow_replay(replay_id), options.wait)
@@ -99,6 +97,20 @@ def run_replay(transport: ReplayTransport, options: Namespace, *, compact_dry_ru
     for line in lines:
         print_to_stderr(line)
     return int(bool(lines) or (options.wait is not None and outcome not in {"succeeded", "empty"}))
+
+
+def _build_request_fields(options: Namespace) -> Json:
+    fields = {name: getattr(options, name) for name in _FIELDS}
+    # Older servers reject these fields.
+    if options.pause_on_failures or options.max_backlog is not None:
+        fields |= {"pause_on_failures": options.pause_on_failures, "max_backlog": options.max_backlog}
+    if options.from_archive:
+        fields["inbox"] = True
+    if options.keep_routing_key:
+        fields["keep_routing_key"] = True
+    if header_edits := _collect_header_edits(options):
+        fields["header_edits"] = header_edits
+    return fields
 
 
 def _collect_header_edits(options: Namespace) -> dict[str, str]:
@@ -185,8 +197,9 @@ class _RemoteTransport:
 
     def start_replay(self, options: Namespace, fields: Json) -> StartedReplay:
         confirmation = {"confirmation": options.confirmation} if options.confirmation else {}
-        replay_id = self._post_replay(options, fields | confirmation)["id"]
-        return StartedReplay(replay_id, f"{self.client.url}/replays/{replay_id}")
+        replay = self._post_replay(options, fields | confirmation)
+        url = f"{self.client.url}/replays/{replay['id']}"
+        return StartedReplay(replay["id"], url, collected_note=replay.get("collected_note", ""))
 
     def follow_replay(self, replay_id: int) -> Iterator[Json]:
         last_note, noted_at = "", clock.monotonic()

@@ -27,6 +27,7 @@ from dashboard.integrations.gateway.request_body import parse_json_body, read_up
 from dashboard.integrations.gateway.responses import LIMITS, build_json_response, convert_to_django_response
 from dashboard.integrations.gateway.routes import Route, RouteRequirement
 from dashboard.messages.actions.reveal import get_masked_or_unmasked_content_reader
+from dashboard.messages.queries.collected import PEEK_ADVICE, describe_collected
 from dashboard.operations.actions.monitoring_access import grant_monitoring_access
 
 _UNLIMITED: Final = 999_999_999
@@ -110,9 +111,10 @@ class WriteHandler:
             peeked = acting.peek_via_gateway(self.actor, self.broker, vhost, queue, count)
             encoding, truncate = str(fields.get("encoding", "auto")), _parse_limit(fields.get("truncate"))
             response = build_json_response(serialize_peeked_messages(peeked, reader, encoding, truncate))
-            if peeked.warning:
+            collected = describe_collected(self.broker.pk, vhost, queue, PEEK_ADVICE)
+            if warning := f"{peeked.warning} {collected}".strip():
                 # RabbitMQ's response format has no place for this.
-                response["Warren-Warning"] = peeked.warning.replace("’", "'")
+                response["Warren-Warning"] = warning.replace("’", "'")
             return response
         if reader.has_masking_rules:
             raise ActionRefusedError(_CONSUMES_MASKED)

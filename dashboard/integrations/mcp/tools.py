@@ -27,6 +27,7 @@ from brokers.messages.content import load_content_reader
 from brokers.messages.peek_planning import PeekMethod, PeekPlan
 from brokers.messages.scan import PeekFilter
 from brokers.metrics.registry import get_metric_definition
+from brokers.registry.models import Broker
 from brokers.series.metrics import Kind
 from brokers.text.queue_links import build_queue_url
 from brokers.units.plurals import pluralize
@@ -39,6 +40,10 @@ from dashboard.common.queues.visible_queue import find_queue
 from dashboard.core.api.quantities import Count, Hours
 from dashboard.integrations.mcp.caller import CALLER, ToolCallError, build_queue_api_path, mark_as_untrusted
 from dashboard.messages.actions import messages
+from dashboard.messages.actions.scans import record_scan_view_in_audit_log
+from dashboard.messages.queries.collected import count_collected
+from dashboard.messages.queries.group_list import build_group_rows
+from dashboard.messages.queries.scan_status import get_scan_status
 from dashboard.problems.queries.filters import collapse_incidents, group_similar_problems
 from dashboard.problems.queries.open_problems import list_open_problems
 from dashboard.problems.queries.page import EXPANDED_MEMBERS, PER_PAGE
@@ -205,6 +210,9 @@ def failed_messages(broker: str, vhost: str, queue: str, count: Count = 500) -> 
     limit = max(1, min(count, _READ_AT_MOST))
     link = asker.build_url(build_queue_url(row.pk, vhost, queue))
     try:
+        if collected := count_collected(row.pk, vhost, queue):
+            heading = f"Warren collects this queue, so RabbitMQ was not read. Collected messages: {collected}."
+            return mark_as_untrusted([heading, *_describe_collected_groups(row, vhost, queue), link])
         _, plan = messages.choose_peek_method(asker.actor, row, vhost, queue, limit)
         if plan.method is PeekMethod.ARCHIVE:
             raise ToolCallError(
@@ -239,6 +247,18 @@ def failed_messages(broker: str, vhost: str, queue: str, count: Count = 500) -> 
 
 def _is_delivery_limit_affected_by_peek(plan: PeekPlan) -> bool:
     return bool(plan.changes.delivery_count) and plan.returns_left is not None
+
+
+def _describe_collected_groups(broker: Broker, vhost: str, queue: str) -> list[str]:
+    asker = CALLER.get()
+    scan = get_scan_status(asker.rights, broker, vhost, queue, is_archive=True).scan
+    if scan is None:
+        return ["The messages are still being grouped. Try again in a few seconds."]
+    record_scan_view_in_audit_log(asker.actor, scan)
+    return [
+        f"- {row.scanned.count} × {row.summary.title}. {row.summary.shared_text} Group {row.key}."
+        for row in build_group_rows(scan)[:_CAUSES]
+    ]
 
 
 def who_may(operation: str, name: str, user: str = "") -> str:

@@ -29,6 +29,7 @@ from dashboard.integrations.mcp.caller import CALLER, Caller, ToolCallError, mar
 from dashboard.messages.actions import replays
 from dashboard.messages.actions.replay_confirmation import preview_replay
 from dashboard.messages.actions.replay_request import HeaderChoice, ReplayRequest
+from dashboard.messages.queries.collected import count_collected
 from dashboard.operations.actions import operations
 
 _SWITCHED_OFF = (
@@ -70,6 +71,7 @@ def replay_messages(
     """Replay a dead-letter queue's messages to the queues that dead-lettered them.
 
     To replay only one failure group, set `group` to a group key returned by the `failed_messages` tool.
+    If Warren collects the queue, its collected messages are replayed.
 
     Set `keep_routing_key` (recommended) to deliver the original routing key instead of the queue's name.
     `header_edits` maps header names to "reset" (to 0), "remove", or "keep" (ignore the queue's saved edit).
@@ -83,6 +85,7 @@ def replay_messages(
         vhost,
         queue,
         to_own_queue=True,
+        from_archive=bool(count_collected(row.pk, vhost, queue)),
         select=chosen,
         keep_routing_key=keep_routing_key,
         header_edits=header_edits or {},

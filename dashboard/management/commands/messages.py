@@ -34,6 +34,7 @@ from dashboard.messages.actions import archive
 from dashboard.messages.actions import messages as acting
 from dashboard.messages.actions.publish_file import PublishTarget, publish_file
 from dashboard.messages.actions.reveal import get_masked_or_unmasked_content_reader
+from dashboard.messages.queries.collected import PEEK_ADVICE, describe_collected
 
 _FATES = {
     PublishStatus.UNROUTABLE: "they were unroutable",
@@ -88,6 +89,8 @@ class _LocalTransport:
         messages = (_convert_message(one, reader.read(one.raw), is_peek=is_peek) for one in self.spool)
         hint = " Use --archive to do that and print them." if report.fewer and report.is_memory_limited else ""
         notes = [describe_new_copies(report.safety_copies)]
+        if not report.archived:
+            notes.append(describe_collected(queue[0].pk, options.vhost, options.queue, PEEK_ADVICE))
         if not report.order_kept and not report.fewer:
             notes.append(REORDERED)
         return ReadResult(messages, report.archived, f"{report.fewer}{hint}", notes)

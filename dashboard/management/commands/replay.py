@@ -26,6 +26,7 @@ from dashboard.management.table_commands import LocalFlowCommand, get_broker_by_
 from dashboard.messages.actions.replay_confirmation import preview_replay
 from dashboard.messages.actions.replay_request import ReplayRequest
 from dashboard.messages.actions.replays import simulate_replay, start_audited_replay
+from dashboard.messages.queries.collected import REPLAY_ADVICE, describe_collected
 
 # How long a replay can stay queued before we assume that no worker is running. Workers check twice a second.
 NO_WORKER_AFTER_S = 7.0
@@ -47,7 +48,12 @@ class Command(LocalFlowCommand):
         report = simulate_replay(actor, broker, request)
         preview = preview_replay(broker, request, report)
         token = issue_confirmation_token(actor, preview)
-        return {**msgspec.to_builtins(report), "redelivery_warning": preview.warning, "confirmation": token}
+        return {
+            **msgspec.to_builtins(report),
+            "redelivery_warning": preview.warning,
+            "confirmation": token,
+            "collected_note": _describe_collected(broker, request),
+        }
 
     def start_replay(self, options: Namespace, fields: Json) -> StartedReplay:
         (broker, request), consent = _build_request(options, fields), Consent(options.confirmation, unchecked=True)
@@ -55,7 +61,7 @@ class Command(LocalFlowCommand):
             job = start_audited_replay(get_command_line_actor(), broker, request, consent=consent)
         except jobs.BusyError as error:
             raise CommandError(str(error)) from error
-        return StartedReplay(job.pk, _build_replay_url(job), job.title)
+        return StartedReplay(job.pk, _build_replay_url(job), job.title, _describe_collected(broker, request))
 
     def follow_replay(self, replay_id: int) -> Iterator[Json]:
         job = Job.objects.get(pk=replay_id)
@@ -98,10 +104,15 @@ class Command(LocalFlowCommand):
         )
 
 
+def _describe_collected(broker: Broker, request: ReplayRequest) -> str:
+    return "" if request.from_archive else describe_collected(broker.pk, request.vhost, request.queue, REPLAY_ADVICE)
+
+
 def _build_request(options: Namespace, fields: Json) -> tuple[Broker, ReplayRequest]:
     broker = get_broker_by_name(options.broker)
     to_broker = None if options.to_broker is None else get_broker_by_name(options.to_broker)
-    return broker, ReplayRequest(**fields, to_broker=to_broker)
+    fields = {name: value for name, value in fields.items() if name != "inbox"}
+    return broker, ReplayRequest(**fields, from_archive=options.from_archive, to_broker=to_broker)
 
 
 def _is_worker_offline(job: Job) -> bool:

@@ -42,6 +42,7 @@ from dashboard.messages.actions import scans as acting
 from dashboard.messages.api import failure_group_schemas as shapes
 from dashboard.messages.api.message_export import MEDIA_TYPES, stream_messages
 from dashboard.messages.api.message_schemas import serialize_content
+from dashboard.messages.queries.collected import describe_collected
 from dashboard.messages.queries.group_history import HistoryEntry, build_group_history
 from dashboard.messages.queries.group_list import (
     DeadLetterGroupRow,
@@ -286,7 +287,8 @@ def _open_latest_scan(
             raise ProblemError(503, progress.text, headers={"Retry-After": "5"})
     scan = find_latest_scan(broker.pk, place, queue, is_archive=query.archived)
     if scan is None:
-        raise Http404("This queue has no current scan. Start a scan first.")
+        note = "" if query.archived else describe_collected(broker.pk, place, queue, "Add archived=true.")
+        raise Http404(f"This queue has no current scan. {note or 'Start a scan first.'}")
     acting.record_scan_view_in_audit_log(get_api_actor(request), scan)
     try:
         yield refresh_scan(scan)

@@ -119,6 +119,7 @@ class Looked(Schema):
     messages: list[SeenMessage]
     plan: LookPlan
     fewer: str = Field(description="Why fewer messages were returned than requested. Empty if all were returned.")
+    collected_note: str = Field(description="Where the other messages are, if Warren collects the queue.")
 
 
 class LookQuery(Schema):

@@ -37,6 +37,7 @@ from dashboard.messages.actions.put_back import put_back_and_wait
 from dashboard.messages.actions.reveal import get_masked_or_unmasked_content_reader
 from dashboard.messages.api import message_schemas as shapes
 from dashboard.messages.api.cross_site import reject_cross_site_request
+from dashboard.messages.queries.collected import PEEK_ADVICE, describe_collected
 from dashboard.operations.actions import operations
 
 router = Router(tags=["messages"])
@@ -83,6 +84,7 @@ def peek_messages(
                 reading.plan, reading.facts, queue, find_leftover_temporary_policy(broker, place, queue)
             ),
             "fewer": reading.fewer,
+            "collected_note": describe_collected(broker.pk, place, queue, PEEK_ADVICE),
         }
     )
 

@@ -248,6 +248,7 @@ class DryRunAnswer(Schema):
         description="Queues that would receive duplicates, because another queue dead-lettered the messages."
     )
     warnings: list[str] = Field(description="Unclear values in the request, and how they were read.")
+    collected_note: str = Field("", description="Where the other messages are, if Warren collects the queue.")
     confirmation: str = Field(
         description="Send this token as `confirmation` to move no more messages than this dry run counted. It also "
         "accepts the warnings in `full`."
@@ -333,6 +334,7 @@ class StartedReplay(ReplayItem):
     """A replay that was just started."""
 
     warnings: list[str] = Field(description="Unclear values in the request, and how they were read.")
+    collected_note: str = Field("", description="Where the other messages are, if Warren collects the queue.")
 
 
 class LedgerLetter(Schema):

@@ -55,6 +55,7 @@ from dashboard.messages.api.replay_schemas import (
     serialize_ledger_entry,
     serialize_replay,
 )
+from dashboard.messages.queries.collected import REPLAY_ADVICE, describe_collected
 from dashboard.messages.queries.replays import ledger, visible_replays
 from dashboard.messages.queries.replays.doubts import group_unconfirmed_messages
 
@@ -109,13 +110,17 @@ def start_replay(
         raise ProblemError(422, errors={"scan_id": "Required with `variants` or `q`."})
     rate_warning = find_decimal_warning(json.loads(request.body).get("rate"), "/s")
     warnings = [f"rate: {rate_warning}"] if rate_warning else []
+    collected_note = "" if spec.from_archive else describe_collected(broker.pk, spec.vhost, spec.queue, REPLAY_ADVICE)
     try:
         if body.dry_run:
             dry_run = acting.simulate_replay(actor, broker, spec)
             preview = preview_replay(broker, spec, dry_run)
             token = issue_confirmation_token(actor, preview)
             fields = {**asdict(dry_run), "redelivery_warning": preview.warning, "confirmation": token}
-            return Status(HTTPStatus.OK, DryRunAnswer.model_validate(fields | {"warnings": warnings}))
+            return Status(
+                HTTPStatus.OK,
+                DryRunAnswer.model_validate(fields | {"warnings": warnings, "collected_note": collected_note}),
+            )
         job = acting.start_audited_replay(actor, broker, spec, consent=body.to_consent())
     except InvalidReplayError as error:
         raise ProblemError(422, str(error)) from error
@@ -126,7 +131,7 @@ def start_replay(
         raise ProblemError(409, error.detail) from error
     response.headers["Location"] = f"{API_ROOT}/replays/{job.pk}"
     started = serialize_replay(_get_replay_or_404(request, job.pk))
-    return Status(HTTPStatus.CREATED, StartedReplay(**dict(started), warnings=warnings))
+    return Status(HTTPStatus.CREATED, StartedReplay(**dict(started), warnings=warnings, collected_note=collected_note))
 
 
 @router.get("/replays/{id:replay_id}", operation_id="get_replay", response=ReplayItem, summary="Get a replay")

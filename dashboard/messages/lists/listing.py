@@ -128,6 +128,12 @@ def _render_message_count_cell(line: QueueRowData) -> Cell:
     return cell_builders.build_count_cell(count, line.explain_why_metric_is_unknown("total"))
 
 
+def _render_peek_cell(line: QueueRowData) -> Cell:
+    if line.collected is not None:
+        return Cell(text="Collected", state="ok", exact="Warren holds the messages, so reading them changes nothing.")
+    return render_peek_safety_cell(line.part, line.queue.name, line.detail, line.get_metric("consumers"))
+
+
 def _render_growth_cell(line: QueueRowData) -> Cell:
     """Render the queue's growth in whole messages per minute."""
     a_minute = line.get_metric_with_collected("growth")
@@ -239,9 +245,7 @@ COLUMNS: tuple[QueueColumn, ...] = (
         head="Peek",
         says="How peeking would affect the messages",
         css="m0",
-        cell=lambda line: render_peek_safety_cell(
-            line.part, line.queue.name, line.detail, line.get_metric("consumers")
-        ),
+        cell=_render_peek_cell,
     ),
     COLLECTED_COLUMN,
 )
@@ -366,7 +370,7 @@ class DeadLetters(Listing[LettersQuery, QueueRows, QueueRowData]):
             url=build_dead_letters_url(part.broker_id, queue.vhost, queue.name),
             vhost=queue.vhost,
             broker=part.broker if several else "",
-            edge="critical" if render_peek_safety_cell(part, queue.name, line.detail).state == "critical" else "",
+            edge="critical" if _render_peek_cell(line).state == "critical" else "",
             stale=not part.fresh,
             detail=line.detail,
             broker_id=part.broker_id,

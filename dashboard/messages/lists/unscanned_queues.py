@@ -10,21 +10,22 @@ from typing import Final
 from urllib.parse import urlencode
 
 from brokers import clock
-from brokers.messages.models import Scan
+from brokers.messages.models import ArchivedMessage, Scan
+from brokers.messages.scan_reach import estimate_scan_capacity
 from brokers.messages.scans.job import get_scan_jobs
 from brokers.messages.scans.removals import get_last_replay_ms
 from brokers.messages.scans.store import count_remaining_messages
+from brokers.series.metrics import Kind
 from brokers.text.queue_links import build_dead_letters_url, build_place_query
 from dashboard.accounts.rights import Permission, Rights
 from dashboard.common.metrics.facts import VisibleBrokerState, list_broker_states
+from dashboard.common.queues.queue_line import QueueRowData
 from dashboard.common.queues.visible_queue import find_queue
 from dashboard.messages.lists.listing import DEAD_LETTERS, LettersQuery, Show
+from dashboard.messages.lists.transfers import STATISTICS_DELAY_MS, Transfer, load_transfers
 from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.scan_status import ScanProgress, datetime_from_ms, get_scan_progress
 from dashboard.messages.queries.visible_scans import VisibleScans
-
-# RabbitMQ's statistics can be this much older than the poll that reads them.
-STATISTICS_DELAY_MS: Final = 15_000
 
 
 class Gap(StrEnum):
@@ -37,6 +38,7 @@ class Gap(StrEnum):
     UPDATING = "updating"
     NO_PERMISSION = "no_permission"
     UNKNOWN = "unknown"
+    ARCHIVING = "archiving"
 
 
 _REASONS: Final = {
@@ -47,7 +49,16 @@ _REASONS: Final = {
     Gap.UPDATING: "New masking or decoding settings are being applied",
     Gap.NO_PERMISSION: "Requires the permission to peek",
     Gap.UNKNOWN: "Warren has no current message count",
+    Gap.ARCHIVING: "Being stored in Warren",
 }
+
+
+class Remedy(StrEnum):
+    """What a user can do to cover a queue."""
+
+    SCAN = "scan"
+    COLLECT = "collect"
+    ARCHIVE = "archive"
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,10 +73,27 @@ class QueueCoverage:
     scanned: int
     missing: int
     gap: Gap | None
-    may_replay: bool
+    remedy: Remedy
+    transfer: Transfer
+
+    @property
+    def is_filling(self) -> bool:
+        """Whether the gap is closing by itself."""
+        return self.gap is Gap.ARCHIVING or (self.is_archive and self.gap in {Gap.NOT_SCANNED, Gap.NEWER})
+
+    @property
+    def is_backlog_arriving(self) -> bool:
+        """Whether the groups are still incomplete, as opposed to growing with new failures."""
+        return self.is_filling and (self.transfer.is_backlog if self.is_archive else self.transfer.is_unfinished)
 
     @property
     def reason(self) -> str:
+        if self.is_archive and self.is_filling:
+            return "Being indexed"
+        if self.gap in {Gap.NOT_SCANNED, Gap.NEWER} and self.transfer.error:
+            return "Collecting has stopped"
+        if self.gap is Gap.NOT_SCANNED and self.remedy is not Remedy.SCAN:
+            return "Too many messages for a scan"
         return _REASONS[self.gap] if self.gap else ""
 
     @property
@@ -101,6 +129,32 @@ class Coverage:
         return sum(queue.missing for queue in self.queues)
 
     @property
+    def is_filling(self) -> bool:
+        return any(queue.is_filling for queue in self.queues)
+
+    @property
+    def needs_action(self) -> bool:
+        return not all(queue.is_filling for queue in self.gaps)
+
+    @property
+    def pending(self) -> int:
+        return sum(queue.missing for queue in self.queues if queue.is_filling)
+
+    @property
+    def percent_filled(self) -> int:
+        places = {(one.broker.id, one.vhost, one.name) for one in self.queues if one.is_filling}
+        done = sum(one.scanned for one in self.queues if (one.broker.id, one.vhost, one.name) in places)
+        return 100 * done // max(1, done + self.pending)
+
+    @property
+    def has_arriving_backlog(self) -> bool:
+        return any(queue.is_backlog_arriving for queue in self.queues)
+
+    def is_backlog_arriving(self, scan: Scan) -> bool:
+        own = (one for one in self.queues if (one.broker.id, one.vhost, one.name) == _get_place(scan)[:3])
+        return any(one.is_backlog_arriving for one in own)
+
+    @property
     def is_exact(self) -> bool:
         return all(queue.missing for queue in self.gaps)
 
@@ -118,6 +172,10 @@ class _Depth:
     total: int = 0
     unacked: int = 0
     is_current: bool = True
+    # The part of `total` that the last poll found in the archive.
+    collected: int = 0
+    fits_scan: bool = True
+    can_be_collected: bool = False
 
 
 _Place = tuple[int, str, str, bool]
@@ -129,18 +187,53 @@ def measure_coverage(rights: Rights, visible: VisibleScans) -> Coverage:
     scans, updating = {_get_place(scan): scan for scan in visible.scans}, set(map(_get_place, visible.updating))
     depths = _load_depths(rights, visible, list(brokers.values()))
     depths |= {place: _load_other_depth(rights, place) for place in (*scans, *updating) if place not in depths}
+    transfers = load_transfers(brokers)
     queues = []
     for place, depth in depths.items():
         scan, broker = scans.get(place), brokers[place[0]]
         scanned = count_remaining_messages(scan) if scan else 0
-        missing = _count_missing(scan, scanned, depth, broker) if scan else depth.total
+        transfer = transfers.get(place[:3], Transfer())
+        if place[3] or place[:3] not in transfers or (scan and not (transfer.is_running or transfer.is_collected)):
+            missing = _count_missing(scan, scanned, depth, broker) if scan else depth.total - depth.collected
+        else:
+            archived = depths.get((*place[:3], True), _Depth()).total
+            missing = max(0, _count_queued(place, depth, archived, transfer) - scanned)
         gap = Gap.UPDATING if place in updating else _find_gap(scan, missing, depth)
+        if transfer.is_running and not place[3] and (missing or transfer.is_unfinished):
+            gap = Gap.ARCHIVING
         if gap and not rights.has_permission(Permission.PEEK, *place[:2]):
             gap = Gap.NO_PERMISSION
-        if gap or scanned or (scan and not scan.is_archive):
-            may_replay = rights.has_permission(Permission.REPLAY, *place[:2])
-            queues.append(QueueCoverage(broker, *place[1:], scan, scanned, missing, gap, may_replay))
+        if gap or scanned or (scan and not scan.is_archive and not transfer.is_collected):
+            remedy = Remedy.SCAN if transfer.is_collected else _choose_remedy(rights, place, depth, gap)
+            queues.append(QueueCoverage(broker, *place[1:], scan, scanned, missing, gap, remedy, transfer))
     return Coverage(sorted(queues, key=lambda queue: (-queue.missing, not queue.gap, -queue.scanned, queue.name)))
+
+
+def _count_queued(place: _Place, depth: _Depth, archived: int, transfer: Transfer) -> int:
+    """Count the messages left in RabbitMQ. The last poll still counts some that have since been archived."""
+    if transfer.is_collected:
+        return 0 if transfer.is_drained else depth.total - max(archived, depth.collected)
+    rows = ArchivedMessage.objects.filter(broker=place[0], vhost=place[1], queue=place[2])
+    return max(transfer.left, depth.total - rows.filter(archived_ms__gt=transfer.uncounted_since_ms).count())
+
+
+def _choose_remedy(rights: Rights, place: _Place, depth: _Depth, gap: Gap | None) -> Remedy:
+    if gap is not Gap.PARTIAL and (depth.fits_scan or gap not in {Gap.NOT_SCANNED, Gap.NEWER}):
+        return Remedy.SCAN
+    if depth.can_be_collected and rights.is_global_admin:
+        return Remedy.COLLECT
+    return Remedy.ARCHIVE if rights.has_permission(Permission.REPLAY, *place[:2]) else Remedy.SCAN
+
+
+def _fits_scan(line: QueueRowData) -> bool:
+    total = line.get_metric("total")
+    if not total > 0 or line.part.snapshot is None or line.detail.type == "stream":
+        return True
+    nodes = line.part.snapshot.table(Kind.NODE)
+    free = nodes.get_metric_values("memory_limit") - nodes.get_metric_values("memory_used")
+    headroom = min((int(value) for value in free if not math.isnan(value)), default=None)
+    mean_size = int(max(0, line.get_metric("message_bytes")) / total)
+    return total <= estimate_scan_capacity(line.detail.type or "", mean_size, headroom)
 
 
 def _get_place(scan: Scan) -> _Place:
@@ -155,9 +248,14 @@ def _load_depths(rights: Rights, visible: VisibleScans, brokers: list[VisibleBro
     ordered = DEAD_LETTERS.filter_and_sort_rows(rows, LettersQuery(vhost=visible.scope.vhost, show=Show.ALL)).ordered
     for line in DEAD_LETTERS.get_row_data(rows, ordered):
         if visible.scope.queue in {"", line.queue.name}:
-            total, unacked = line.get_metric("total"), line.get_metric("unacked")
+            total = line.get_metric_with_collected("total")
             depths[line.broker_id, line.queue.vhost, line.queue.name, False] = _Depth(
-                int(max(0, total)), int(max(0, unacked)), line.part.fresh and not math.isnan(total)
+                total=int(max(line.collected or 0, total)),
+                unacked=int(max(0, line.get_metric("unacked"))),
+                is_current=line.part.fresh and not math.isnan(total),
+                collected=line.collected or 0,
+                fits_scan=_fits_scan(line),
+                can_be_collected=line.detail.type != "stream" and not line.get_metric("consumers") > 0,
             )
     return depths
 

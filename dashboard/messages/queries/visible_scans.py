@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from dataclasses import asdict, dataclass, field
+from functools import cached_property
 from typing import Final
 
 from brokers import clock
+from brokers.auto_scans.collected import get_collected_queues
 from brokers.messages.models import Scan
 from brokers.messages.scans.archive import Archive, list_archives, update_archive_scan
 from brokers.messages.scans.job import ScanOutdatedError, refresh_scan
 from brokers.messages.scans.store import ScanUnavailableError, get_usable_scans
 from dashboard.accounts.rights import Permission, Rights
+from dashboard.messages.queries.collected import get_current_scans
 
 # How long a request spends on scanning small archives. Workers scan the others.
 _WAIT_S: Final = 1.0
@@ -26,7 +29,7 @@ class ScanScope:
     is_archive: bool | None = None
 
 
-@dataclass(slots=True)
+@dataclass
 class VisibleScans:
     """`updating` has the scans that are hidden while new masking or decoding settings are applied."""
 
@@ -35,6 +38,13 @@ class VisibleScans:
     updating: list[Scan] = field(default_factory=list)
     # Includes the archives that the user can see but not read.
     archives: list[Archive] = field(default_factory=list)
+
+    @cached_property
+    def collected_ids(self) -> frozenset[int]:
+        """The IDs of the scans of collected messages, which pages don't label as archived."""
+        queues = set(get_collected_queues().values_list("broker", "vhost", "queue"))
+        archives = (scan for scan in self.scans if scan.is_archive)
+        return frozenset(scan.pk for scan in archives if (scan.broker_id, scan.vhost, scan.queue) in queues)
 
 
 def load_visible_scans(rights: Rights, scope: ScanScope) -> VisibleScans:
@@ -46,7 +56,7 @@ def load_visible_scans(rights: Rights, scope: ScanScope) -> VisibleScans:
         if rights.has_permission(Permission.PEEK, archive.broker_id, archive.vhost):
             update_archive_scan(archive, may_wait=clock.monotonic() < end)
     filters = {name: value for name, value in asdict(scope).items() if value not in {None, ""}}
-    for scan in get_usable_scans().filter(**filters).select_related("broker").order_by("pk"):
+    for scan in get_current_scans().filter(**filters).select_related("broker").order_by("pk"):
         if not rights.has_permission(Permission.PEEK, scan.broker_id, scan.vhost):
             continue
         try:

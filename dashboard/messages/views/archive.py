@@ -28,7 +28,7 @@ from dashboard.common.confirmations.contract import ConfirmationRequiredError
 from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
 from dashboard.common.failures import convert_broker_errors
 from dashboard.core.ids import parse_whole_number
-from dashboard.core.responses import build_download_response
+from dashboard.core.responses import build_download_response, sanitize_local_path
 from dashboard.messages.actions import archive
 from dashboard.messages.actions.put_back import start_put_back
 from dashboard.messages.actions.replay_request import ReplayRequest, check_source_and_target
@@ -75,13 +75,13 @@ def move_queue_to_archive(request: HttpRequest, broker_id: int) -> HttpResponse:
     """Show a dialog that archives all of a queue's ready messages, without peeking at them first."""
     (queue, broker), actor = get_queue_or_404(request, broker_id), get_request_actor(request)
     require_permission(actor.rights, Permission.REPLAY, broker, queue.vhost)
-    move, back_url = (
-        ReplayRequest(queue.vhost, queue.name, away="inbox"),
-        build_dead_letters_url(broker.pk, queue.vhost, queue.name),
-    )
+    move = ReplayRequest(queue.vhost, queue.name, away="inbox")
+    next_url = sanitize_local_path(request.GET.get("next", ""))
+    back_url = next_url or build_dead_letters_url(broker.pk, queue.vhost, queue.name)
     try:
         if shown := parse_whole_number(request.POST.get("shown")):
-            return redirect("pages:replay", start_audited_replay(actor, broker, replace(move, first=shown)).pk)
+            job = start_audited_replay(actor, broker, replace(move, first=shown))
+            return redirect(next_url or reverse("pages:replay", args=[job.pk]))
         with convert_broker_errors(actor.rights, broker):
             count = check_source_and_target(actor.rights, broker, move)
     except (ActionRefusedError, JobError) as error:

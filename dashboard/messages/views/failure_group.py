@@ -42,7 +42,7 @@ from dashboard.messages.queries.scan_status import get_scan_status
 from dashboard.messages.queries.selected import get_scan_messages_url, is_archive_requested, read_param
 from dashboard.messages.queries.stack_trace import collapse_library_frames
 from dashboard.messages.queries.visible_scans import ScanScope, load_visible_scans
-from dashboard.messages.views.scans import build_scan_context
+from dashboard.messages.views.scans import build_scan_context, redirect_to_collected
 
 
 @require_safe
@@ -52,7 +52,7 @@ def failure_group_page(request: HttpRequest, broker_id: int) -> HttpResponse:
 
     The `message` query parameter selects which one is shown as an example, and `show` lists extra fields to display.
     """
-    if response := _redirect_to_successors(request, broker_id):
+    if response := redirect_to_collected(request, broker_id) or _redirect_to_successors(request, broker_id):
         return response
     rights, group = get_request_rights(request), _get_group_or_404(request, broker_id)
     status = get_scan_status(

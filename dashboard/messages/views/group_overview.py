@@ -33,12 +33,13 @@ def build_group_overview(request: HttpRequest, broker_id: int | None) -> dict[st
     visible, my_teams = load_visible_scans(rights, ScanScope(broker_id, vhost)), get_user_team_ids(rights.user_id)
     rows = list_all_failure_groups(visible.scans)
     matching = [row for row in rows if row.matches_search(text)]
+    archived = {scan.pk for scan in visible.scans if scan.is_archive} - visible.collected_ids
     subsets = {
         "": ("All", matching),
         "new": ("New", [row for row in matching if row.scanned.group.state in {GroupState.NEW, GroupState.REOPENED}]),
         "came_back": ("Came back", [row for row in matching if row.scanned.came_back]),
         "growing": ("Growing", [row for row in matching if row.scanned.growth]),
-        "archived": ("Archived", [row for row in matching if row.scan.is_archive]),
+        "archived": ("Archived", [row for row in matching if row.scan.pk in archived]),
     }
     if my_teams:
         subsets["mine"] = ("My teams", [row for row in matching if row.team and row.team.pk in my_teams])
@@ -46,7 +47,7 @@ def build_group_overview(request: HttpRequest, broker_id: int | None) -> dict[st
     groups = {
         "count": len(rows),
         "messages": sum(row.scanned.count for row in rows),
-        "has_archived": any(row.scan.is_archive for row in rows),
+        "has_archived": any(row.scan.pk in archived for row in rows),
         "page": Paginator(sort_rows(subsets[show][1], sort), _PAGE_SIZE).get_page(page),
         "chips": [(name, label, len(found)) for name, (label, found) in subsets.items()],
         "show": show,
@@ -57,6 +58,7 @@ def build_group_overview(request: HttpRequest, broker_id: int | None) -> dict[st
     return {
         "groups": groups,
         "vhost": vhost,
+        "archived_ids": archived,
         "replays": list_unsuccessful_replays(visible.scans),
         "several_brokers": len({scan.broker_id for scan in visible.scans}) > 1,
         "coverage": measure_coverage(rights, visible),

@@ -2,27 +2,40 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Any, Final
 from urllib.parse import urlencode
 
 from django.core.paginator import Paginator
 from django.http import HttpRequest, HttpResponseBase
 from django.shortcuts import render
-from django.urls import path
+from django.urls import path, reverse
 from django.urls.resolvers import URLPattern
 from django.views.decorators.http import require_safe
 
 from brokers.messages.scans.export import ScanExport
+from brokers.messages.scans.selection import Selection
 from brokers.messages.scans.store import retry_if_rescanned
 from dashboard.accounts.audit import get_request_actor
 from dashboard.accounts.guards import get_broker_or_404
+from dashboard.accounts.rights import Rights
 from dashboard.messages.actions.message_search import search_messages
-from dashboard.messages.lists.unscanned_queues import measure_coverage
+from dashboard.messages.lists.unscanned_queues import Coverage, measure_coverage
+from dashboard.messages.queries.scan_messages import get_allowed_actions
+from dashboard.messages.queries.search import SearchResult
 from dashboard.messages.queries.selected import MAX_SEARCH, read_param
 from dashboard.messages.queries.visible_scans import ScanScope
 from dashboard.messages.views.message_export import render_export
 
 _PAGE_SIZE: Final = 25
+
+
+@dataclass(frozen=True, slots=True)
+class _GroupReplay:
+    """`url` is empty while a replay would get only part of the group."""
+
+    count: int
+    url: str = ""
 
 
 @require_safe
@@ -37,17 +50,32 @@ def message_search_page(request: HttpRequest, broker_id: int | None = None) -> H
         return render_export(request, exports, [("Search", query)], back_url)
     results: Any = search
     selections = search.list_selections()
+    coverage = measure_coverage(actor.rights, visible)
+    page = Paginator(results, _PAGE_SIZE).get_page(request.GET.get("page"))
     context = {
         "broker": broker,
         "vhost": visible.scope.vhost,
         "query": query,
-        "page": Paginator(results, _PAGE_SIZE).get_page(request.GET.get("page")),
+        "page": page,
+        "results": [(result, _offer_group_replay(actor.rights, result, coverage)) for result in page],
+        "collected_ids": visible.collected_ids,
         "selections": selections,
         "export_count": sum(count for _, count, _ in selections),
-        "coverage": measure_coverage(actor.rights, visible),
+        "coverage": coverage,
         "cut_count": search.cut_count,
     }
     return render(request, "messages/search.html", context)
+
+
+def _offer_group_replay(rights: Rights, result: SearchResult, coverage: Coverage) -> _GroupReplay | None:
+    scan = result.scan
+    actions = get_allowed_actions(rights, scan, Selection(groups=(result.group_key,)))
+    group = scan.groups.filter(group__key=result.group_key).first()
+    if not (result.url and actions.can_replay and group):
+        return None
+    if coverage.is_backlog_arriving(scan):
+        return _GroupReplay(group.count)
+    return _GroupReplay(group.count, f"{reverse('pages:replay_selection', args=[scan.broker_id])}?{actions.query}")
 
 
 urlpatterns: list[URLPattern] = [

@@ -39,6 +39,7 @@ from dashboard.messages.actions.replay_request import Away, ReplayRequest, Unava
 from dashboard.messages.actions.replay_sources import SCAN_PARAMS, ReplaySource, find_replay_source
 from dashboard.messages.forms.replay import ReplayForm
 from dashboard.messages.queries.archive import get_archive_url
+from dashboard.messages.queries.collected import count_collected
 from dashboard.messages.queries.peek_callout import PeekNotice, fetch_peek_notice
 from dashboard.messages.queries.replays.checks import PreReplayCheck, check_planned_replay
 from dashboard.messages.queries.replays.dry_run import DryRunSummary, summarize_dry_run
@@ -268,6 +269,14 @@ def replay_dialog(request: HttpRequest, broker_id: int, away: Away) -> HttpRespo
         require_permission(rights, Permission.PURGE, broker, vhost)
     if not vhost or not params.get("name"):
         raise Http404("This URL names no queue.")
+    is_whole_queue = params.keys() & set(_SELECTION_PARAMS) == {"vhost", "name"}
+    if (
+        request.method == "GET"
+        and not away
+        and is_whole_queue
+        and count_collected(broker.pk, vhost, read_param(params, "name"))
+    ):
+        params["archived"] = "1"
     return _ReplayDialog(request, broker, params, away).respond()
 
 

@@ -17,6 +17,7 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 from django_htmx.http import HttpResponseClientRefresh
 
 from brokers import clock
+from brokers.auto_scans.collected import is_collected
 from brokers.messages import archiving
 from brokers.messages.archive_notes import count_restored_messages
 from brokers.messages.content import load_content_reader
@@ -38,9 +39,11 @@ from dashboard.common.queues.visible_queue import VisibleQueue, find_queue
 from dashboard.core.in_place import get_dialog_parent_url
 from dashboard.core.responses import sanitize_local_path
 from dashboard.messages.actions import scans as acting
-from dashboard.messages.lists.unscanned_queues import STATISTICS_DELAY_MS, measure_coverage
+from dashboard.messages.lists.transfers import STATISTICS_DELAY_MS
+from dashboard.messages.lists.unscanned_queues import measure_coverage
 from dashboard.messages.queries.archive import get_archive_url
 from dashboard.messages.queries.breakdown import build_breakdown
+from dashboard.messages.queries.collected import count_collected, means_collected_messages
 from dashboard.messages.queries.group_list import build_group_rows
 from dashboard.messages.queries.group_page import split_field_into_label_and_source
 from dashboard.messages.queries.peek_callout import PeekNotice, fetch_peek_notice
@@ -70,7 +73,13 @@ def get_queue_or_404(request: HttpRequest, broker_id: int) -> tuple[VisibleQueue
 
 def build_scan_context(broker: Broker, vhost: str, queue: str, status: ScanStatus) -> dict[str, Any]:
     """Return the template context that all scan pages share."""
+    collected = is_collected(broker.pk, vhost, queue)
+    build_url = get_archive_url if status.is_archive and not collected else build_dead_letters_url
+    place = build_place_query(vhost, queue, is_archive=status.is_archive)
+    if collected:
+        place.setdefault("archived", "0")
     return {
+        "is_collected": collected and status.is_archive,
         "broker": broker,
         "queue": {"vhost": vhost, "name": queue},
         "status": status,
@@ -78,22 +87,35 @@ def build_scan_context(broker: Broker, vhost: str, queue: str, status: ScanStatu
         "dead": True,
         "found": {"read": status.scan.count if status.scan else 0},
         "whole_url": reverse("pages:download_message", args=[broker.pk], query={"vhost": vhost, "name": queue}),
-        "dead_letters_url": (get_archive_url if status.is_archive else build_dead_letters_url)(broker.pk, vhost, queue),
-        "place": urlencode(build_place_query(vhost, queue, is_archive=status.is_archive)),
+        "dead_letters_url": build_url(broker.pk, vhost, queue),
+        "place": urlencode(place),
     }
+
+
+def redirect_to_collected(request: HttpRequest, broker_id: int) -> HttpResponse | None:
+    may_peek = get_request_rights(request).has_permission(Permission.PEEK, broker_id, read_param(request.GET, "vhost"))
+    if may_peek and means_collected_messages(broker_id, request.GET):
+        return redirect(f"{request.get_full_path()}&archived=1")
+    return None
 
 
 @retry_if_rescanned
 def render_dead_letter_queue_page(request: HttpRequest, broker: Broker, queue: VisibleQueue) -> HttpResponse:
     """Show a dead-letter queue's messages, grouped by how they failed.
 
-    If the queue has not been scanned yet, offer to scan it.
+    If the queue has not been scanned yet, offer to scan it. A collected queue shows its archive, unless `archived=0`
+    asks for what is left in RabbitMQ.
     """
     rights = get_request_rights(request)
     can_peek = rights.has_permission(Permission.PEEK, broker.pk, queue.vhost)
+    collected_count = count_collected(broker.pk, queue.vhost, queue.name)
+    if can_peek and collected_count is not None and request.GET.get("archived") != "0":
+        return render_archived_groups_page(request, broker, queue.vhost, queue.name)
     status = get_scan_status(rights, broker, queue.vhost, queue.name) if can_peek else ScanStatus()
     context = build_scan_context(broker, queue.vhost, queue.name, status) | {
         "queue": queue,
+        "collected_count": collected_count,
+        "may_peek": can_peek,
         "queue_url": build_queue_url(broker.pk, queue.vhost, queue.name),
         "left": find_leftover_temporary_policy(broker, queue.vhost, queue.name),
         "archived": archiving.get_archived_messages(broker, queue.vhost, queue.name).count() if can_peek else 0,
@@ -123,6 +145,12 @@ def render_archived_groups_page(request: HttpRequest, broker: Broker, vhost: str
         "may_replay": get_request_rights(request).has_permission(Permission.REPLAY, broker.pk, vhost),
         "polled_depth": None,
     }
+    if context["is_collected"]:
+        rights = get_request_rights(request)
+        coverage = measure_coverage(rights, load_visible_scans(rights, ScanScope(broker.pk, vhost, name)))
+        left = (one for one in coverage.queues if not (one.is_archive or one.is_filling))
+        context |= {"coverage": coverage, "unscanned": 0, "queued": sum(one.scanned + one.missing for one in left)}
+        context["status"] = replace(status, progress=None) if coverage.is_filling else status
     if status.scan is not None:
         context |= _build_groups_context(request, status.scan)
     return render(request, "messages/scanned_queue.html", context)
@@ -149,7 +177,10 @@ def _get_place(request: HttpRequest, broker_id: int) -> tuple[Broker, str, str]:
 
 
 def _get_back_url(request: HttpRequest, broker: Broker, vhost: str, name: str) -> str:
-    return sanitize_local_path(request.POST.get("next", "")) or build_dead_letters_url(broker.pk, vhost, name)
+    url = build_dead_letters_url(broker.pk, vhost, name)
+    if not is_archive_requested(request.GET) and is_collected(broker.pk, vhost, name):
+        url += "&archived=0"
+    return sanitize_local_path(request.POST.get("next", "")) or url
 
 
 @require_POST
@@ -207,6 +238,8 @@ def discard_scan(request: HttpRequest, broker_id: int) -> HttpResponse:
 @retry_if_rescanned
 def scanned_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
     """List the scanned messages that match the filters in the URL."""
+    if response := redirect_to_collected(request, broker_id):
+        return response
     rights, vhost, name = get_request_rights(request), read_param(request.GET, "vhost"), read_param(request.GET, "name")
     broker = get_broker_or_404(rights, broker_id)
     status = get_scan_status(rights, broker, vhost, name, is_archive=is_archive_requested(request.GET))
@@ -248,7 +281,8 @@ def scanned_messages_page(request: HttpRequest, broker_id: int) -> HttpResponse:
         "checked_params": get_allowed_actions(rights, scan, Selection()).params,
     }
     if selection.query or selection.text:
-        visible = load_visible_scans(rights, ScanScope(broker.pk, vhost, name, scan.is_archive))
+        is_archive = None if context["is_collected"] else scan.is_archive
+        visible = load_visible_scans(rights, ScanScope(broker.pk, vhost, name, is_archive))
         cut_count = int((index.records["is_cut"] & index.remaining_mask).sum())
         context |= {"coverage": measure_coverage(rights, visible), "cut_count": cut_count}
     return render(request, "messages/scan_messages.html", context)

@@ -24,6 +24,7 @@ from dashboard.operations.actions import outcome_checks
 from dashboard.operations.actions.monitoring_access import grant_monitoring_access
 from dashboard.operations.actions.steps import StepRunner, UnverifiedChangeError, check_change_is_safe
 from dashboard.operations.queries.effects import (
+    describe_collected_messages,
     describe_deletion_side_effects,
     describe_policy_caveats,
     describe_whether_undo_is_possible,
@@ -187,6 +188,7 @@ def _build_preview_without_counts(broker: Broker, step: Step, change: Change) ->
 def _build_preview(counter: QueueCounter, step: Step, change: Change) -> Preview:
     operation, plan = change.operation, counter.calls.plan_undo(change)
     notes = tuple(describe_deletion_side_effects(counter.calls, change, plan)) if operation.is_delete else ()
+    notes += tuple(describe_collected_messages(counter.broker, [step]))
     counted = replace(
         _build_preview_without_counts(counter.broker, step, change),
         losses=count_messages_lost_by_steps(counter, [step]),

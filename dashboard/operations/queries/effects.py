@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from brokers.auto_scans.collected import load_collected_counts
 from brokers.rabbitmq.operations.calls import Change, OperationCalls
-from brokers.rabbitmq.operations.operation import Operation, Record
+from brokers.rabbitmq.operations.operation import Operation, Record, Step
 from brokers.rabbitmq.operations.undo_steps import UndoPlan
+from brokers.registry.models import Broker
 from brokers.units.plurals import format_count_with_noun
 
 _NAMED: Final = 4
@@ -21,6 +23,18 @@ def describe_whether_undo_is_possible(operation: Operation, plan: UndoPlan | Non
     if plan is not None and not plan.steps:
         return " ".join(("This can’t be undone.", *plan.limits))
     return " ".join((operation.destroys or "You can undo this.", *(plan.limits if plan else ())))
+
+
+def describe_collected_messages(broker: Broker, steps: Sequence[Step]) -> Iterator[str]:
+    """Yield a sentence if the steps purge or delete queues whose messages Warren has collected."""
+    emptying = (step.values for step in steps if step.operation in {"queue.purge", "queue.delete"})
+    queues = {(values["vhost"], values["name"]) for values in emptying}
+    counts = load_collected_counts(broker) if queues else {}
+    if kept := {name: count for (vhost, name), count in counts.items() if count and (vhost, name) in queues}:
+        yield (
+            f"Warren keeps the {format_count_with_noun(sum(kept.values()), 'message')} that it collected from "
+            f"{format_name_list(sorted(kept))}. Delete collected messages under Dead letters."
+        )
 
 
 def describe_deletion_side_effects(calls: OperationCalls, change: Change, plan: UndoPlan) -> Iterator[str]:

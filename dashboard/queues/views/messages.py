@@ -41,6 +41,7 @@ from dashboard.messages.actions.replay_request import ReplayRequest
 from dashboard.messages.actions.replays import start_audited_replay
 from dashboard.messages.actions.scans import record_scan_view_in_audit_log
 from dashboard.messages.queries.archive import get_archive_url
+from dashboard.messages.queries.collected import count_collected
 from dashboard.messages.queries.message_view import encode_message_as_json
 from dashboard.messages.queries.messages_page import SHOWN, MessagesPage, build_peek_page
 from dashboard.messages.queries.peek_callout import (
@@ -209,6 +210,8 @@ def _render_messages_tab(
         "read": read,
         "found": found,
         "archived": archiving.get_archived_messages(broker, queue.vhost, queue.name).count(),
+        "collected_count": count_collected(broker.pk, queue.vhost, queue.name),
+        "may_peek": get_request_rights(request).has_permission(Permission.PEEK, broker.pk, queue.vhost),
         "begin": (request.POST or request.GET).get("from", ""),
         "text": (request.POST or request.GET).get("text", ""),
         # If the broker is unreachable, the callout already shows that error.

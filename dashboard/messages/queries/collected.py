@@ -1,0 +1,50 @@
+"""Leads users and scripts from a collected queue, which is empty in RabbitMQ, to its messages."""
+
+from __future__ import annotations
+
+from django.db.models import Exists, OuterRef, QuerySet
+from django.http import QueryDict
+
+from brokers.auto_scans.collected import get_collected_queues, is_collected
+from brokers.messages.archive.space import count_messages_by_queue
+from brokers.messages.models import Scan, ScanGroup
+from brokers.messages.scans.store import get_usable_scans
+from brokers.units.plurals import format_message_count
+from dashboard.messages.queries.selected import read_param
+
+PEEK_ADVICE = "Read them with `warren search`, or with the queue's /scan/messages?archived=true in the API."
+REPLAY_ADVICE = 'Replay them with --from-archive, or with "inbox": true in the API.'
+
+
+def count_collected(broker_id: int, vhost: str, queue: str) -> int | None:
+    """Return None if the queue is not collected."""
+    return count_messages_by_queue(broker_id)[vhost, queue] if is_collected(broker_id, vhost, queue) else None
+
+
+def describe_collected(broker_id: int, vhost: str, queue: str, advice: str) -> str:
+    """Return a note for a script that reads the queue itself, or "" if the script misses nothing."""
+    count = count_collected(broker_id, vhost, queue)
+    if not count:
+        return ""
+    return f"Warren collects this queue. Not included: {format_message_count(count)} in Warren's archive. {advice}"
+
+
+def get_current_scans() -> QuerySet[Scan]:
+    """Return the usable scans, except those that still list messages of a queue that collecting has since emptied."""
+    rows = get_collected_queues().filter(broker=OuterRef("broker"), vhost=OuterRef("vhost"), queue=OuterRef("queue"))
+    was_emptied = Exists(rows.filter(drained_ms__gt=OuterRef("scanned_ms")))
+    has_messages = Exists(ScanGroup.objects.filter(scan=OuterRef("pk"), count__gt=0))
+    return get_usable_scans().exclude(was_emptied, has_messages, is_archive=False)
+
+
+def means_collected_messages(broker_id: int, params: QueryDict) -> bool:
+    """Return whether a link to a queue's scanned messages, such as an old notification's, should open its archive."""
+    vhost = read_param(params, "vhost")
+    name = read_param(params, "name")
+    if "archived" in params or not is_collected(broker_id, vhost, name):
+        return False
+    scans = get_current_scans().filter(broker=broker_id, vhost=vhost, queue=name, is_archive=False)
+    queued = ScanGroup.objects.filter(scan__in=scans.values("pk"), count__gt=0)
+    if key := read_param(params, "group"):
+        queued = queued.filter(group__key=key)
+    return not queued.exists()

@@ -1,0 +1,11 @@
+"""Marks a queue as collected, without running the collector."""
+
+from __future__ import annotations
+
+from brokers.auto_scans.models import AutoScanRule, CollectedQueue
+from brokers.registry.models import Broker
+
+
+def mark_collected(broker: Broker, vhost: str, queue: str, **state: object) -> CollectedQueue:
+    rule = AutoScanRule.objects.create(broker=broker, vhost=vhost, queue=queue, mode="collect")
+    return CollectedQueue.objects.create(broker=broker, rule=rule, vhost=vhost, queue=queue, **state)

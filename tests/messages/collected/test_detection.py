@@ -1,0 +1,163 @@
+"""Two brokers get the same failures, and one starts collecting. Their problems and alerts must stay the same."""
+
+from __future__ import annotations
+
+import numpy as np
+import pytest
+
+from brokers.alerts.document import RuleDocument, document_to_rule
+from brokers.alerts.evaluate import evaluate_rules
+from brokers.alerts.models import Alert, Rule
+from brokers.auto_scans.poll_metrics import add_collected_metrics
+from brokers.by_broker import clear_broker_caches
+from brokers.clock import now_ms
+from brokers.health.analysis import analyze_snapshot
+from brokers.lag.derived_columns import PollInputs, add_derived_columns
+from brokers.lag.exits.readings import COUNTERS
+from brokers.messages.archive.contents import erase_messages
+from brokers.messages.archive_storage import insert_messages
+from brokers.messages.models import ArchivedMessage
+from brokers.problems.endings import End, find_endings
+from brokers.problems.models import DetectorRecord
+from brokers.problems.storage import load_findings
+from brokers.rabbitmq.amqp.channel import Delivery
+from brokers.registry.details import VhostDetail
+from brokers.registry.slots import ObjectIndex, ObjectName
+from brokers.series.codec import Snapshot, Table, decode_snapshot
+from brokers.series.latest_snapshot import get_latest_snapshot
+from brokers.series.metrics import Kind
+from brokers.series.store import save_snapshot
+from tests.brokers.health.test_failure_states import fail
+from tests.brokers.health.worked_queue import Workload, iter_polls
+from tests.messages.collected.support import mark_collected
+from tests.support.builders import SnapshotObject, append_snapshot, make_broker, snapshot_queue
+from tests.support.detectors import detect_problems
+
+pytestmark = [pytest.mark.django_db, pytest.mark.slow]
+
+SECONDS = 480
+BACKLOG = 3000
+COLLECTED_PER_POLL = 400
+
+
+class Site:
+    """A broker whose statistics show Warren's collecting one poll late."""
+
+    def __init__(self, load: Workload, queue: str, start_ms: int, *, has_counters: bool = True) -> None:
+        self.broker = make_broker()
+        self.queue = queue
+        self.start_ms = start_ms
+        self.has_counters = has_counters
+        self.is_collecting = False
+        self.moved = 0
+        self.last = None
+        details = load.define_queues()
+        queues = [snapshot_queue("v", name, detail=detail) for name, detail in details.items()]
+        objects = {Kind.VHOST: [SnapshotObject("", "v", {}, VhostDetail())], Kind.QUEUE: queues}
+        stored = append_snapshot(self.broker, objects, at_ms=start_ms, cadence_ms=600_000)
+        self.tables = decode_snapshot(stored.payload).tables
+        stored.delete()
+        self.directory = ObjectIndex(self.broker.pk)
+        self.directory.refresh()
+        slots = [self.directory.by_name[Kind.QUEUE][ObjectName("v", name)] for name in details]
+        self.order = np.argsort(slots)
+        self.row = list(details).index(queue)
+        self.slot = slots[self.row]
+
+    def start_collecting(self) -> None:
+        mark_collected(self.broker, "v", self.queue)
+        self.is_collecting = True
+
+    def archive(self, count: int, second: int) -> None:
+        ids = insert_messages(self.broker, "v", self.queue, [Delivery(0, False, b"", b"", b"\0\0", b"x")] * count, "")
+        ArchivedMessage.objects.filter(pk__in=ids).update(archived_ms=self.start_ms + second * 1000)
+
+    def poll(self, second: int, reported: dict[str, np.ndarray], backlog: int = BACKLOG) -> None:
+        columns = {name: values.copy() for name, values in reported.items()}
+        columns["ready"][self.row] += backlog - self.moved
+        if self.is_collecting and (count := int(min(columns["ready"][self.row], COLLECTED_PER_POLL))):
+            self.archive(count, second)
+            self.moved += count
+            columns["consumers"][self.row] = 1
+        for name in ("delivered", "acknowledged"):
+            columns[name][self.row] = self.moved
+        for name in () if self.has_counters else COUNTERS:
+            columns[name][self.row] = np.nan
+        table = Table(self.tables[Kind.QUEUE].slots, {name: values[self.order] for name, values in columns.items()})
+        snapshot = Snapshot(self.start_ms + second * 1000, {**self.tables, Kind.QUEUE: table})
+        snapshot = add_derived_columns(self.broker.pk, snapshot, self.directory, PollInputs(last=self.last))
+        self.last = add_collected_metrics(self.broker, snapshot, self.directory, self.last)
+        save_snapshot(self.broker.pk, self.last, 10_000)
+        evaluate_rules(self.broker.pk)
+        detect_problems(self.broker, now_ms=snapshot.at_ms)
+
+    def get(self, metric: str) -> float:
+        return self.last.table(Kind.QUEUE).value(self.slot, metric)
+
+    def list_reports(self) -> set[tuple[str, ...]]:
+        records = DetectorRecord.objects.filter(broker=self.broker)
+        assert not records.filter(failed=True)
+        found = [one for row in records for one in load_findings(self.broker.pk, row.detector, row.revision)]
+        alerts = Alert.objects.filter(broker=self.broker).values_list("rule__name", "object", "state")
+        return {(one.code, one.name, one.severity, one.source_queue) for one in found} | set(alerts)
+
+
+@pytest.fixture(autouse=True)
+def rules() -> None:
+    Rule.objects.all().delete()
+    documents = (
+        {"name": "deep", "measure": "ready", "above": 2500},
+        {"name": "too deep", "measure": "total", "above": 9000, "dead_letters": True},
+        {"name": "growing", "measure": "growth", "above": 5, "clear": 1, "dead_letters": True},
+        {"name": "spike", "measure": "growth", "above": 1000, "dead_letters": True},
+        {"name": "old", "measure": "time_lag", "above": 60, "dead_letters": True},
+    )
+    for document in documents:
+        document_to_rule(RuleDocument.model_validate(document)).save()
+
+
+@pytest.mark.parametrize(
+    ("load", "queue", "start_s", "has_counters", "expected"),
+    [
+        (Workload(), "parked", 300, False, {"deep", "old"}),
+        (Workload(fail(0.4)), "parked", 300, True, {"growing", "failing", "dead_letters_grow"}),
+        (Workload(fail(0.4)), "parked", 80, True, {"growing", "failing", "dead_letters_grow"}),
+        (Workload(fail(0.4, "move"), error_queue="error.work"), "error.work", 80, True, {"failing"}),
+        (Workload(fail(0.4, "move"), error_queue="failed"), "failed", 300, True, {"dead_letters_grow"}),
+    ],
+)
+def test_collecting_changes_no_problem_or_alert(load, queue, start_s, has_counters, expected) -> None:
+    start_ms = now_ms() - SECONDS * 1000
+    plain, collecting = (Site(load, queue, start_ms, has_counters=has_counters) for _ in range(2))
+    collecting.archive(2000, second=0)
+    for second, columns in iter_polls(load, SECONDS):
+        if second == start_s:
+            collecting.start_collecting()
+        if second == start_s + 40:
+            clear_broker_caches()
+        plain.poll(second, columns)
+        collecting.poll(second, columns)
+        assert collecting.list_reports() == plain.list_reports(), second
+        assert not collecting.get("collected_total") > plain.get("ready") + 2000
+        assert collecting.get("consumers") == 0
+    assert expected <= {report[0] for report in plain.list_reports()}
+    assert collecting.get("ready") < 30
+    assert collecting.get("collected_total") == plain.get("ready") + 2000
+    analyses = [analyze_snapshot(get_latest_snapshot(site.broker.pk)) for site in (plain, collecting)]
+    assert analyses[1].dead_letters[0].grown == analyses[0].dead_letters[0].grown
+    assert find_endings(collecting.broker.pk, [End("queue", "v", queue, start_ms + (start_s + 90) * 1000)]) == {}
+
+
+@pytest.mark.parametrize("is_purged", [True, False])
+def test_purge_is_still_reported_but_emptying_the_archive_is_not(is_purged: bool) -> None:
+    load = Workload()
+    site = Site(load, "parked", now_ms() - SECONDS * 1000)
+    site.start_collecting()
+    site.is_collecting = not is_purged
+    for second, columns in iter_polls(load, 300):
+        if second == 150:
+            erase_messages(ArchivedMessage.objects.all(), None, "maya")
+        site.poll(second, columns, backlog=0 if is_purged and second >= 150 else BACKLOG)
+    record = DetectorRecord.objects.get(detector="disappearances")
+    assert len(load_findings(site.broker.pk, record.detector, record.revision)) == is_purged
+    assert ("deep", "parked", "resolved") in site.list_reports()
