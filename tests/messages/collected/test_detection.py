@@ -5,7 +5,6 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from brokers.alerts.document import RuleDocument, document_to_rule
 from brokers.alerts.evaluate import evaluate_rules
 from brokers.alerts.models import Alert, Rule
 from brokers.auto_scans.poll_metrics import add_collected_metrics
@@ -27,13 +26,14 @@ from brokers.series.codec import Snapshot, Table, decode_snapshot
 from brokers.series.latest_snapshot import get_latest_snapshot
 from brokers.series.metrics import Kind
 from brokers.series.store import save_snapshot
+from tests.alerts.histories import make_rule
 from tests.brokers.health.test_failure_states import fail
 from tests.brokers.health.worked_queue import Workload, iter_polls
 from tests.messages.collected.support import mark_collected
 from tests.support.builders import SnapshotObject, append_snapshot, make_broker, snapshot_queue
 from tests.support.detectors import detect_problems
 
-pytestmark = [pytest.mark.django_db, pytest.mark.slow]
+pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]
 
 SECONDS = 480
 BACKLOG = 3000
@@ -113,7 +113,7 @@ def rules() -> None:
         {"name": "old", "measure": "time_lag", "above": 60, "dead_letters": True},
     )
     for document in documents:
-        document_to_rule(RuleDocument.model_validate(document)).save()
+        make_rule(**document)
 
 
 @pytest.mark.parametrize(

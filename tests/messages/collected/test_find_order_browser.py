@@ -90,7 +90,7 @@ def test_find_an_order_and_replay_its_group(page, make_dashboard, shop) -> None:
         wait_until(lambda: len(handler.processed) >= len(orders), PATIENCE_S, "the handler gets the group")
         handled_s = time.monotonic() - started
         clicks = int(page.evaluate("sessionStorage.clicks"))
-        print(
+        print(  # noqa: T201
             f"\n{total:,} dead letters, {clicks} clicks. Found after {found_s:.0f} s, replay confirmed after "
             f"{confirmed_s:.0f} s, {len(orders):,} messages handled after {handled_s:.0f} s."
         )

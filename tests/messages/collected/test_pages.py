@@ -28,7 +28,7 @@ from tests.support.messages import Shop, register_test_broker
 from tests.support.pages import Page, signed_in
 from tests.support.scans import publish_failures, run_replay_job, run_scan_jobs, scan_queue
 
-pytestmark = [pytest.mark.django_db, pytest.mark.slow]
+pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]
 
 
 @dataclass
