@@ -10,6 +10,7 @@ from typing import Final
 from urllib.parse import urlencode
 
 from brokers import clock
+from brokers.jobs.services import get_worker_last_seen
 from brokers.messages.models import ArchivedMessage, Scan
 from brokers.messages.scan_reach import estimate_scan_capacity
 from brokers.messages.scans.job import get_scan_jobs
@@ -131,6 +132,11 @@ class Coverage:
     @property
     def is_filling(self) -> bool:
         return any(queue.is_filling for queue in self.queues)
+
+    @property
+    def lacks_worker(self) -> bool:
+        is_needed = any(queue.gap is Gap.ARCHIVING for queue in self.queues)
+        return is_needed and clock.now_ms() - (get_worker_last_seen() or 0) > clock.MINUTE_MS
 
     @property
     def needs_action(self) -> bool:

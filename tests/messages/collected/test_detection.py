@@ -119,14 +119,16 @@ def rules() -> None:
 @pytest.mark.parametrize(
     ("load", "queue", "start_s", "has_counters", "expected"),
     [
-        (Workload(), "parked", 300, False, {"deep", "old"}),
-        (Workload(fail(0.4)), "parked", 300, True, {"growing", "failing", "dead_letters_grow"}),
+        (Workload(), "parked", 300, False, {"deep"}),
+        (Workload(fail(0.4)), "parked", 300, True, {"old", "growing", "failing", "dead_letters_grow"}),
         (Workload(fail(0.4)), "parked", 80, True, {"growing", "failing", "dead_letters_grow"}),
         (Workload(fail(0.4, "move"), error_queue="error.work"), "error.work", 80, True, {"failing"}),
         (Workload(fail(0.4, "move"), error_queue="failed"), "failed", 300, True, {"dead_letters_grow"}),
     ],
 )
 def test_collecting_changes_no_problem_or_alert(load, queue, start_s, has_counters, expected) -> None:
+    # Without counters, only the archive knows the age of its messages.
+    Rule.objects.filter(name="old").update(enabled=has_counters)
     start_ms = now_ms() - SECONDS * 1000
     plain, collecting = (Site(load, queue, start_ms, has_counters=has_counters) for _ in range(2))
     collecting.archive(2000, second=0)
@@ -160,4 +162,4 @@ def test_purge_is_still_reported_but_emptying_the_archive_is_not(is_purged: bool
         site.poll(second, columns, backlog=0 if is_purged and second >= 150 else BACKLOG)
     record = DetectorRecord.objects.get(detector="disappearances")
     assert len(load_findings(site.broker.pk, record.detector, record.revision)) == is_purged
-    assert ("deep", "parked", "resolved") in site.list_reports()
+    assert ("deep", "parked", "ended") in site.list_reports()

@@ -74,7 +74,7 @@ def site(any_broker, vhost):
 def test_pages_count_collected_messages(site: Site) -> None:
     site.collect()
     assert "7 messages in 1 dead-letter queue" in site.open("broker_dead_letters").text
-    assert "Dead letters 7" in Page.open(site.client, "/").text
+    assert site.client.get("/").context["live"][f"b.{site.broker.pk}.dead"].text == "7"
     assert "Dead letters 7" in site.open("queue", name="work").text
     assert "7 messages collected in Warren" in site.open("queue").text
     assert "Has dead letters" in site.open("broker_queues").text
@@ -104,7 +104,7 @@ def test_links_to_the_queue_lead_to_collected_messages(site: Site) -> None:
     overview = site.open("broker_dead_letters")
     assert "7 messages in 2 groups" in overview.text
     assert "not scanned" not in overview.text
-    assert "Archived from" in overview.follow("Replay…").text
+    assert "Archived from" in site.open("replay_selection").text
     site.open("broker_message_search", q="ORD-3").follow("Replay group…").press("Replay 5 messages")
     run_replay_job()
     assert site.shop.count("work") == 5
