@@ -1,0 +1,127 @@
+"""Text in a message's body and headers appears in no database file and no backup."""
+
+from __future__ import annotations
+
+import os
+import secrets
+import sqlite3
+import subprocess
+import zlib
+from collections.abc import Iterator
+from contextlib import closing, suppress
+from pathlib import Path
+
+import msgspec
+import pika
+import pytest
+import zstandard
+from django.db import connection
+
+from brokers.jobs.models import JobAttachment
+from brokers.jobs.services import create_job
+from brokers.messages import safety_copies, spool
+from brokers.messages.archive import space, upkeep
+from brokers.messages.models import ArchivedMessage, Place
+from brokers.messages.peeking import PeekedMessage
+from brokers.messages.replay.attachment import Attachment, load_attachment, save_attachment
+from brokers.messages.replay.spec import Edit, Spec, Target
+from brokers.messages.scans.archive import list_archives, update_archive_scan
+from brokers.messages.scans.store import find_latest_scan
+from brokers.rabbitmq.amqp.raw_message import RawMessage, message_from_json
+from dashboard.install.backup.backup_writer import write_backup_file
+from tests.support.archive import archive_like_1_1, list_segment_bodies, make_deliveries
+from tests.support.messages import Shop, register_test_broker, replay
+from tests.support.scans import scan_queue
+
+pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
+
+
+@pytest.fixture
+def text() -> str:
+    """Only lowercase letters, which group titles and search words keep as they are."""
+    return "".join(secrets.choice("ghijklmnopqrstuvwxyz") for _ in range(16))
+
+
+def is_in_database_files(text: str) -> bool:
+    if connection.vendor == "sqlite":
+        path = Path(connection.settings_dict["NAME"])
+        # Closing the file in this process would release SQLite's locks.
+        return text.encode() in subprocess.check_output(["/bin/cat", path, f"{path}-wal"])
+    with connection.cursor() as cursor:
+        cursor.execute("CHECKPOINT")
+        cursor.execute(
+            "SELECT 1 FROM pg_class WHERE position(%s IN pg_read_binary_file(pg_relation_filepath(oid))) > 0",
+            [text.encode()],
+        )
+        return bool(cursor.fetchall())
+
+
+def iter_backup_contents(path: Path) -> Iterator[bytes]:
+    """Yield a new backup's file, and each value in it that can be decompressed."""
+    write_backup_file(path)
+    yield path.read_bytes()
+    with closing(sqlite3.connect(path)) as backup:
+        for (table,) in backup.execute("SELECT name FROM sqlite_master WHERE type = 'table'").fetchall():
+            rows = backup.execute(f'SELECT * FROM "{table}"')
+            for value in (value for row in rows for value in row if isinstance(value, bytes)):
+                for decompress in (zstandard.decompress, zlib.decompress):
+                    with suppress(zstandard.ZstdError, zlib.error):
+                        yield decompress(value)
+
+
+def test_scanning_archiving_replaying_and_undo_store_no_plain_text(any_broker, vhost, text, tmp_path):
+    source = register_test_broker(any_broker)
+    bodies = [f'{{"order": {number}, "customer": "{text}"}}'.encode() for number in range(8)]
+    headers = {"tenant": text, "x-exception-message": f"No account for {text}"}
+    with closing(Shop(any_broker, vhost, "quorum")) as shop:
+        shop.dead_letter(bodies, lambda _: pika.BasicProperties(headers=headers, correlation_id=text))
+        scan_queue(source, vhost)
+        assert not is_in_database_files(text)
+
+        assert replay(source, vhost, target=Target("inbox"), first=6).counts["to_inbox"] == 6
+        update_archive_scan(*list_archives())
+        assert find_latest_scan(source.pk, vhost, "dead", is_archive=True).count == 6
+        safety_copies.store_safety_copies(source, vhost, "dead", [(*make_deliveries(bodies[:1]), "")], "")
+        assert not is_in_database_files(text)
+
+        replay(source, vhost, from_archive=True, first=2, keeps_undo=True)
+        deletion = replay(source, vhost, target=Target("nowhere"), keeps_undo=True)
+        assert space.measure_undo_space().messages == 4
+        assert not is_in_database_files(text)
+
+        replay(source, vhost, from_archive=True, undo_of=deletion.pk, keeps_undo=True)
+        assert sorted(shop.bodies("work")) == bodies[:2] + bodies[6:]
+    save_attachment(deletion, Attachment(edit=Edit(b"", bodies[0])))
+    assert not is_in_database_files(text)
+    assert not any(text.encode() in part for part in iter_backup_contents(tmp_path / "backup"))
+
+
+def test_conversion_leaves_no_plain_text(shop, text, tmp_path):
+    properties = message_from_json({"headers": {"tenant": text}}).properties
+    bodies = [os.urandom(size) + text.encode() for size in (0, 500, 20_000) * 5]
+    if connection.vendor == "sqlite":
+        # The default of most builds, with which older releases left erased bodies in free pages.
+        connection.cursor().execute("PRAGMA secure_delete=OFF")
+    rows = [archive_like_1_1(shop, body, plain_properties=properties) for body in bodies]
+    ArchivedMessage.objects.filter(pk__gt=rows[2].pk).update(place=Place.REPLAYED, plain_body=b"")
+    job = create_job("replay", title="Edit", params={"is_edited": True})
+    edited = Attachment(edit=Edit(properties, bodies[0]))
+    JobAttachment.objects.create(job=job, data=msgspec.msgpack.encode(edited))
+    assert is_in_database_files(text)
+
+    upkeep.maintain_archive()
+
+    assert not is_in_database_files(text)
+    assert not any(text.encode() in part for part in iter_backup_contents(tmp_path / "backup"))
+    assert list_segment_bodies() == sorted(bodies[:3])
+    assert load_attachment(job, Spec(vhost="/", queue="dead", is_edited=True)) == edited
+    connection.close()
+
+
+def test_the_spool_file_is_encrypted(text):
+    message = PeekedMessage(1, RawMessage(b"", b"", body=text.encode()), False, None)
+    with spool.Spool() as buffer:
+        buffer.add(message)
+        assert list(buffer) == [message]
+        buffer._file.seek(0)
+        assert text.encode() not in buffer._file.read()

@@ -1,0 +1,47 @@
+"""An archive job reports its progress, and stops at the size limit without touching the other messages."""
+
+from __future__ import annotations
+
+from contextlib import closing
+
+import pytest
+
+from brokers.jobs.running_job import RunningJob
+from brokers.messages import peeking
+from brokers.messages.archive import space
+from brokers.messages.models import ArchivedMessage
+from brokers.messages.replay.spec import Target
+from tests.support.archive import list_segment_bodies, read_body
+from tests.support.messages import Shop, register_test_broker, replay
+
+pytestmark = [pytest.mark.gate, pytest.mark.django_db(transaction=True)]
+
+
+def test_a_full_archive_leaves_the_remaining_messages_undelivered(broker, vhost, monkeypatch):
+    source = register_test_broker(broker)
+    bodies = [b"%03d" % number for number in range(100)]
+    space.update_settings(archive_limit_bytes=25 * space.ROW_BYTES)
+    monkeypatch.setattr(peeking, "WINDOW", 10)
+    progress = set()
+    save = RunningJob.save_progress
+
+    def record_progress(running, **values):
+        save(running, **values)
+        progress.add(running.counts.get("to_inbox", 0))
+
+    monkeypatch.setattr(RunningJob, "save_progress", record_progress)
+    with closing(Shop(broker, vhost, "quorum")) as shop:
+        for body in bodies:
+            shop.channel.basic_publish("", "dead", body)
+        job = replay(source, vhost, target=Target("inbox"))
+        stored = len(list_segment_bodies())
+        assert 15 <= stored <= 50
+        assert (job.state, job.counts["to_inbox"], job.counts.get("missing", 0)) == ("failed", stored, 0)
+        assert "size limit" in job.detail
+        assert any(0 < count < stored for count in progress)
+        assert "size limit" in replay(source, vhost, target=Target("inbox")).detail
+        shop.wait("dead", 100 - stored)
+
+        space.update_settings(archive_limit_bytes=1 << 20)
+        assert replay(source, vhost, target=Target("inbox")).state == "done"
+    assert [read_body(row) for row in ArchivedMessage.objects.filter(redelivered=False).order_by("pk")] == bodies
