@@ -51,6 +51,7 @@ def export_messages(
     offset: Start = None,
     archive_if_needed: bool = False,
     archive: bool = False,
+    allow_policy: bool = True,
 ) -> ExportReport:
     """Copy up to `max_count` messages from a queue into the temporary file `spool`.
 
@@ -60,7 +61,9 @@ def export_messages(
     if archive:
         return _archive_and_export_messages(broker, vhost, queue, max_count, spool, by_whom)
     try:
-        report = peek_queue(broker, vhost, queue, max_count, offset, by_whom=by_whom, each=spool.add)
+        report = peek_queue(
+            broker, vhost, queue, max_count, offset, by_whom=by_whom, allow_policy=allow_policy, each=spool.add
+        )
     except PeekRefusedError as refused:
         if not archive_if_needed or refused.plan.method is not PeekMethod.ARCHIVE:
             raise

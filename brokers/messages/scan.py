@@ -111,6 +111,7 @@ def peek_and_group_messages(
     *,
     which: PeekFilter | None = None,
     by_whom: str = "",
+    allow_policy: bool = True,
 ) -> Scan:
     """Peek at a queue, group the matching messages by how they failed, and return one page of them.
 
@@ -123,7 +124,9 @@ def peek_and_group_messages(
         sent_by[dead_lettered_again.read_replay_id(message.raw.properties)] += 1
         scanner.add(message)
 
-    peek = peek_queue(broker, vhost, queue, max_count, offset, by_whom=by_whom, each=add_message)
+    peek = peek_queue(
+        broker, vhost, queue, max_count, offset, by_whom=by_whom, allow_policy=allow_policy, each=add_message
+    )
     # Tell earlier replays which of their messages have failed again.
     dead_lettered_again.record_repeated_failure_counts(sent_by, broker.pk, vhost, queue)
     return scanner.build_result(peek)

@@ -15,7 +15,8 @@ from brokers.messages.errors import ReplayError
 from brokers.messages.groups.former_keys import load_key_versions
 from brokers.messages.identity import hash_message
 from brokers.messages.memory_budget import REORDERED
-from brokers.messages.peek_planning import PeekMethod
+from brokers.messages.peek_descriptions import describe_peek
+from brokers.messages.peek_planning import PeekMethod, needs_policy_consent
 from brokers.messages.read_decision import decide_read
 from brokers.messages.replay.changes import ChangeCounter
 from brokers.messages.replay.departures import RedeliveryTracker, load_possibly_sent_messages, load_redelivery_tracker
@@ -75,8 +76,9 @@ def dry_run_replay(broker: Broker, spec: Spec, target: Broker | None = None, by_
         raise ReplayError(refusal)
     where = target or broker, spec.vhost if spec.target.vhost is None else spec.target.vhost
     if plan.method is not PeekMethod.RETURN:
-        why = "No messages were read, because reading would remove them from the queue. Preview a scan instead."
-        return forecast_replay_without_reading(spec, where, total, why)
+        why = f"No messages were read. {describe_peek(plan, facts, spec.queue).title}"
+        report = forecast_replay_without_reading(spec, where, total, why)
+        return replace(report, needs_policy=needs_policy_consent(facts))
     if facts.queue_type == "classic" and not spec.select.selects_all:
         # Reading a classic queue is harmless at any length.
         max_count = SEARCHED_AT_MOST

@@ -58,6 +58,8 @@ class DryRun:
     examined: int
     chosen: int = 0
     why: str = ""
+    # The messages could be read if the caller allowed a temporary policy.
+    needs_policy: bool = False
     go: tuple[Way, ...] = ()
     stay: tuple[HeldBackCount, ...] = ()
     left_off: tuple[str, ...] = ()

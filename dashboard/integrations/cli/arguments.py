@@ -14,6 +14,8 @@ CONNECTION_HELP: Final = (
     "To use a remote Warren, add --url URL or set WARREN_URL, and set WARREN_TOKEN to an API token. "
     "For a private CA, add --ca-file FILE."
 )
+ALLOW_POLICY_HINT: Final = "To allow the policy, use --allow-policy."
+_ALLOW_POLICY: Final = "allow a temporary policy that raises a quorum queue's delivery limit"
 _STATUSES: Final = ("unacknowledged", "acknowledged", "pending", "suppressed", "silenced", "expected", "resolved")
 _BROKER: Final = "the broker's name in Warren"
 _ALWAYS_JSON: Final = "has no effect: the output is always JSON"
@@ -89,6 +91,7 @@ def _add_messages_arguments(parser: ArgumentParser) -> None:
     for reading in (peek, export):
         _add_object_name_arguments(reading, "queue")
         reading.add_argument("--json", action="store_true", help=_ALWAYS_JSON)
+        reading.add_argument("--allow-policy", action="store_true", help=f"{_ALLOW_POLICY} while reading")
         reading.add_argument(
             "--take",
             action="store_true",
@@ -162,6 +165,7 @@ def _add_replay_arguments(parser: ArgumentParser) -> None:
         metavar="SECONDS",
         help="after sending, wait this long for consumers to process the messages, and exit with 1 unless they did",
     )
+    parser.add_argument("--allow-policy", action="store_true", help=f"{_ALLOW_POLICY} for the dry run and the outcome")
     parser.add_argument("--dry-run", action="store_true", help="only print the planned destinations, as JSON")
     parser.add_argument(
         "--confirmation",

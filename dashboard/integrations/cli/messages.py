@@ -8,7 +8,8 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 
 from brokers.units.plurals import format_message_count
-from dashboard.integrations.cli.client import Client, quote_path_segment
+from dashboard.integrations.cli.arguments import ALLOW_POLICY_HINT
+from dashboard.integrations.cli.client import ApiError, Client, quote_path_segment
 from dashboard.integrations.cli.output import CliError, Json, print_json, print_to_stderr
 
 _MAX_COUNT: Final = 1000
@@ -79,7 +80,13 @@ class _RemoteTransport:
             raise CliError(f"--count must be between 1 and {_MAX_COUNT:,}.")
         queue = f"{quote_path_segment(options.vhost)}/{quote_path_segment(options.queue)}"
         path = f"/brokers/{self.client.find_broker_id(options.broker)}/queues/{queue}/messages"
-        response = self.client.get(path, count=options.count, offset=options.offset, reveal=options.reveal)
+        query = {name: getattr(options, name) for name in ("count", "offset", "reveal", "allow_policy")}
+        try:
+            response = self.client.get(path, **query)
+        except ApiError as error:
+            if "allow_policy" in error.errors:
+                raise CliError(f"{error.errors['allow_policy']} {ALLOW_POLICY_HINT}") from error
+            raise
         messages = response["messages"]
         archived = sum(message["inbox_id"] is not None for message in messages)
         empty_note = "" if messages or response["fewer"] else "The queue has no ready messages."

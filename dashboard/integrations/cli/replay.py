@@ -9,6 +9,7 @@ from typing import Final, NamedTuple, Protocol
 
 from brokers import clock
 from brokers.units.plurals import format_message_count
+from dashboard.integrations.cli.arguments import ALLOW_POLICY_HINT
 from dashboard.integrations.cli.client import Client
 from dashboard.integrations.cli.output import CliError, Json, print_json, print_to_stderr
 
@@ -73,13 +74,7 @@ def run_replay(transport: ReplayTransport, options: Namespace, *, compact_dry_ru
     """Print the counts to standard output, and progress and errors to standard error."""
     fields = _build_request_fields(options)
     if options.dry_run:
-        report = transport.dry_run(options, fields)
-        print_json(report, indent=None, compact=compact_dry_run)
-        for line in _describe_dry_run(report):
-            print_to_stderr(line)
-        if note := report.get("collected_note"):
-            print_to_stderr(note)
-        return int(bool(report["why"] or report["stay"] or report["full"]))
+        return _print_dry_run(transport.dry_run(options, fields), compact=compact_dry_run)
     replay_id, url, title, note = transport.start_replay(options, fields)
     if note:
         print_to_stderr(note)
@@ -99,6 +94,17 @@ def run_replay(transport: ReplayTransport, options: Namespace, *, compact_dry_ru
     return int(bool(lines) or (options.wait is not None and outcome not in {"succeeded", "empty"}))
 
 
+def _print_dry_run(report: Json, *, compact: bool) -> int:
+    if report.get("needs_policy"):
+        report["why"] = f"No messages were read, because that requires a temporary policy. {ALLOW_POLICY_HINT}"
+    print_json(report, indent=None, compact=compact)
+    for line in _describe_dry_run(report):
+        print_to_stderr(line)
+    if note := report.get("collected_note"):
+        print_to_stderr(note)
+    return int(bool(report["why"] or report["stay"] or report["full"]))
+
+
 def _build_request_fields(options: Namespace) -> Json:
     fields = {name: getattr(options, name) for name in _FIELDS}
     # Older servers reject these fields.
@@ -106,6 +112,8 @@ def _build_request_fields(options: Namespace) -> Json:
         fields |= {"pause_on_failures": options.pause_on_failures, "max_backlog": options.max_backlog}
     if options.from_archive:
         fields["inbox"] = True
+    if options.allow_policy:
+        fields["allow_policy"] = True
     if options.keep_routing_key:
         fields["keep_routing_key"] = True
     if header_edits := _collect_header_edits(options):

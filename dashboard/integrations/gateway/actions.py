@@ -10,7 +10,7 @@ from brokers.auto_scans.give_way import suspend_auto_scans, suspend_collecting
 from brokers.messages.facts import fetch_queue_info
 from brokers.messages.memory_budget import count_messages_that_fit
 from brokers.messages.peek_descriptions import describe_peek
-from brokers.messages.peek_planning import PeekMethod
+from brokers.messages.peek_planning import PeekMethod, needs_policy_consent
 from brokers.messages.peeking import PeekReport
 from brokers.messages.queue_counts import fetch_live_counts
 from brokers.rabbitmq.errors import NotFoundError
@@ -136,14 +136,18 @@ def refuse_oversized_get(broker: Broker, vhost: str, queue: str, count: int) -> 
         )
 
 
-def peek_via_gateway(actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int) -> PeekReport:
+def peek_via_gateway(
+    actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, *, allow_policy: bool
+) -> PeekReport:
     """Read a queue's first messages and requeue them, for a client of Warren's management API proxy.
 
     Raises RefusedError and NotFoundError. If the queue's messages can't be requeued safely, nothing is read and
     ActionRefusedError is raised.
     """
     try:
-        facts, plan = messages.choose_peek_method(actor, broker, vhost, queue, max(1, max_count))
+        facts, plan = messages.choose_peek_method(
+            actor, broker, vhost, queue, max(1, max_count), allow_policy=allow_policy
+        )
     except ActionRefusedError as error:
         if isinstance(error.__cause__, NotFoundError):
             raise error.__cause__ from None
@@ -152,6 +156,11 @@ def peek_via_gateway(actor: Actor, broker: Broker, vhost: str, queue: str, max_c
         raise ActionRefusedError(
             f"{queue} is a stream, and RabbitMQ's `get` does not support streams. "
             f"Read it with GET {API_ROOT}/brokers/{broker.pk}/queues/VHOST/NAME/messages."
+        )
+    if needs_policy_consent(facts):
+        wording = describe_peek(plan, facts, queue)
+        raise ActionRefusedError(
+            f'{wording.title} {wording.detail} To allow the policy, add "allow_policy": true to the request body.'
         )
     if plan.method is PeekMethod.ARCHIVE:
         raise ActionRefusedError(
@@ -163,4 +172,4 @@ def peek_via_gateway(actor: Actor, broker: Broker, vhost: str, queue: str, max_c
         raise ActionRefusedError(f"{wording.title} {wording.detail}")
     if max_count == 0:
         return PeekReport(facts, plan)
-    return messages.peek_at_messages(actor, broker, vhost, queue, max_count)
+    return messages.peek_at_messages(actor, broker, vhost, queue, max_count, allow_policy=allow_policy)

@@ -108,7 +108,8 @@ class WriteHandler:
         reason = self.request.headers.get(_REVEAL_HEADER, "")
         reader = get_masked_or_unmasked_content_reader(self.actor, self.broker, vhost, queue, reason, messages=count)
         if str(fields.get("ackmode")) in _REQUEUES:
-            peeked = acting.peek_via_gateway(self.actor, self.broker, vhost, queue, count)
+            allow_policy = fields.get("allow_policy") is True
+            peeked = acting.peek_via_gateway(self.actor, self.broker, vhost, queue, count, allow_policy=allow_policy)
             encoding, truncate = str(fields.get("encoding", "auto")), _parse_limit(fields.get("truncate"))
             response = build_json_response(serialize_peeked_messages(peeked, reader, encoding, truncate))
             collected = describe_collected(self.broker.pk, vhost, queue, PEEK_ADVICE)

@@ -24,7 +24,7 @@ from brokers.lag.time_lag import LagSource
 from brokers.lag.uncounted import MissedTraffic
 from brokers.messages import archiving
 from brokers.messages.content import load_content_reader
-from brokers.messages.peek_planning import PeekMethod, PeekPlan
+from brokers.messages.peek_planning import PeekMethod, PeekPlan, needs_policy_consent
 from brokers.messages.scan import PeekFilter
 from brokers.metrics.registry import get_metric_definition
 from brokers.registry.models import Broker
@@ -197,13 +197,15 @@ def dead_letters(broker: str) -> str:
     return mark_as_untrusted([*lines, asker.build_url(reverse("pages:broker_dead_letters", args=[row.pk]))])
 
 
-def failed_messages(broker: str, vhost: str, queue: str, count: Count = 500) -> str:
+def failed_messages(broker: str, vhost: str, queue: str, count: Count = 500, *, allow_policy: bool = True) -> str:
     """Group the first messages in a dead-letter queue by cause of failure, with an example of each.
 
     The messages are read and then requeued, which marks them as redelivered. In some quorum queues, each read counts
     toward the delivery limit, so don't repeat this call needlessly. Messages that have reached the limit are moved to
     Warren's archive instead of being requeued. The result says whether the read counted toward the limit, and how many
     messages were archived.
+
+    `allow_policy` allows a temporary policy that raises a quorum queue's delivery limit during the read.
     """
     asker = CALLER.get()
     row = asker.get_broker_if_vhost_is_visible(broker, vhost)
@@ -213,7 +215,9 @@ def failed_messages(broker: str, vhost: str, queue: str, count: Count = 500) -> 
         if collected := count_collected(row.pk, vhost, queue):
             heading = f"Warren collects this queue, so RabbitMQ was not read. Collected messages: {collected}."
             return mark_as_untrusted([heading, *_describe_collected_groups(row, vhost, queue), link])
-        _, plan = messages.choose_peek_method(asker.actor, row, vhost, queue, limit)
+        facts, plan = messages.choose_peek_method(asker.actor, row, vhost, queue, limit, allow_policy=allow_policy)
+        if needs_policy_consent(facts):
+            raise ToolCallError(f"Reading {queue} requires a temporary policy. Repeat the call with allow_policy=true.")
         if plan.method is PeekMethod.ARCHIVE:
             raise ToolCallError(
                 f"Nothing was read: requeuing could push messages over the delivery limit of {queue} and destroy them. "
@@ -224,7 +228,9 @@ def failed_messages(broker: str, vhost: str, queue: str, count: Count = 500) -> 
                 f"Nothing was read. Every peek counts toward the delivery limit of {queue}, and this token may only "
                 f"read. Ask the user to peek on {link} or to use a token that lets AI assistants act."
             )
-        scan = messages.scan_messages(asker.actor, row, vhost, queue, limit, PeekFilter(keep=limit))
+        scan = messages.scan_messages(
+            asker.actor, row, vhost, queue, limit, PeekFilter(keep=limit), allow_policy=allow_policy
+        )
     except (ActionRefusedError, RefusedError) as error:
         raise ToolCallError(str(error)) from error
     reader = load_content_reader(queue)

@@ -66,6 +66,7 @@ def replay_messages(
     confirm: str = "",
     *,
     keep_routing_key: bool = False,
+    allow_policy: bool = False,
     header_edits: dict[str, HeaderChoice] | None = None,
 ) -> str:
     """Replay a dead-letter queue's messages to the queues that dead-lettered them.
@@ -75,6 +76,7 @@ def replay_messages(
 
     Set `keep_routing_key` (recommended) to deliver the original routing key instead of the queue's name.
     `header_edits` maps header names to "reset" (to 0), "remove", or "keep" (ignore the queue's saved edit).
+    Set `allow_policy` (recommended) to let the preview and the outcome raise a queue's delivery limit while they read.
 
     Call this tool without `confirm` first: it sends nothing and returns a preview and a code. Ask the user, and repeat
     the call with that code only if they agree.
@@ -87,6 +89,7 @@ def replay_messages(
         to_own_queue=True,
         from_archive=bool(count_collected(row.pk, vhost, queue)),
         select=chosen,
+        allow_policy=allow_policy,
         keep_routing_key=keep_routing_key,
         header_edits=header_edits or {},
     )
@@ -98,6 +101,7 @@ def replay_messages(
             ]
             lines += [
                 trial.why,
+                "For a preview, repeat the call with allow_policy=true." if trial.needs_policy else "",
                 describe_unacked_messages(trial.held_by_consumers),
                 trial.lost_if_rejected,
                 *trial.full,

@@ -26,7 +26,7 @@ from brokers.registry.models import Broker
 from brokers.text_encoding import FileError
 from dashboard.accounts.audit import ActionRefusedError, get_command_line_actor
 from dashboard.common.confirmations.contract import Consent
-from dashboard.integrations.cli.arguments import ALL_MESSAGES
+from dashboard.integrations.cli.arguments import ALL_MESSAGES, ALLOW_POLICY_HINT
 from dashboard.integrations.cli.messages import ReadMessage, ReadResult, print_messages
 from dashboard.integrations.cli.output import print_json, print_to_stderr
 from dashboard.management.table_commands import LocalFlowCommand, get_broker_by_name
@@ -78,10 +78,19 @@ class _LocalTransport:
         )
         try:
             report = acting.export_queue_messages(
-                actor, *queue, count, self.spool, offset=start, archive_if_needed=options.take, archive=options.archive
+                actor,
+                *queue,
+                count,
+                self.spool,
+                offset=start,
+                archive_if_needed=options.take,
+                archive=options.archive,
+                allow_policy=options.allow_policy,
             )
         except ActionRefusedError as error:
             cause = error.__cause__
+            if isinstance(cause, PeekRefusedError) and cause.needs_policy:
+                raise CommandError(f"{error} {ALLOW_POLICY_HINT}") from error
             can_archive = isinstance(cause, PeekRefusedError) and cause.plan.method is PeekMethod.ARCHIVE
             hint = " Use --take to archive the messages." if can_archive else ""
             raise CommandError(f"{error}{hint}") from error

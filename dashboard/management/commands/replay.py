@@ -112,6 +112,7 @@ def _build_request(options: Namespace, fields: Json) -> tuple[Broker, ReplayRequ
     broker = get_broker_by_name(options.broker)
     to_broker = None if options.to_broker is None else get_broker_by_name(options.to_broker)
     fields = {name: value for name, value in fields.items() if name != "inbox"}
+    fields["allow_policy"] = options.allow_policy
     return broker, ReplayRequest(**fields, from_archive=options.from_archive, to_broker=to_broker)
 
 

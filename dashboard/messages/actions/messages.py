@@ -68,16 +68,23 @@ def peek_at_messages(
 
 
 def scan_messages(
-    actor: Actor, broker: Broker, vhost: str, queue: str, max_count: int, which: scanning.PeekFilter
+    actor: Actor,
+    broker: Broker,
+    vhost: str,
+    queue: str,
+    max_count: int,
+    which: scanning.PeekFilter,
+    *,
+    allow_policy: bool = True,
 ) -> scanning.Scan:
     """Peek at a queue, and group the messages that match `which` by the cause of their failure.
 
     Requires the peek permission.
     """
     with _audit_message_action(actor, "look", Permission.PEEK, broker, vhost, queue, letters=max_count) as done:
-        # On RabbitMQ 4.3, requeuing a quorum queue's messages safely needs a temporary policy. The page says so next to
-        # the button.
-        report = scanning.peek_and_group_messages(broker, vhost, queue, max_count, which=which, by_whom=actor.who)
+        report = scanning.peek_and_group_messages(
+            broker, vhost, queue, max_count, which=which, by_whom=actor.who, allow_policy=allow_policy
+        )
         done.detail = _describe_read_and_archived_counts(report.peek.count, report.peek.archived)
     return report
 
@@ -106,6 +113,7 @@ def export_queue_messages(
     offset: Start = None,
     archive_if_needed: bool = False,
     archive: bool = False,
+    allow_policy: bool,
 ) -> ExportReport:
     """Export a queue's messages to a temporary file (`spool`). Requires the peek permission.
 
@@ -127,6 +135,7 @@ def export_queue_messages(
             offset=offset,
             archive_if_needed=archive_if_needed,
             archive=archive,
+            allow_policy=allow_policy,
         )
         counts = _describe_read_and_archived_counts(report.read, report.archived)
         done.detail = f"{counts} {describe_new_copies(report.safety_copies)}".strip()

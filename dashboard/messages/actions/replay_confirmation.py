@@ -137,10 +137,12 @@ def preview_marking_messages_as_delivered(job: Job, broker: Broker, lines: Seque
 
 def _build_base_preview(broker: Broker, request: ReplayRequest) -> Preview:
     deletes = request.away == "nowhere"
+    # A policy changes how messages are read, but not which ones are moved.
+    spec = replace(request, allow_policy=False).job_spec
     return Preview(
         DestructiveAction.DELETE_DEAD_LETTERS if deletes else DestructiveAction.REPLAY,
         (broker,) if request.to_broker is None else (broker, request.to_broker),
-        [msgspec.to_builtins(request.job_spec), hashlib.sha256(msgspec.msgpack.encode(request.attachment)).hexdigest()],
+        [msgspec.to_builtins(spec), hashlib.sha256(msgspec.msgpack.encode(request.attachment)).hexdigest()],
         f"{'Delete' if deletes else 'Replay'} messages from {request.queue}",
         typed=request.queue if deletes else "",
         undo=_NO_UNDO if deletes else "",

@@ -220,6 +220,8 @@ def _refuse_if_target_would_overflow(actor: Actor, broker: Broker, request: Repl
         source=build_queue_lock_key(broker.pk, request.vhost, request.queue), state__in=LIVE
     ).exists():
         return  # `start` refuses, and names that job
+    # The job sets a temporary policy in any case, so its check may too.
+    request = replace(request, allow_policy=True)
     if can_replay_overflow_target_queue(broker, request, ready) and (
         warnings := _perform_dry_run(actor, broker, request, ready).full
     ):

@@ -14,7 +14,7 @@ from brokers.messages.content import Content, ContentReader
 from brokers.messages.export import to_peeked_message
 from brokers.messages.models import ArchivedMessage, Place
 from brokers.messages.peek_descriptions import describe_peek
-from brokers.messages.peek_planning import PeekPlan, QueueProperties
+from brokers.messages.peek_planning import PeekPlan, QueueProperties, needs_policy_consent
 from brokers.messages.peeking import PeekedMessage
 from brokers.messages.queue_lock import LeftoverGuard
 from brokers.rabbitmq.amqp.raw_message import message_to_json
@@ -28,6 +28,8 @@ MAX_ARCHIVE_COUNT = 10_000
 MOST_PUBLISHED = 1000
 # Archive listings omit bodies larger than this many bytes.
 MOST_IN_A_LIST = 256 << 10
+ALLOW_POLICY = "Allow a temporary policy that raises a quorum queue's delivery limit while its messages are read."
+ALLOW_POLICY_HINT = "To allow the policy, set allow_policy to true."
 TextOrBytes = str | dict[str, str]
 _TEXT = 'Text that is not valid UTF-8 is returned as `{"base64": "…"}`.'
 
@@ -99,6 +101,7 @@ class LookPlan(Schema):
     method: Literal["return", "offset", "take", "refuse"] = Field(
         description="`take`: the messages can only be archived, because requeuing could destroy them."
     )
+    needs_policy: bool = Field(description="Whether `allow_policy` would change the method from `take` to `return`.")
     title: str = Field(description="A one-sentence summary.")
     detail: str
     letters: int = Field(description="The number of messages that would be read.")
@@ -127,6 +130,7 @@ class LookQuery(Schema):
 
     count: Count = Field(10, ge=1, le=MAX_PEEK_COUNT, description=f"At most {MAX_PEEK_COUNT:,}.")
     offset: Text = Field("", max_length=40, description="For streams: first, last, an offset or a time (RFC 3339).")
+    allow_policy: bool = Field(False, description=ALLOW_POLICY)
 
 
 class PeekQuery(LookQuery, RevealQuery):
@@ -311,10 +315,12 @@ def serialize_peek_plan(
     plan: PeekPlan, facts: QueueProperties, queue: str, left: LeftoverGuard | None
 ) -> dict[str, Any]:
     wording = describe_peek(plan, facts, queue)
+    needs_policy = needs_policy_consent(facts)
     return {
         "method": plan.method.value,
         "title": wording.title,
-        "detail": wording.detail,
+        "detail": f"{wording.detail} {ALLOW_POLICY_HINT}" if needs_policy else wording.detail,
+        "needs_policy": needs_policy,
         "letters": plan.messages,
         "redelivered": plan.changes.redelivered,
         "delivery_count": plan.changes.delivery_count,

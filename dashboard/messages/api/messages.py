@@ -63,8 +63,8 @@ def peek_messages(
 
     Requires the permission to peek. The response's `plan` field describes the side effects of the peek.
 
-    If requeuing could destroy messages, nothing is read and the response is 422. In that case, archive the messages to
-    read them.
+    If requeuing could destroy messages, nothing is read and the response is 422. The error says whether to set
+    `allow_policy` or to archive the messages.
     """
     reject_cross_site_request(request)
     broker, place, queue = _get_broker_vhost_and_name(request, broker_id, vhost, name)
@@ -76,7 +76,9 @@ def peek_messages(
         get_api_actor(request), broker, place, queue, query.reveal, messages=query.count
     )
     with _convert_peek_errors_to_http():
-        reading = acting.peek_at_messages(get_api_actor(request), broker, place, queue, query.count, offset)
+        reading = acting.peek_at_messages(
+            get_api_actor(request), broker, place, queue, query.count, offset, allow_policy=query.allow_policy
+        )
     return build_json_response(
         {
             "messages": [shapes.serialize_peeked_message(message, reader) for message in reading.messages],
@@ -101,7 +103,9 @@ def preview_peek(
     """Describe the side effects of a peek without reading any messages. Requires the permission to peek."""
     broker, place, queue = _get_broker_vhost_and_name(request, broker_id, vhost, name)
     with _convert_peek_errors_to_http():
-        facts, way = acting.choose_peek_method(get_api_actor(request), broker, place, queue, query.count)
+        facts, way = acting.choose_peek_method(
+            get_api_actor(request), broker, place, queue, query.count, allow_policy=query.allow_policy
+        )
     return shapes.serialize_peek_plan(way, facts, queue, find_leftover_temporary_policy(broker, place, queue))
 
 
@@ -333,7 +337,10 @@ def _convert_peek_errors_to_http() -> Iterator[None]:
         with _convert_not_found_to_404():
             yield
     except ActionRefusedError as error:
-        raise ProblemError(422 if isinstance(error.__cause__, PeekRefusedError) else 503, str(error)) from error
+        cause = error.__cause__
+        if isinstance(cause, PeekRefusedError) and cause.needs_policy:
+            raise ProblemError(422, f"{error} {shapes.ALLOW_POLICY_HINT}", {"allow_policy": str(error)}) from error
+        raise ProblemError(422 if isinstance(cause, PeekRefusedError) else 503, str(error)) from error
 
 
 @contextmanager

@@ -18,7 +18,7 @@ from dashboard.core.api.quantities import Count, accept_text
 from dashboard.core.api.schemas import Moment, Number, PageQuery, SentId, StrictSchema, Text, format_timestamp
 from dashboard.core.api.timestamps import FORMATS, SentTime
 from dashboard.messages.actions.replay_request import LONGEST_TEXT, HeaderChoice
-from dashboard.messages.api.message_schemas import RevealQuery
+from dashboard.messages.api.message_schemas import ALLOW_POLICY, RevealQuery
 from dashboard.messages.queries.replays.ledger import BY_NAME, NAMES, LedgerMessage
 from dashboard.messages.queries.replays.visible_replays import Replay
 
@@ -145,6 +145,9 @@ class NewReplay(Confirmable):
     q: Text | None = Field(
         None, max_length=1000, pattern=r"\S", description="With `scan_id`, only the results of this search."
     )
+    allow_policy: bool = Field(
+        False, strict=True, description=f"{ALLOW_POLICY} This applies to the dry run and to checking the outcome."
+    )
     dry_run: bool = Field(False, strict=True, description="Preview the replay without sending anything.")
     expected_messages: Positive | None = Field(
         None, description="The maximum number of messages to move. The others stay in the queue."
@@ -224,6 +227,7 @@ class DryRunAnswer(Schema):
     )
     chosen: int = Field(description="The number of examined messages that would be replayed.")
     why: str
+    needs_policy: bool = Field(description="Whether the messages could be read with `allow_policy`.")
     go: list[WayShown]
     stay: list[StayShown]
     left_off: list[str] = Field(description="Headers that are removed before sending.")

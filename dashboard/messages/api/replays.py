@@ -39,7 +39,7 @@ from dashboard.messages.actions.replay_request import InvalidReplayError, Replay
 from dashboard.messages.actions.reveal import reveal_ledger
 from dashboard.messages.actions.scan_selections import limit_to_selection
 from dashboard.messages.api.cross_site import reject_cross_site_request
-from dashboard.messages.api.message_schemas import Previewed
+from dashboard.messages.api.message_schemas import ALLOW_POLICY_HINT, Previewed
 from dashboard.messages.api.replay_schemas import (
     Decision,
     DoubtAdvice,
@@ -117,6 +117,8 @@ def start_replay(
             preview = preview_replay(broker, spec, dry_run)
             token = issue_confirmation_token(actor, preview)
             fields = {**asdict(dry_run), "redelivery_warning": preview.warning, "confirmation": token}
+            if dry_run.needs_policy:
+                fields["why"] = f"{dry_run.why} {ALLOW_POLICY_HINT}"
             return Status(
                 HTTPStatus.OK,
                 DryRunAnswer.model_validate(fields | {"warnings": warnings, "collected_note": collected_note}),
@@ -293,6 +295,7 @@ def _build_replay_request(person: Rights, body: NewReplay) -> ReplayRequest:
         select=_build_message_filter(body.filters) if body.filters else MessageSelection(),
         from_archive=body.inbox,
         often=body.often,
+        allow_policy=body.allow_policy,
         pause_on_failures=body.pause_on_failures,
         max_backlog=body.max_backlog,
         keep_routing_key=body.keep_routing_key,
