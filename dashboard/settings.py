@@ -213,6 +213,7 @@ TEMPLATES = [
                 "figures": "dashboard.core.tags.numbers",
                 "live": "dashboard.common.metrics.tags",
                 "message_pane": "dashboard.messages.tags.message_pane",
+                "scan_buttons": "dashboard.messages.tags.scan_buttons",
                 "names": "dashboard.core.tags.names",
                 "notifications": "dashboard.alerts.tags",
                 "limits": "dashboard.cluster.limit_tags",

@@ -1,4 +1,4 @@
-"""Decides whether a queue can be read unattended, even if Warren is killed during the read."""
+"""Finds why a queue can't be scanned unattended: the read decision, and settings that repeated reads would disturb."""
 
 from __future__ import annotations
 
@@ -6,9 +6,11 @@ from typing import Final, NamedTuple
 
 from brokers.auto_scans import budget
 from brokers.messages.facts import QueueInfo
-from brokers.messages.peek_planning import CrashProtection, build_peek_plan
+from brokers.messages.limit_policy import plan_limit_policy
+from brokers.messages.peek_descriptions import describe_peek
+from brokers.messages.peek_planning import build_peek_plan
+from brokers.messages.read_decision import ReadDecision
 from brokers.messages.requeue_rules import get_requeue_rules
-from brokers.rabbitmq.capabilities import parse_major_minor_version
 
 
 class Obstacle(NamedTuple):
@@ -61,7 +63,6 @@ def find_obstacle_in_settings(info: QueueInfo, *, may_raise_counts: bool) -> Obs
             "Only classic and quorum queues are scanned automatically.",
             "Dead-letter to a classic or quorum queue.",
         ),
-        (facts.is_stopped, "The queue is not running.", _RETRIES),
         (facts.exclusive_queue, "The queue is exclusive to another connection.", "Declare it as non-exclusive."),
         (record.auto_delete, "RabbitMQ would auto-delete the queue after a scan.", "Declare it without auto-delete."),
         (
@@ -85,19 +86,13 @@ def find_obstacle_in_settings(info: QueueInfo, *, may_raise_counts: bool) -> Obs
             "Run one supported version on all nodes, or use a classic queue.",
         ),
         (
-            build_peek_plan(facts).guard is not CrashProtection.NONE,
-            f"Scans could use up the queue’s delivery limit of {facts.delivery_limit}.",
-            _explain_how_to_remove_limit(info)
-            + (" A rule must also allow raising delivery counts." if needs_opt_in else ""),
-        ),
-        (
             is_quorum and facts.delayed_retry not in {"", "disabled"},
             "Delayed retry would delay and reorder the requeued messages.",
             "Remove the queue’s delayed-retry-type setting.",
         ),
-        (needs_opt_in, *RAISES_COUNTS),
     )
-    return next((Obstacle(reason, remedy) for applies, reason, remedy in checks if applies), None)
+    obstacle = next((Obstacle(reason, remedy) for applies, reason, remedy in checks if applies), None)
+    return obstacle or _find_obstacle_in_decision(info, needs_opt_in=needs_opt_in)
 
 
 def find_obstacle_in_counts(queue_type: str, ready: int, consumers: int) -> Obstacle | None:
@@ -107,10 +102,15 @@ def find_obstacle_in_counts(queue_type: str, ready: int, consumers: int) -> Obst
     return Obstacle(f"The queue has more than {most:,} messages.", ARCHIVE_REMEDY) if ready > most else None
 
 
-def _explain_how_to_remove_limit(info: QueueInfo) -> str:
-    has_default = parse_major_minor_version(info.facts.version) >= (4, 0)
-    argument = info.record.declared_arguments.get("x-delivery-limit")
-    if argument is not None and not (has_default and argument == -1):
-        return f"Declare it {'with x-delivery-limit set to -1' if has_default else 'without x-delivery-limit'}."
-    policy = "its policy and operator policy" if info.record.operator_policy else "its policy"
-    return f"Set delivery-limit to -1 in {policy}." if has_default else f"Remove delivery-limit from {policy}."
+def _find_obstacle_in_decision(info: QueueInfo, *, needs_opt_in: bool) -> Obstacle | None:
+    """Explain why the read decision isn't free of side effects. An automatic scan never sets a policy."""
+    decision = ReadDecision(info, build_peek_plan(info.facts))
+    if decision.is_free:
+        return RAISES_COUNTS if needs_opt_in else None
+    if decision.plan.refusal:
+        return Obstacle(describe_peek(decision.plan, info.facts, info.record.name).title, _RETRIES)
+    policy_plan = plan_limit_policy(info)
+    remedy = POLICY_REMEDY if policy_plan.policy else policy_plan.detail
+    if needs_opt_in:
+        remedy += " A rule must also allow raising delivery counts."
+    return Obstacle(f"Scans could use up the queue’s delivery limit of {info.facts.delivery_limit}.", remedy)

@@ -25,7 +25,7 @@ from brokers.rabbitmq.management import UNNAMEABLE, Management
 from brokers.rabbitmq.policy import get_effective_value
 from brokers.rabbitmq.response_errors import build_missing_object_error
 from brokers.rabbitmq.structs import AUTO_SCAN_TAG, Overview, Policy, Queue
-from brokers.rabbitmq.vhost_policies import LIMIT_POLICY_PREFIX, VhostPolicies, is_temporary_policy
+from brokers.rabbitmq.vhost_policies import VhostPolicies, is_limit_policy, is_temporary_policy
 from brokers.registry.connections import get_http_clients, get_management_user_client
 from brokers.registry.details import NodeDetail, QueueDetail
 from brokers.registry.models import Broker, BrokerObject
@@ -102,22 +102,33 @@ def fetch_reported_queue_info(
     policies = sibling.policies if sibling else VhostPolicies.fetch(management, vhost, _get_version(overview))
     record = policies.apply_to_queue(reported)
     version = _get_cluster_version(broker, _get_version(overview))
-    arguments, policy = record.declared_arguments, record.effective_policy or {}
+    is_capped = is_limit_capped(reported, policies, version)
+    facts = build_queue_properties(record, version, max_count, is_capped=is_capped)
+    # Warren's permanent policy is known to apply at once, although the broker reports the old limit for some seconds.
+    if is_capped or not is_limit_policy(record.policy):
+        reported_limit = _get_reported_delivery_limit(reported, facts.queue_type, version)
+        facts = replace(facts, delivery_limit=_pick_lowest_limit(facts.delivery_limit, reported_limit))
+    if facts.queue_type == "quorum":
+        facts = replace(facts, sources=_load_dead_letter_source_queues(broker, vhost, queue, version, policies))
+    size = _compute_mean_size(record)
+    node = record.leader or record.node
+    return QueueInfo(facts, node, policies.find_policy(reported), size, overview, record, policies)
+
+
+def build_queue_properties(record: Queue, version: str, max_count: int, *, is_capped: bool) -> QueueProperties:
+    """Return the inputs of the read decision for a fetched or polled queue, apart from its source queues."""
+    arguments = record.declared_arguments
+    policy = record.effective_policy or {}
     kind = record.type or str(arguments.get("x-queue-type", "classic"))
     retry = policy.get("delayed-retry-type", arguments.get("x-delayed-retry-type", ""))
-    is_capped = is_limit_capped(reported, policies, version)
-    limit = _compute_effective_delivery_limit(kind, version, arguments, policy)
-    # Warren's permanent policy is known to apply at once, although the broker reports the old limit for some seconds.
-    if is_capped or not (record.policy or "").startswith(LIMIT_POLICY_PREFIX):
-        limit = _pick_lowest_limit(limit, _get_reported_delivery_limit(reported, kind, version))
-    facts = QueueProperties(
+    return QueueProperties(
         version=version,
         queue_type=kind,
         wanted=max_count,
         ready=record.messages_ready,
-        delivery_limit=limit,
+        delivery_limit=_compute_effective_delivery_limit(kind, version, arguments, policy),
         limit_fixed=is_capped or is_delivery_limit_disabled(policy.get(DELIVERY_LIMIT)),
-        sources=_load_dead_letter_source_queues(broker, vhost, queue, version, policies) if kind == "quorum" else (),
+        sources=(),
         consumers=record.consumers or 0,
         exclusive_queue=record.exclusive is True,
         auto_delete=record.auto_delete is True,
@@ -129,11 +140,7 @@ def fetch_reported_queue_info(
         dead_letter_argument="x-dead-letter-exchange" in arguments,
         dead_letter_policy="dead-letter-exchange" in policy,
         may_overflow=_may_overflow(record, policy),
-        has_dead_letter_name=is_named_like_dead_letter_queue(queue),
-    )
-    size = _compute_mean_size(record)
-    return QueueInfo(
-        facts, record.leader or record.node, policies.find_policy(reported), size, overview, record, policies
+        has_dead_letter_name=is_named_like_dead_letter_queue(record.name),
     )
 
 

@@ -15,10 +15,10 @@ from enum import StrEnum
 from typing import Any, Final
 
 from brokers.messages import facts
-from brokers.messages.peek_planning import UNREACHABLE_LIMIT
 from brokers.messages.queue_counts import fetch_live_counts
+from brokers.messages.queue_lock import get_read_progress
 from brokers.messages.requeue_rules import get_requeue_rules
-from brokers.rabbitmq.derived_policy import DELIVERY_LIMIT, is_delivery_limit_disabled
+from brokers.rabbitmq.derived_policy import DELIVERY_LIMIT, UNREACHABLE_LIMIT, is_delivery_limit_disabled
 from brokers.rabbitmq.structs import Policy
 from brokers.rabbitmq.vhost_policies import LIMIT_POLICY_PREFIX
 from brokers.registry.models import Broker
@@ -26,6 +26,8 @@ from brokers.registry.models import Broker
 # High enough that a later catch-all policy doesn't bring the limit back, and below Warren's temporary policies.
 _PRIORITY: Final = 90
 _MAX_NAME_BYTES: Final = 255
+_HAS_CONSUMERS: Final = "The queue has consumers, which could retry a failing message forever without a delivery limit."
+_IS_BEING_READ: Final = "Warren is reading the queue, so it can’t check for other consumers. Try again afterward."
 
 
 class LimitPolicyState(StrEnum):
@@ -70,22 +72,28 @@ class LimitPolicyPlan:
 
 def fetch_limit_policy_plan(broker: Broker, vhost: str, queue: str) -> LimitPolicyPlan:
     """Plan the policy from the broker's current state. Raises BrokerError."""
-    info = facts.fetch_queue_info(broker, vhost, queue, 1)
+    info = facts.fetch_reported_queue_info(broker, vhost, queue, 1)
     if info.facts.delivery_limit is not None:
         info = fetch_live_counts(broker, vhost, queue, info)
-    plan = plan_limit_policy(info)
+    obstacle = ""
+    if info.facts.consumers:
+        obstacle = _HAS_CONSUMERS if get_read_progress(broker, vhost, queue) is None else _IS_BEING_READ
+    plan = plan_limit_policy(info, obstacle)
     return replace(plan, can_apply=plan.policy is not None and facts.can_set_policies(broker))
 
 
-def plan_limit_policy(info: facts.QueueInfo) -> LimitPolicyPlan:
-    """Plan the policy without a request. This doesn't determine `can_apply`."""
+def plan_limit_policy(info: facts.QueueInfo, obstacle: str = "") -> LimitPolicyPlan:
+    """Plan the policy from the queue's settings, without `can_apply`. `obstacle` is another reason to keep a limit."""
     queue = info.record
     limit = info.facts.delivery_limit
     name = build_limit_policy_name(queue.name)
     existing = next((policy for policy in info.policies.policies if policy.name == name), None)
     if limit is None and (existing is None or existing != info.policy):
         return LimitPolicyPlan(LimitPolicyState.NOT_NEEDED, f"{queue.name} has no delivery limit.")
-    if limit is not None and (obstacle := _find_obstacle(info)):
+    overridden = f"The policy {name} no longer removes the delivery limit, so a requeue can destroy the messages."
+    if limit is not None and (obstacle := _find_obstacle(info) or obstacle):
+        if existing is not None:
+            return LimitPolicyPlan(LimitPolicyState.OVERRIDDEN, f"{overridden} {obstacle}")
         return LimitPolicyPlan(LimitPolicyState.UNAVAILABLE, obstacle)
     others = tuple(policy for policy in info.policies.policies if policy is not existing)
     copied = replace(info.policies, policies=others).find_policy(queue)
@@ -95,7 +103,7 @@ def plan_limit_policy(info: facts.QueueInfo) -> LimitPolicyPlan:
         detail = f"{queue.name} has a delivery limit of {limit:,}, so a requeue can destroy its messages."
     elif limit is not None:
         state = LimitPolicyState.OVERRIDDEN
-        detail = f"The policy {name} no longer removes the delivery limit, so a requeue can destroy the messages."
+        detail = overridden
     elif changed := _list_changed_keys(existing, policy):
         state = LimitPolicyState.OUTDATED
         source = f"differs from {copied.name}, which it overrides" if copied else "has settings of a former policy"
@@ -141,6 +149,4 @@ def _find_obstacle(info: facts.QueueInfo) -> str:
         return f"A policy can’t override the operator policy {queue.operator_policy}. Exclude the queue from it."
     if info.policy and is_delivery_limit_disabled(info.policy.keys.get(DELIVERY_LIMIT)):
         return f"An application may depend on the exact limit in the policy {info.policy.name}, so Warren keeps it."
-    if info.facts.consumers:
-        return "The queue has consumers, which could retry a failing message forever without a delivery limit."
     return ""

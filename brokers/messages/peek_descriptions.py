@@ -16,6 +16,7 @@ from brokers.messages.peek_planning import (
     QueueProperties,
     Refusal,
     needs_policy_consent,
+    requires_raised_limit,
 )
 from brokers.units.plurals import format_count_with_noun
 
@@ -30,6 +31,7 @@ class PeekDescription:
 
 
 SAFE: Final = "Safe to peek"
+_SAFE_WITH_POLICY: Final = "Safe with a policy"
 _REFUSALS: Final = {
     Refusal.EXCLUSIVE_QUEUE: (
         "{queue} is an exclusive queue.",
@@ -124,7 +126,7 @@ def describe_peek(plan: PeekPlan, facts: QueueProperties, queue: str) -> PeekDes
             f"Reading {queue} requires a temporary policy.",
             f"Its messages may be over the delivery limit of {facts.delivery_limit}. The policy raises that limit "
             "until all messages are back in the queue.",
-            "Requires a policy",
+            _SAFE_WITH_POLICY,
         )
     title, details, label = (_describe_archiving if plan.method is PeekMethod.ARCHIVE else _describe_requeue)(
         plan, facts, queue
@@ -132,6 +134,10 @@ def describe_peek(plan: PeekPlan, facts: QueueProperties, queue: str) -> PeekDes
     if plan.guard in _GUARDS:
         details.append(_GUARDS[plan.guard])
     details += [_NOTES[note].format(**values) for note in plan.notes]
+    if requires_raised_limit(facts):
+        label = _SAFE_WITH_POLICY if plan.changes.order else label
+        if not facts.may_write_policies:
+            details.append("A policy would make peeking safe, but Warren can’t set one without the policymaker tag.")
     return PeekDescription(title, " ".join(details), label)
 
 
@@ -158,7 +164,7 @@ def _describe_requeue(plan: PeekPlan, facts: QueueProperties, queue: str) -> tup
     if plan.changes.delivery_count and plan.returns_left is not None:
         remaining = _describe_remaining_redeliveries(plan.returns_left, plan.returns_known)
         title = f"Peeking sets the “redelivered” flag and counts toward the delivery limit. {remaining}"
-        label = f"{format_count_with_noun(plan.returns_left, 'peek')} left"
+        label = f"{'' if plan.returns_known else 'Up to '}{format_count_with_noun(plan.returns_left, 'peek')} left"
     elif plan.changes.delivery_count:
         title = "Peeking sets the “redelivered” flag and raises the delivery count by one."
     if Note.DELAYED in plan.notes:
@@ -191,7 +197,7 @@ def _describe_archiving(plan: PeekPlan, facts: QueueProperties, queue: str) -> t
     certain = plan.archive_reason is not ArchiveReason.OVER_LIMIT or is_count_known
     title = f"Requeuing these messages {'would' if certain else 'could'} destroy them. Archive them to read them."
     why = _WHY[plan.archive_reason] if plan.archive_reason else ""
-    return title, [limited, why, archiving], "Peek would destroy" if certain else "Peek could destroy"
+    return title, [limited, why, archiving], "Archive to read"
 
 
 def _format_message_count(plan: PeekPlan, facts: QueueProperties) -> str:

@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from brokers.messages.requeue_rules import DeadLetteredCount, get_requeue_rules
 from brokers.rabbitmq.capabilities import parse_major_minor_version
-from brokers.rabbitmq.derived_policy import DELIVERY_LIMIT, is_delivery_limit_disabled
+from brokers.rabbitmq.derived_policy import DELIVERY_LIMIT, UNREACHABLE_LIMIT, is_delivery_limit_disabled
 from brokers.rabbitmq.policy import get_effective_value, merge_policy_definitions
 
 # The longest that a message is held. RabbitMQ's own acknowledgment timeout is 30 minutes.
@@ -25,8 +25,6 @@ HELD_AT_MOST_S: Final = 60
 ONE_BY_ONE_AT_MOST: Final = 500
 # The default delivery limit of quorum queues since RabbitMQ 4.0.
 DEFAULT_LIMIT: Final = 20
-# No message reaches this limit. It stands for "unlimited" on versions that mishandle -1.
-UNREACHABLE_LIMIT: Final = 1_000_000_000
 STOPPED_STATES: Final = frozenset({"down", "crashed", "stopped", "terminated", "minority", "recovering"})
 
 
@@ -223,10 +221,16 @@ def build_peek_plan(facts: QueueProperties) -> PeekPlan:
     return _plan_quorum_peek(facts, messages, notes)
 
 
+def requires_raised_limit(facts: QueueProperties) -> bool:
+    """Return whether the messages can be requeued only while a policy raises the delivery limit."""
+    with_policy = build_peek_plan(replace(facts, may_write_policies=True, may_raise_limit=True))
+    without = build_peek_plan(replace(facts, may_raise_limit=False))
+    return with_policy.guard is CrashProtection.RAISED_LIMIT and without.method is PeekMethod.ARCHIVE
+
+
 def needs_policy_consent(facts: QueueProperties) -> bool:
     """Return whether a peek is refused only because the caller didn't allow a temporary policy."""
-    allowed = build_peek_plan(replace(facts, may_raise_limit=True))
-    return build_peek_plan(facts).method is PeekMethod.ARCHIVE and allowed.method is PeekMethod.RETURN
+    return facts.may_write_policies and not facts.may_raise_limit and requires_raised_limit(facts)
 
 
 def can_policy_raise_limit(version: str, arguments: Mapping[str, Any], operator_policy: Mapping[str, Any]) -> bool:

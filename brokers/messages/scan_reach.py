@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from brokers.messages.memory_budget import (
@@ -12,9 +12,10 @@ from brokers.messages.memory_budget import (
     SharedMemoryBudget,
     estimate_memory_cost,
 )
-from brokers.messages.peek_planning import Note, PeekMethod
+from brokers.messages.peek_planning import Note, PeekMethod, build_peek_plan
+from brokers.messages.queue_counts import fetch_live_counts
 from brokers.messages.queue_lock import load_queue_hold
-from brokers.messages.read_decision import ReadDecision
+from brokers.messages.read_decision import ReadDecision, decide_read
 from brokers.registry.models import Broker
 
 # The properties of a message that was dead-lettered once, which RabbitMQ's statistics leave out.
@@ -38,6 +39,18 @@ class ScanReach:
         if not self.reason:
             return ""
         return f"A scan will read about {self.count:,} of {self.ready:,} messages, because {self.reason}."
+
+
+def plan_scan(broker: Broker, vhost: str, queue: str, max_count: int) -> tuple[ReadDecision, ScanReach]:
+    """Return the read decision with live counts, limited to the messages that will fit. Raises BrokerError."""
+    info, plan = decide_read(broker, vhost, queue, max_count)
+    if plan.method not in {PeekMethod.REFUSE, PeekMethod.OFFSET}:
+        info = fetch_live_counts(broker, vhost, queue, info)
+        plan = build_peek_plan(info.facts)
+    reach = predict_scan_reach(broker, ReadDecision(info, plan))
+    if reach.reason and plan.method is PeekMethod.RETURN:
+        plan = replace(plan, messages=reach.count)
+    return ReadDecision(info, plan), reach
 
 
 def predict_scan_reach(broker: Broker, decision: ReadDecision) -> ScanReach:

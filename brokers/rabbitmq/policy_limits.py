@@ -10,20 +10,23 @@ from dataclasses import dataclass
 from itertools import product
 from typing import Any, Final
 
+from brokers.rabbitmq.derived_policy import DELIVERY_LIMIT, is_delivery_limit_disabled
 from brokers.rabbitmq.policy import (
     does_pattern_match_name,
     find_matching_policy,
     get_effective_value,
     merge_policy_definitions,
+    parse_version_numbers,
 )
 from brokers.rabbitmq.structs import Policy
+from brokers.rabbitmq.vhost_policies import is_limit_policy
 
 # This key isn't numeric, but disabling it acts like a limit of 0, because the queue drops its pending dead letters.
 AT_LEAST_ONCE: Final = "dead-letter-strategy"
 # Message TTL isn't listed, because a new TTL applies only to messages that arrive later (measured).
 _LIMITS: Final = {
     "classic": ("max-length", "max-length-bytes", "expires"),
-    "quorum": ("max-length", "max-length-bytes", "expires", AT_LEAST_ONCE),
+    "quorum": ("max-length", "max-length-bytes", "expires", AT_LEAST_ONCE, DELIVERY_LIMIT),
     "stream": ("max-length-bytes", "max-age"),
 }
 RELEVANT_KEYS: Final = frozenset(
@@ -88,6 +91,8 @@ def find_limits_lowered_by_edits(
         for name in names:
             candidates[name][key] = policies[key]
     before = {name: _compute_possible_limits(by_name[name], candidates[name], version) for name in touched}
+    # A lower delivery limit drops nothing by itself. It counts only if Warren's reads have relied on having none.
+    unlimited = {name for name in touched if any(is_limit_policy(policy.name) for policy in candidates[name].values())}
     tightened: dict[str, dict[str, float]] = defaultdict(dict)
     for edit, names in zip(edits, new_matches, strict=True):
         for name in sorted(names | holders.get(edit.key, set())):
@@ -95,7 +100,8 @@ def find_limits_lowered_by_edits(
             if edit.policy is not None and name in names:
                 candidates[name][edit.key] = edit.policy
             for limit, values in _compute_possible_limits(by_name[name], candidates[name], version).items():
-                if values != before[name][limit] and min(values) < max(before[name][limit]):
+                is_relevant = limit != DELIVERY_LIMIT or name in unlimited
+                if is_relevant and values != before[name][limit] and min(values) < max(before[name][limit]):
                     tightened[name][limit] = min(*values, tightened[name].get(limit, math.inf))
         holders[edit.key] = names
     return dict(tightened)
@@ -126,6 +132,8 @@ def _compute_possible_limits(
                     get_effective_value("dead-letter-exchange", arguments, definition, kind, version) is not None
                 )
                 limits.add(math.inf if keeps and has_exchange and value == "at-least-once" else 0)
+            elif key == DELIVERY_LIMIT:
+                limits.add(_parse_delivery_limit(value, version))
             else:
                 limits.add(math.inf if keeps and key != "expires" else _parse_limit(value))
     return possible
@@ -144,6 +152,12 @@ def _list_possible_policy_definitions(
     if not certain:
         return [*(policy.keys for policy in policies), {}]
     return [policy.keys for policy in policies if policy.priority >= max(certain)]
+
+
+def _parse_delivery_limit(value: Any, version: str) -> float:
+    if value is None and parse_version_numbers(version) >= (4, 0):
+        return 20
+    return math.inf if is_delivery_limit_disabled(value) else _parse_limit(value)
 
 
 def _parse_limit(value: Any) -> float:

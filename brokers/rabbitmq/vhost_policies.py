@@ -26,6 +26,10 @@ def is_temporary_policy(policy: str | None) -> bool:
     return policy is not None and policy.startswith(GUARD_NAME)
 
 
+def is_limit_policy(policy: str | None) -> bool:
+    return policy is not None and policy.startswith(LIMIT_POLICY_PREFIX)
+
+
 @dataclass(frozen=True, slots=True)
 class VhostPolicies:
     """The policies and operator policies of one vhost. `version` is the RabbitMQ version, if known."""

@@ -47,6 +47,8 @@ class Loss:
     consumers: int | None = 0
     detail: str = ""
     kind: str = "queue"
+    # The action itself deletes nothing, but exposes the messages to a delivery limit.
+    is_at_next_requeue: bool = False
 
     @property
     def key(self) -> str:
@@ -113,6 +115,8 @@ class Preview:
             where = f" from Warren’s archive of {self.broker_names}"
         if self.lost_message_count == 0:
             return f"No messages will be deleted{where}."
+        if self.lost_message_count is not None and all(loss.is_at_next_requeue for loss in self.losses):
+            return f"The next requeue can destroy up to {format_message_count(self.lost_message_count)}{where}."
         if self.lost_message_count is not None:
             return f"Up to {format_message_count(self.lost_message_count)} will be deleted{where}."
         known = f"{format_message_count(self.known_message_count)} and " if self.known_message_count else ""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from brokers.auto_scans.models import AutoScanQueue
-from brokers.messages.limit_policy import LimitPolicyPlan, fetch_limit_policy_plan
+from brokers.messages.limit_policy import LimitPolicyPlan, build_limit_policy_name, fetch_limit_policy_plan
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
 from dashboard.accounts.audit import ActionRefusedError, Actor
@@ -22,6 +22,12 @@ def preview_limit_policy(actor: Actor, broker: Broker, vhost: str, queue: str) -
         return fetch_limit_policy_plan(broker, vhost, queue)
 
 
+def require_policy_permission(actor: Actor, broker: Broker, vhost: str, queue: str) -> None:
+    """Raises RefusedError, and records the refusal in the audit log."""
+    values = {"vhost": vhost, "name": build_limit_policy_name(queue)}
+    operations.require_permission(actor, broker, SET_POLICY.name, SET_POLICY, values)
+
+
 def apply_limit_policy(
     actor: Actor, broker: Broker, vhost: str, queue: str, consent: Consent = NO_CONSENT
 ) -> operations.OperationResult:
@@ -30,7 +36,7 @@ def apply_limit_policy(
     Raises RefusedError and ActionRefusedError. An update that copies a lower length limit can drop messages, and then
     raises ConfirmationRequiredError.
     """
-    operations.require_permission(actor, broker, SET_POLICY.name, SET_POLICY, {"vhost": vhost, "name": queue})
+    require_policy_permission(actor, broker, vhost, queue)
     plan = preview_limit_policy(actor, broker, vhost, queue)
     if plan.policy is None:
         raise ActionRefusedError(f"{plan.detail} Nothing was changed.")

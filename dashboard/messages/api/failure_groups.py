@@ -18,6 +18,7 @@ from brokers import clock
 from brokers.messages.archiving import get_archived_messages
 from brokers.messages.content import ContentReader, load_content_reader
 from brokers.messages.models import FailureGroup, Scan, ScanGroup
+from brokers.messages.peek_planning import CrashProtection
 from brokers.messages.scans.export import ScanExport
 from brokers.messages.scans.job import refresh_scan
 from brokers.messages.scans.segments import iter_messages
@@ -39,9 +40,10 @@ from dashboard.core.api.openapi import build_openapi_media_types
 from dashboard.core.api.raw_path import decode_path_segment
 from dashboard.core.api.schemas import Page, build_json_response, build_page, format_timestamp
 from dashboard.messages.actions import scans as acting
+from dashboard.messages.actions.messages import choose_peek_method
 from dashboard.messages.api import failure_group_schemas as shapes
 from dashboard.messages.api.message_export import MEDIA_TYPES, stream_messages
-from dashboard.messages.api.message_schemas import serialize_content
+from dashboard.messages.api.message_schemas import ALLOW_POLICY_HINT, serialize_content
 from dashboard.messages.queries.collected import describe_collected
 from dashboard.messages.queries.group_history import HistoryEntry, build_group_history
 from dashboard.messages.queries.group_list import (
@@ -89,6 +91,10 @@ def start_scan(
         raise Http404("This queue has no archived messages.")
     if not query.archived and find_queue(get_api_rights(request), broker_id, place, queue, clock.now_ms()) is None:
         raise Http404("This queue does not exist, or you don't have access to it.")
+    if not body.allow_policy and not query.archived:
+        _, plan = choose_peek_method(get_api_actor(request), broker, place, queue, body.count)
+        if plan.guard is CrashProtection.RAISED_LIMIT:
+            raise ProblemError(422, f"Scanning {queue} requires a temporary policy. {ALLOW_POLICY_HINT}")
     acting.start_scan(get_api_actor(request), broker, place, queue, body.count, is_archive=query.archived)
     return Status(202, _serialize_scan_status(request, broker, place, queue, query))
 

@@ -67,7 +67,7 @@ def peek_messages(
     `allow_policy` or to archive the messages.
     """
     reject_cross_site_request(request)
-    broker, place, queue = _get_broker_vhost_and_name(request, broker_id, vhost, name)
+    broker, place, queue = get_broker_vhost_and_name(request, broker_id, vhost, name)
     try:
         offset = parse_stream_offset(query.offset)
     except InvalidOffsetError as error:
@@ -75,7 +75,7 @@ def peek_messages(
     reader = get_masked_or_unmasked_content_reader(
         get_api_actor(request), broker, place, queue, query.reveal, messages=query.count
     )
-    with _convert_peek_errors_to_http():
+    with convert_peek_errors_to_http():
         reading = acting.peek_at_messages(
             get_api_actor(request), broker, place, queue, query.count, offset, allow_policy=query.allow_policy
         )
@@ -101,8 +101,8 @@ def preview_peek(
     request: HttpRequest, broker_id: int, vhost: str, name: str, query: Query[shapes.LookQuery]
 ) -> dict[str, Any]:
     """Describe the side effects of a peek without reading any messages. Requires the permission to peek."""
-    broker, place, queue = _get_broker_vhost_and_name(request, broker_id, vhost, name)
-    with _convert_peek_errors_to_http():
+    broker, place, queue = get_broker_vhost_and_name(request, broker_id, vhost, name)
+    with convert_peek_errors_to_http():
         facts, way = acting.choose_peek_method(
             get_api_actor(request), broker, place, queue, query.count, allow_policy=query.allow_policy
         )
@@ -117,7 +117,7 @@ def archive_queue_messages(
 
     The messages are acknowledged only after they have been stored.
     """
-    broker, place, queue = _get_broker_vhost_and_name(request, broker_id, vhost, name)
+    broker, place, queue = get_broker_vhost_and_name(request, broker_id, vhost, name)
     with _convert_not_found_to_404():
         archived = acting.archive_messages(
             get_api_actor(request), broker, place, queue, body.count, at_most_s=_ARCHIVE_WITHIN_S
@@ -138,7 +138,7 @@ def purge_queue(
 
     To confirm, send the queue's name in the `confirm` parameter.
     """
-    broker, place, queue = _get_broker_vhost_and_name(request, broker_id, vhost, name)
+    broker, place, queue = get_broker_vhost_and_name(request, broker_id, vhost, name)
     user, purge, values = get_api_actor(request), OPERATIONS["queue.purge"], {"vhost": place, "name": queue}
     with _convert_not_found_to_404():
         if query.dry_run:
@@ -164,7 +164,7 @@ def publish_to_queue(
 
     The response is 200 even if some messages were not delivered, so check each outcome in the `messages` field.
     """
-    broker, place, queue = _get_broker_vhost_and_name(request, broker_id, vhost, name)
+    broker, place, queue = get_broker_vhost_and_name(request, broker_id, vhost, name)
     if body.key is not None:
         raise ProblemError(
             422,
@@ -187,7 +187,7 @@ def publish_to_exchange(
     Use `amq.default` for the default exchange. The response is 200 even if some messages were not delivered, so check
     each outcome in the `messages` field.
     """
-    broker, place, exchange = _get_broker_vhost_and_name(request, broker_id, vhost, name)
+    broker, place, exchange = get_broker_vhost_and_name(request, broker_id, vhost, name)
     return _publish_messages_from_request(
         request, broker, place, "" if exchange == _DEFAULT_EXCHANGE else exchange, body, body.key
     )
@@ -278,7 +278,7 @@ def move_safety_copies(request: HttpRequest, broker_id: int, body: shapes.Chosen
     return shapes.MovedCopies(moved=archive.move_safety_copies(get_api_actor(request), broker, selection))
 
 
-def _get_broker_vhost_and_name(request: HttpRequest, broker_id: int, vhost: str, name: str) -> tuple[Broker, str, str]:
+def get_broker_vhost_and_name(request: HttpRequest, broker_id: int, vhost: str, name: str) -> tuple[Broker, str, str]:
     """Return the broker, vhost name and queue or exchange name that a URL path refers to.
 
     Raises Http404 if the user can't see the vhost.
@@ -331,7 +331,7 @@ def _parse_messages(messages: list[dict[str, Any]]) -> list[RawMessage]:
 
 
 @contextmanager
-def _convert_peek_errors_to_http() -> Iterator[None]:
+def convert_peek_errors_to_http() -> Iterator[None]:
     """Respond with 422 if the queue can't be peeked at, and with 503 for a temporary failure."""
     try:
         with _convert_not_found_to_404():

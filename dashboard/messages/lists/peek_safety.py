@@ -4,46 +4,26 @@ from __future__ import annotations
 
 from brokers.messages.peek_descriptions import SAFE, describe_peek
 from brokers.messages.peek_planning import (
-    DEFAULT_LIMIT,
-    DeadLetterSourceQueue,
     PeekMethod,
-    QueueProperties,
-    build_peek_plan,
-    compute_delivery_limit,
 )
+from brokers.messages.read_decision import decide_from_poll
 from brokers.registry.details import QueueDetail
 from brokers.text import formats
 from dashboard.common.queues.arrays import BrokerQueues
 from dashboard.core.cells import Cell
 
-# The number of messages that the peek is assumed to fetch.
-_WANTED = 500
-
 
 def render_peek_safety_cell(part: BrokerQueues, name: str, detail: QueueDetail, consumers: float = 0) -> Cell:
-    """Render how peeking would affect a queue's messages. The cell is marked critical if messages could be lost."""
+    """Render how peeking would affect a queue's messages."""
     if detail.type is None:
         return Cell(text=formats.UNKNOWN, unknown="The queue type is unknown.")
     # If a cluster runs several versions, assume the worst case.
     version = "" if " " in part.version else part.version
-    arguments, policy = detail.arguments, detail.effective_policy
-    may_be_over = "delivery_limit" in detail.dead_letter_reasons
-    facts = QueueProperties(
-        version=version,
-        queue_type=detail.type,
-        wanted=_WANTED,
-        delivery_limit=compute_delivery_limit(version, arguments, policy) if detail.type == "quorum" else None,
-        limit_fixed="x-delivery-limit" in arguments,
-        sources=(DeadLetterSourceQueue("quorum", DEFAULT_LIMIT),) if may_be_over else (),
-        exclusive_queue=detail.exclusive is True,
-        auto_delete=detail.auto_delete is True,
-        consumers=int(consumers) if consumers > 0 else 0,  # NaN if unknown
-        state=detail.state or "",
-    )
-    plan = build_peek_plan(facts)
-    warning = describe_peek(plan, facts, name)
+    consumer_count = int(consumers) if consumers > 0 else 0  # NaN if unknown
+    info, plan = decide_from_poll(name, detail, version, consumer_count)
+    warning = describe_peek(plan, info.facts, name)
     if plan.method is PeekMethod.ARCHIVE:
-        icon = "critical"
+        icon = "warning"
     elif plan.method is PeekMethod.REFUSE or not version:
         icon = "unknown"
     else:

@@ -7,9 +7,7 @@ from typing import Final
 
 from brokers.messages.peek_descriptions import describe_peek, is_peek_harmless
 from brokers.messages.peek_planning import PeekMethod, PeekPlan, QueueProperties
-from brokers.messages.peek_planning import build_peek_plan as plan_of
-from brokers.messages.queue_counts import fetch_live_counts
-from brokers.messages.read_decision import decide_read
+from brokers.messages.scan_reach import plan_scan
 from brokers.messages.unacked import HOW_TO_FREE, count_messages_held_by_consumers, describe_unacked_messages
 from brokers.rabbitmq.errors import BrokerError
 from brokers.registry.models import Broker
@@ -30,6 +28,7 @@ class PeekNotice:
     - `ready`: the number of ready messages, or None if the broker didn't report it.
     - `counts`: the (number, label) choices for how many messages to read.
     - `readable`: the number of messages that a peek would read.
+    - `shortfall`: why a scan would stop early, or empty if it wouldn't.
     - `held`: the number of unacked messages, which can't be read.
     - `stream`: whether the queue is a stream, so that reading can start at any offset or time.
     - `unasked`: whether the request to the broker failed.
@@ -51,6 +50,7 @@ class PeekNotice:
     consumers: int = 0
     harmless: bool = False
     readable: int = 0
+    shortfall: str = ""
 
     @property
     def unacked_messages_note(self) -> str:
@@ -89,15 +89,16 @@ def fetch_peek_notice(
     reveal a host name.
     """
     try:
-        info, plan = decide_read(broker, vhost, queue, number)
+        (info, plan), reach = plan_scan(broker, vhost, queue, number)
     except BrokerError as error:
         title, detail = (error.detail, error.remedy) if sees_all_vhosts else (f"Could not query {broker.name}.", "")
         return PeekNotice("critical", title, detail, number, why_no_peek=title, why_no_archive=title, unasked=True)
     if plan.method in {PeekMethod.REFUSE, PeekMethod.OFFSET}:
         return build_peek_notice(info.facts, plan, queue, missing)
-    facts = fetch_live_counts(broker, vhost, queue, info).facts
+    facts = info.facts
     held = count_messages_held_by_consumers(broker, vhost, queue, info.record, facts.ready, facts.consumers)
-    return replace(build_peek_notice(facts, plan_of(facts), queue, missing), held=held, consumers=facts.consumers)
+    notice = replace(build_peek_notice(facts, plan, queue, missing), held=held, consumers=facts.consumers)
+    return notice if notice.must_archive else replace(notice, shortfall=reach.describe())
 
 
 def build_peek_notice(facts: QueueProperties, plan: PeekPlan, queue: str, missing: str = "") -> PeekNotice:

@@ -24,6 +24,7 @@ from dashboard.operations.actions import outcome_checks
 from dashboard.operations.actions.monitoring_access import grant_monitoring_access
 from dashboard.operations.actions.steps import StepRunner, UnverifiedChangeError, check_change_is_safe
 from dashboard.operations.queries.effects import (
+    add_delivery_limit_warning,
     describe_collected_messages,
     describe_deletion_side_effects,
     describe_policy_caveats,
@@ -93,7 +94,7 @@ def run(
                 row = StepRunner(broker, done.entry_id, allowance, counter).run(0, step)
             except UnverifiedChangeError as error:
                 raise outcome_checks.schedule_outcome_check(actor, broker, done, change, error) from error
-            done.detail = _describe_result(change, row)
+            done.detail = add_delivery_limit_warning(_describe_result(change, row), [step])
     detail = done.detail
     if operation.name == "vhost.set" and change.record is None:
         detail = f"{detail} {grant_monitoring_access(actor, broker, [step.values['vhost']])}".strip()

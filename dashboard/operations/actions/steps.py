@@ -202,7 +202,7 @@ class StepRunner:
             # Without a confirmed limit, the count is only informational.
             return (), None
         self.allowance.check_losses_within_limits(losses)
-        counts = [loss.messages for loss in losses]
+        counts = [loss.messages for loss in losses if not loss.is_at_next_requeue]
         return losses, None if None in counts else sum(filter(None, counts))
 
     def _send_change(self, change: Change, losses: Sequence[Loss], row: AuditStep) -> None:

@@ -43,7 +43,7 @@ from dashboard.operations.actions import step_report
 from dashboard.operations.actions.operations import OperationResult, audit_operation, require_permission
 from dashboard.operations.actions.step_report import OperationTotals, State, get_job_error_formatter, run_steps
 from dashboard.operations.actions.steps import StepRunner
-from dashboard.operations.queries.effects import format_name_list
+from dashboard.operations.queries.effects import add_delivery_limit_warning, format_name_list
 from dashboard.operations.queries.losses import count_messages_lost_by_steps
 from dashboard.operations.queries.queue_counter import QueueCounter
 from dashboard.operations.queries.side_effects import find_side_effects
@@ -108,6 +108,7 @@ def undo_audit_entry(
             done.detail = _describe_undo_result(entry, steps, report)
             if not report.has_fully_succeeded:
                 raise ActionRefusedError(done.detail)
+            done.detail = add_delivery_limit_warning(done.detail, steps)
     return OperationResult(done.entry_id, done.detail, undoable=False, deleted=report.deleted)
 
 

@@ -9,6 +9,7 @@ from brokers.auto_scans.collected import load_collected_counts
 from brokers.rabbitmq.operations.calls import Change, OperationCalls
 from brokers.rabbitmq.operations.operation import Operation, Record, Step
 from brokers.rabbitmq.operations.undo_steps import UndoPlan
+from brokers.rabbitmq.vhost_policies import is_limit_policy
 from brokers.registry.models import Broker
 from brokers.units.plurals import format_count_with_noun
 
@@ -75,6 +76,13 @@ def describe_policy_caveats(change: Change, *, drops_messages: bool) -> Iterator
         )
     if later := sorted(_DROPS_LATER.intersection(change.body.get("definition") or ())):
         yield f"This count covers current messages. Future messages can also be dropped by {', '.join(later)}."
+
+
+def add_delivery_limit_warning(result: str, steps: Sequence[Step]) -> str:
+    """Add a warning to a result if the steps restored a delivery limit, because scripts can skip the preview."""
+    if any(step.operation == "policy.delete" and is_limit_policy(step.values["name"]) for step in steps):
+        return f"{result} The queue’s delivery limit applies again, so the next requeue can destroy its messages."
+    return result
 
 
 def _format_binding(binding: Record) -> str:

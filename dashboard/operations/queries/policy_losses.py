@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
+from brokers.rabbitmq.derived_policy import DELIVERY_LIMIT
 from brokers.rabbitmq.errors import RejectedError
 from brokers.rabbitmq.operations.calls import OperationCalls
 from brokers.rabbitmq.operations.operation import Record, Step
@@ -58,8 +59,13 @@ def count_messages_lost_by_policy_edits(
     version = counter.calls.fetch_version()
     queues = counter.get_queues(vhost)
     for name, limits in find_limits_lowered_by_edits(vhost, queues.values(), policies, edits, version).items():
-        messages, detail = _count_dropped_messages(counter, queues[name], limits)
-        if messages != 0:
+        delivery_limit = limits.pop(DELIVERY_LIMIT, None)
+        messages, detail = _count_dropped_messages(counter, queues[name], limits) if limits else (0, "")
+        if delivery_limit is not None and (total := counter.count_messages(queues[name]).total) != 0:
+            risk = f"The delivery limit becomes {delivery_limit:,.0f}, so the next requeue can destroy these messages."
+            detail = risk if messages == 0 else f"{detail} {risk}"
+            yield Loss(counter.broker.name, vhost, name, total, detail=detail, is_at_next_requeue=messages == 0)
+        elif messages != 0:
             yield Loss(counter.broker.name, vhost, name, messages, detail=detail)
 
 

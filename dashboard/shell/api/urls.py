@@ -29,7 +29,16 @@ from dashboard.common.api import lists
 from dashboard.core.api.errors import ProblemError, build_error_response
 from dashboard.core.api.unknown_params import reject_unknown_params
 from dashboard.core.config.base_path import API_ROOT
-from dashboard.messages.api import auto_scans, content, failure_groups, message_search, messages, replays, storage
+from dashboard.messages.api import (
+    auto_scans,
+    content,
+    failure_groups,
+    message_search,
+    messages,
+    queue_reads,
+    replays,
+    storage,
+)
 from dashboard.operations.api import operations, policies
 from dashboard.problems.api import expectations, group_resolution, system_problems
 from dashboard.problems.api import problems as problem_list
@@ -86,6 +95,7 @@ def build_api() -> NinjaAPI:
         replays.router,
         messages.router,
         failure_groups.router,
+        queue_reads.router,
         expectations.router,
         group_resolution.router,
         message_search.router,

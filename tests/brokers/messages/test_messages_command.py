@@ -104,7 +104,7 @@ def test_archiving_requires_an_explicit_option(broker: TestBroker, vhost: str, r
     register_test_broker(broker, "shop")
     dead_letter_by_delivery_limit(build_amqp_address(broker, vhost), "quorum")
     for verb in ("look", "export"):
-        with pytest.raises(CommandError, match="Use --take to archive the messages"):
+        with pytest.raises(CommandError, match="use --allow-policy"):
             run(verb, "shop", vhost, "dlq")
     status, lines, said = run("export", "shop", vhost, "dlq", "--take")
     assert (status, [json.loads(line)["body"] for line in lines.splitlines()]) == (0, ["0", "1", "2"])

@@ -237,7 +237,7 @@ def test_description_explains_why_messages_are_archived() -> None:
     assert said.title == "Requeuing these messages would destroy them. Archive them to read them."
     assert "RabbitMQ 4.3.6 with a delivery limit of 20" in said.detail
     assert "100 of 500 messages" in said.detail
-    assert said.label == "Peek would destroy"
+    assert said.label == "Archive to read"
 
 
 def test_temporary_policy_copies_the_effective_policy() -> None:

@@ -182,9 +182,9 @@ def test_sparkline_history_is_cached_and_read_incrementally(shop: Broker, monkey
     ("version", "detail", "word"),
     [
         ("4.3.6", QueueDetail(type="classic"), "Safe to peek"),
-        ("4.3.6", QueueDetail(type="quorum", dead_letter_reasons=("delivery_limit",)), "Peek could destroy"),
-        ("4.0.5", QueueDetail(type="quorum", dead_letter_reasons=("rejected",)), "20 peeks left"),
-        ("3.10.8", QueueDetail(type="quorum", arguments={"x-delivery-limit": -1}), "Peek would destroy"),
+        ("4.3.6", QueueDetail(type="quorum", dead_letter_reasons=("delivery_limit",)), "Safe with a policy"),
+        ("4.0.5", QueueDetail(type="quorum", dead_letter_reasons=("rejected",)), "Up to 20 peeks left"),
+        ("3.10.8", QueueDetail(type="quorum", arguments={"x-delivery-limit": -1}), "Archive to read"),
         ("4.3.6", QueueDetail(type="stream"), "Safe to peek"),
         ("4.3.6", QueueDetail(), "—"),
     ],

@@ -5,8 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
+from brokers.rabbitmq.policy import find_matching_policy
 from brokers.rabbitmq.policy_change import PolicyTransition, preview_policy_change
 from brokers.rabbitmq.structs import Policy
+from brokers.rabbitmq.vhost_policies import is_limit_policy
 from brokers.text.wording import format_truncated_list
 from dashboard.common.queues.definition import format_setting_value
 from dashboard.operations.queries.policies.reading import Policies
@@ -31,7 +33,7 @@ def preview_policy_effects(policies: Policies, policy: Policy, *, operator: bool
     """Return the queues and exchanges that saving `policy` would affect, grouped by effect, largest group first."""
     vhost = policy.vhost
     current = policies.list_in_vhost(vhost, operator=operator)
-    return [
+    groups = [
         ChangeGroup(
             _describe_policy_change(group),
             format_truncated_list([target.name for target in group.things[:_NAMED]], len(group.things)),
@@ -44,6 +46,26 @@ def preview_policy_effects(policies: Policies, policy: Policy, *, operator: bool
             policies.targets_by_vhost[vhost], current, policy.name, policy, vhost, policies.version
         )
     ]
+    return groups if operator else groups + _find_queues_with_copies(policies, policy)
+
+
+def _find_queues_with_copies(policies: Policies, policy: Policy) -> list[ChangeGroup]:
+    """Return the queues that would get `policy`, if Warren's policy for that queue alone didn't override it."""
+    saved = [policy, *(one for one in policies.list_in_vhost(policy.vhost, operator=False) if one.name != policy.name)]
+    originals = [one for one in saved if not is_limit_policy(one.name)]
+    if len(originals) == len(saved):
+        return []
+    queues = [
+        target
+        for target in policies.targets_by_vhost[policy.vhost]
+        if target.type == "quorum"
+        and find_matching_policy(originals, policy.vhost, target.name, target.type) is policy
+        and find_matching_policy(saved, policy.vhost, target.name, target.type) is not policy
+    ]
+    if not queues:
+        return []
+    title = f"{format_target_counts(queues)} will keep a copy of the old settings. Update it under Dead letters"
+    return [ChangeGroup(title, format_truncated_list([queue.name for queue in queues[:_NAMED]], len(queues)), ())]
 
 
 def _describe_policy_change(group: PolicyTransition) -> str:

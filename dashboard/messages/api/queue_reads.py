@@ -1,0 +1,118 @@
+"""API endpoints that predict a scan, and remove a dead-letter queue's delivery limit."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from django.http import HttpRequest
+from ninja import Router, Schema
+from pydantic import Field
+
+from brokers.messages.limit_policy import LimitPolicyPlan, LimitPolicyState
+from brokers.messages.queue_lock import find_leftover_temporary_policy
+from brokers.messages.scan_reach import plan_scan
+from brokers.messages.scans.store import MAX_MESSAGES
+from dashboard.accounts.api.auth import get_api_actor, get_api_rights
+from dashboard.accounts.guards import require_permission
+from dashboard.accounts.rights import Permission
+from dashboard.common.confirmations.api import Confirmable, PreviewOut
+from dashboard.common.failures import convert_broker_errors
+from dashboard.messages.actions.limit_policy import (
+    SET_POLICY,
+    apply_limit_policy,
+    preview_limit_policy,
+    require_policy_permission,
+)
+from dashboard.messages.api.message_schemas import LookPlan, serialize_peek_plan
+from dashboard.messages.api.messages import convert_peek_errors_to_http, get_broker_vhost_and_name
+from dashboard.operations.actions.operations import preview_operation
+
+router = Router(tags=["dead letters"])
+_QUEUE: Final = "/brokers/{id:broker_id}/queues/{vhost}/{name}"
+
+
+class ScanPlan(Schema):
+    """How a scan would read a queue, and how far it would get."""
+
+    plan: LookPlan
+    ready: int = Field(description="The number of ready messages.")
+    predicted: int = Field(description="About how many messages a scan would read, given the broker's free memory.")
+    complete: bool = Field(description="If false, collect or archive the messages to reach all of them.")
+    limit_reason: str = Field(description="Why the scan would stop early. Otherwise empty.")
+
+
+class LimitPolicy(Schema):
+    """The permanent policy that removes one queue's delivery limit."""
+
+    state: LimitPolicyState = Field(
+        description="`outdated`: the policy that it copied has changed. `overridden`: the queue has a limit again."
+    )
+    detail: str
+    policy: dict[str, Any] | None = Field(description="The policy that would be saved. Null if there is nothing to do.")
+    copied_from: str | None = Field(description="The policy whose other settings are kept.")
+    can_apply: bool = Field(description="Whether there is a policy to save, and Warren has the policymaker tag.")
+    command: str = Field(description="A `rabbitmqctl` command that saves the same policy.")
+    preview: PreviewOut | None = Field(None, description="After a dry run, the messages that saving would drop.")
+    entry: int | None = Field(None, description="After saving, the audit log entry, which can be undone.")
+
+
+@router.get(f"{_QUEUE}/scan/plan", operation_id="plan_scan", response=ScanPlan, summary="Predict a scan")
+def predict_scan(request: HttpRequest, broker_id: int, vhost: str, name: str) -> dict[str, Any]:
+    """Predict how far a scan would get, without reading any messages. Requires the permission to peek."""
+    broker, place, queue = get_broker_vhost_and_name(request, broker_id, vhost, name)
+    rights = get_api_rights(request)
+    require_permission(rights, Permission.PEEK, broker, place)
+    with convert_peek_errors_to_http(), convert_broker_errors(rights, broker):
+        (info, plan), reach = plan_scan(broker, place, queue, MAX_MESSAGES)
+    return {
+        "plan": serialize_peek_plan(plan, info.facts, queue, find_leftover_temporary_policy(broker, place, queue)),
+        "ready": reach.ready,
+        "predicted": reach.count,
+        "complete": reach.is_complete,
+        "limit_reason": reach.describe(),
+    }
+
+
+@router.get(
+    f"{_QUEUE}/limit-policy", operation_id="get_limit_policy", response=LimitPolicy, summary="Check a delivery limit"
+)
+def get_limit_policy(request: HttpRequest, broker_id: int, vhost: str, name: str) -> dict[str, Any]:
+    """Return whether a policy for this queue alone can remove its delivery limit, or needs an update."""
+    place = get_broker_vhost_and_name(request, broker_id, vhost, name)
+    with convert_peek_errors_to_http():
+        return _serialize_plan(preview_limit_policy(get_api_actor(request), *place))
+
+
+@router.post(
+    f"{_QUEUE}/limit-policy", operation_id="save_limit_policy", response=LimitPolicy, summary="Remove a delivery limit"
+)
+def save_limit_policy(request: HttpRequest, broker_id: int, vhost: str, name: str, body: Confirmable) -> dict[str, Any]:
+    """Create or update the policy, unless the queue needs no change. Requires the administrator role.
+
+    Warren never deletes this policy. If you do, the next requeue can destroy the queue's messages. The response is 409
+    if a policy can't remove the limit, or if an unconfirmed update would drop messages.
+    """
+    actor = get_api_actor(request)
+    broker, place, queue = get_broker_vhost_and_name(request, broker_id, vhost, name)
+    require_policy_permission(actor, broker, place, queue)
+    with convert_peek_errors_to_http():
+        plan = preview_limit_policy(actor, broker, place, queue)
+    answer = _serialize_plan(plan)
+    if body.dry_run and plan.policy is not None:
+        answer["preview"] = PreviewOut.from_preview(actor, preview_operation(actor, broker, SET_POLICY, plan.values))
+    if body.dry_run or plan.state in {LimitPolicyState.APPLIED, LimitPolicyState.NOT_NEEDED}:
+        return answer
+    result = apply_limit_policy(actor, broker, place, queue, body.to_consent(required=True))
+    saved = LimitPolicyPlan(LimitPolicyState.APPLIED, result.detail, copied=plan.copied)
+    return _serialize_plan(saved) | {"entry": result.entry_id}
+
+
+def _serialize_plan(plan: LimitPolicyPlan) -> dict[str, Any]:
+    return {
+        "state": plan.state,
+        "detail": plan.detail,
+        "policy": plan.values or None,
+        "copied_from": plan.copied.name if plan.copied else None,
+        "can_apply": plan.can_apply,
+        "command": plan.command,
+    }

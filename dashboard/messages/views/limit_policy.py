@@ -1,0 +1,94 @@
+"""The notice and the dialog for the policy that removes a dead-letter queue's delivery limit."""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+from typing import Any
+
+from django.http import HttpRequest, HttpResponse
+from django.shortcuts import redirect, render
+from django.urls import path
+from django.urls.resolvers import URLPattern
+from django.views.decorators.http import require_http_methods, require_safe
+
+from brokers import clock
+from brokers.messages.limit_policy import LimitPolicyPlan
+from brokers.registry.models import Broker
+from brokers.text.queue_links import build_dead_letters_url
+from dashboard.accounts.audit import ActionRefusedError, get_request_actor
+from dashboard.accounts.guards import describe_missing_role, get_broker_or_404, require_vhost_access
+from dashboard.accounts.operation_permissions import can_run_operation
+from dashboard.accounts.rights import Role, get_request_rights
+from dashboard.common.confirmations.contract import ConfirmationRequiredError
+from dashboard.common.confirmations.views import parse_posted_confirmation, render_confirmation_page
+from dashboard.common.queues.visible_queue import VisibleQueue, find_queue
+from dashboard.core.in_place import get_dialog_parent_url
+from dashboard.core.responses import sanitize_local_path
+from dashboard.messages.actions.limit_policy import SET_POLICY, apply_limit_policy, preview_limit_policy
+from dashboard.messages.queries.selected import is_archive_requested, read_param
+from dashboard.messages.views.scans import get_queue_or_404
+from dashboard.operations.views.operations import flash_operation_result
+
+
+@require_safe
+def limit_policy_notice(request: HttpRequest, broker_id: int) -> HttpResponse:
+    """Offer the policy, or report that it needs an update. Pages load this later, because it queries the broker."""
+    rights = get_request_rights(request)
+    broker = get_broker_or_404(rights, broker_id)
+    vhost = read_param(request.GET, "vhost")
+    require_vhost_access(rights, broker, vhost)
+    queue = find_queue(rights, broker_id, vhost, read_param(request.GET, "name"), clock.now_ms())
+    if queue is None or queue.stale or queue.detail.type != "quorum":
+        return HttpResponse()
+    can_save = can_run_operation(rights, SET_POLICY, broker_id, vhost)
+    context = _build_context(request, broker, queue)
+    context["shows_offer"] = can_save and not is_archive_requested(request.GET)
+    return render(request, "messages/limit_policy_notice.html", context)
+
+
+@require_http_methods(["GET", "POST"])
+def limit_policy_dialog(request: HttpRequest, broker_id: int) -> HttpResponse:
+    queue, broker = get_queue_or_404(request, broker_id)
+    actor = get_request_actor(request)
+    back_url = (
+        sanitize_local_path(request.GET.get("next", ""))
+        or get_dialog_parent_url(request)
+        or build_dead_letters_url(broker_id, queue.vhost, queue.name)
+    )
+    refusal = ""
+    if request.method == "POST":
+        try:
+            result = apply_limit_policy(actor, broker, queue.vhost, queue.name, parse_posted_confirmation(request))
+        except ConfirmationRequiredError as error:
+            return render_confirmation_page(request, error, back_url)
+        except ActionRefusedError as error:
+            refusal = str(error)
+        else:
+            flash_operation_result(request, broker, result)
+            return redirect(back_url)
+    context = {"back_url": back_url, "error": refusal} | _build_context(request, broker, queue)
+    if not can_run_operation(actor.rights, SET_POLICY, broker_id, queue.vhost):
+        context["missing"] = describe_missing_role(actor.rights, Role.ADMINISTRATOR, broker, queue.vhost)
+    status = HTTPStatus.UNPROCESSABLE_ENTITY if refusal else HTTPStatus.OK
+    return render(request, "messages/limit_policy.html", context, status=status)
+
+
+def _build_context(request: HttpRequest, broker: Broker, queue: VisibleQueue) -> dict[str, Any]:
+    context: dict[str, Any] = {"broker": broker, "queue": queue}
+    try:
+        plan = preview_limit_policy(get_request_actor(request), broker, queue.vhost, queue.name)
+    except ActionRefusedError as error:
+        return context | {"error": str(error)}
+    return context | {"plan": plan, "settings": _compare_settings(plan)}
+
+
+def _compare_settings(plan: LimitPolicyPlan) -> list[tuple[str, object, object]]:
+    old = plan.current.keys if plan.current else {}
+    new = plan.policy.keys if plan.policy else {}
+    return [(key, old.get(key, "not set"), new.get(key, "not set")) for key in sorted({*old, *new})]
+
+
+urlpatterns: list[URLPattern] = [
+    path("brokers/<id:broker_id>/dead-letters/limit-policy", limit_policy_dialog, name="limit_policy"),
+    path("brokers/<id:broker_id>/dead-letters/limit-policy/notice", limit_policy_notice, name="limit_policy_notice"),
+]

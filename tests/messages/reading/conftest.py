@@ -1,0 +1,65 @@
+"""A default quorum dead-letter queue under a catch-all policy, whose messages exceeded their delivery limit."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice
+from urllib.parse import quote, urlencode
+
+import pytest
+
+from dashboard.accounts.models import Role
+from tests.messages.auto_scans.site import Site
+from tests.support.brokers import TestBroker
+from tests.support.builders import make_user
+from tests.support.pages import signed_in
+from tests.support.production_profile import LENGTH_LIMIT
+
+COUNT = 40
+
+
+class Incident(Site):
+    def __init__(self, server: TestBroker, vhost: str) -> None:
+        super().__init__(server, vhost)
+        self.admin = make_user("admin", Role.ADMINISTRATOR)
+        self.client = signed_in(self.admin)
+        self.api_url = f"/api/v1/brokers/{self.broker.pk}/queues/{quote(vhost, safe='')}/dead"
+        # Before 4.0, there is no default limit.
+        self.defaults = LENGTH_LIMIT | ({"delivery-limit": 20} if server.release < (4, 0) else {})
+        self.set_policy("defaults", self.defaults)
+        quorum = {"x-queue-type": "quorum"}
+        route = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
+        self.channel.queue_declare("dead", durable=True, arguments=quorum)
+        self.channel.queue_declare("work", durable=True, arguments=quorum | route)
+        self.publish("work", COUNT)
+        self.crash_consumers("work", 21)
+        self.published["dead"] = COUNT
+        self.published["work"] = 0
+        self.wait_until_ready("dead")
+        self.poll()
+
+    def crash_consumers(self, queue: str, times: int) -> None:
+        for _ in range(times):
+            self.wait_until_ready(queue)
+            with self.connection.channel() as channel:
+                list(islice(channel.consume(queue, inactivity_timeout=30), COUNT))
+
+    def set_policy(self, name: str, definition: dict, priority: int = 0, kind: str = "policies") -> None:
+        body = {"pattern": ".*", "apply-to": "queues", "priority": priority, "definition": definition}
+        self.server.api("PUT", f"{kind}/{self.vhost}/{name}", body)
+
+    def fetch_policies(self) -> dict[str, dict]:
+        return {policy["name"]: policy for policy in self.server.api("GET", f"policies/{self.vhost}")}
+
+    def build_url(self, page: str) -> str:
+        return f"/brokers/{self.broker.pk}/{page}?{urlencode({'vhost': self.vhost, 'name': 'dead'})}"
+
+    def post(self, url: str, **body: object):
+        return self.client.post(url, body, "application/json")
+
+
+@pytest.fixture
+def incident(broker: TestBroker, vhost: str, transactional_db: None) -> Iterator[Incident]:
+    made = Incident(broker, vhost)
+    yield made
+    made.connection.close()
