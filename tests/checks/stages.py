@@ -269,6 +269,7 @@ RELEASE = (
             "brokers/messages",
             "common/confirmations",
             "messages/pages",
+            "messages/reading",
             "messages/replays",
             "messages/scans",
             markers="version",

@@ -21,8 +21,8 @@ _AS_SENT = "%!$&'()*+,;=:@/-._~"
 _QUEUE = re.compile(rf"{re.escape(API_ROOT)}/brokers/([^/]+)/queues/(.+)", re.DOTALL)
 # What can follow a queue's name: see dashboard.messages.api.messages.
 _OF_A_QUEUE = re.compile(
-    r"(.+?/.+?)(/dead-letter-override|/messages(?:/take|/plan)?|/publish|"
-    r"/scan(?:/messages|/values|/export|/cancel)?"
+    r"(.+?/.+?)(/dead-letter-override|/limit-policy|/messages(?:/take|/plan)?|/publish|"
+    r"/scan(?:/messages|/values|/export|/plan|/cancel)?"
     r"|/failure-groups/\w+(?:/notes|/resolution)?)",
     re.DOTALL,
 )

@@ -370,7 +370,6 @@ class DeadLetters(Listing[LettersQuery, QueueRows, QueueRowData]):
             url=build_dead_letters_url(part.broker_id, queue.vhost, queue.name),
             vhost=queue.vhost,
             broker=part.broker if several else "",
-            edge="",
             stale=not part.fresh,
             detail=line.detail,
             broker_id=part.broker_id,

@@ -68,7 +68,7 @@ def test_gateway_and_mcp_name_their_option(incident):
 
     assert '"allow_policy": true' in get()["reason"]
     assert len(get(allow_policy=True)) == COUNT
-    assistant = Assistant(tokens.create_token(incident.admin, "assistant", assistant_may_act=True)[0])
+    assistant = Assistant(tokens.create_token(incident.admin, "assistant", assistants_act=True)[0])
     place = {"broker": "shop", "vhost": incident.vhost, "queue": "dead"}
     assert f"Messages read: {COUNT}" in assistant.ask("failed_messages", **place)
     assert "allow_policy=true" in assistant.ask("replay_messages", **place)

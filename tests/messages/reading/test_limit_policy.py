@@ -66,13 +66,13 @@ def test_later_policy_changes_are_reported_and_copied(incident):
 
 def test_deleting_undoing_or_overriding_the_policy_warns(incident):
     entry = incident.post(f"{incident.api_url}/limit-policy").json()["entry"]
-    root = f"/api/v1/brokers/{incident.broker.pk}"
+    root = f"/api/v1/brokers/{incident.broker.pk}/operations"
     place = {"vhost": incident.vhost, "name": NAME}
     override = place | {"name": "top", "pattern": ".*", "priority": 99, "definition": {"delivery-limit": 5}}
-    for path, body in (("operations/policy.delete", place), ("operations/policy.set", override), (f"undo/{entry}", {})):
+    for path, body in (("policy.delete", place), ("policy.set", override), ("undo", {"entry": entry})):
         preview = incident.post(f"{root}/{path}", **body, dry_run=True).json()["preview"]
         assert f"The next requeue can destroy up to {COUNT} messages" in preview["summary"]
-    undone = incident.post(f"{root}/undo/{entry}").json()
+    undone = incident.post(f"{root}/undo", entry=entry).json()
     assert (undone["deleted_messages"], "next requeue can destroy" in undone["sentence"]) == (0, True)
     assert NAME not in incident.fetch_policies()
     incident.assert_intact("dead")
