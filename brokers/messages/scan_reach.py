@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Final
 
+from brokers.messages.facts import QueueInfo
 from brokers.messages.memory_budget import (
     ASSUMED_HEADROOM,
     MINIMUM,
@@ -16,10 +17,15 @@ from brokers.messages.peek_planning import Note, PeekMethod, build_peek_plan
 from brokers.messages.queue_counts import fetch_live_counts
 from brokers.messages.queue_lock import load_queue_hold
 from brokers.messages.read_decision import ReadDecision, decide_read
+from brokers.messages.scans.segments import iter_messages
+from brokers.messages.scans.selection import Selection, select_messages
+from brokers.messages.scans.store import ScanUnavailableError, find_latest_scan
+from brokers.rabbitmq.capabilities import parse_major_minor_version
 from brokers.registry.models import Broker
 
-# The properties of a message that was dead-lettered once, which RabbitMQ's statistics leave out.
+# The properties of a message that was dead-lettered once.
 _PROPERTIES_SIZE: Final = 400
+_SAMPLES: Final = 8
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +35,7 @@ class ScanReach:
     ready: int
     count: int
     reason: str = ""
+    is_header_size_known: bool = True
 
     @property
     def is_complete(self) -> bool:
@@ -38,7 +45,8 @@ class ScanReach:
         """Return why a scan will stop early, or an empty string."""
         if not self.reason:
             return ""
-        return f"A scan will read about {self.count:,} of {self.ready:,} messages, because {self.reason}."
+        caveat = "" if self.is_header_size_known else " Large headers, such as stack traces, lower this number."
+        return f"A scan will read about {self.count:,} of {self.ready:,} messages, because {self.reason}.{caveat}"
 
 
 def plan_scan(broker: Broker, vhost: str, queue: str, max_count: int) -> tuple[ReadDecision, ScanReach]:
@@ -62,7 +70,9 @@ def predict_scan_reach(broker: Broker, decision: ReadDecision) -> ScanReach:
         return ScanReach(ready, wanted)
     if plan.method is not PeekMethod.RETURN:
         return ScanReach(ready, 0, "the messages can’t be read and requeued")
-    cost = _estimate_message_cost(info.facts.queue_type, info.mean_size)
+    unreported = _measure_unreported_size(broker, info)
+    size = (info.mean_size or 0) + (_PROPERTIES_SIZE if unreported is None else unreported)
+    cost = estimate_memory_cost(1, size, is_quorum=info.facts.queue_type == "quorum")
     if wanted * cost > MINIMUM:
         budget = SharedMemoryBudget(broker, info, PEEK_SHARE)
         allowance, limit = budget.fetch_allowance()
@@ -72,7 +82,7 @@ def predict_scan_reach(broker: Broker, decision: ReadDecision) -> ScanReach:
             budget.extend_to_keep_order()
             count = min(requeued, budget.fetch_allowance()[0] // cost)
         if count < wanted:
-            return ScanReach(ready, _round_down(count), limit.value)
+            return ScanReach(ready, _round_down(count), limit.value, is_header_size_known=unreported is not None)
     if Note.FEWER in plan.notes:
         return ScanReach(ready, wanted, "the messages must be read one at a time")
     return ScanReach(ready, wanted)
@@ -83,11 +93,28 @@ def estimate_scan_capacity(queue_type: str, mean_size: int | None, headroom: int
     if headroom is None:
         headroom = ASSUMED_HEADROOM
     allowance = max(MINIMUM, int(headroom * PEEK_SHARE))
-    return _round_down(allowance // _estimate_message_cost(queue_type, mean_size))
+    is_quorum = queue_type == "quorum"
+    size = (mean_size or 0) + (0 if is_quorum else _PROPERTIES_SIZE)
+    return _round_down(allowance // estimate_memory_cost(1, size, is_quorum=is_quorum))
 
 
-def _estimate_message_cost(queue_type: str, mean_size: int | None) -> int:
-    return estimate_memory_cost(1, (mean_size or 0) + _PROPERTIES_SIZE, is_quorum=queue_type == "quorum")
+def _measure_unreported_size(broker: Broker, info: QueueInfo) -> int | None:
+    """Return the bytes per message that RabbitMQ's statistics leave out, or None if that is unknown.
+
+    A quorum queue on 4.3 counts the properties (measured). For other queues, the last scan has a sample.
+    """
+    if info.facts.queue_type == "quorum" and parse_major_minor_version(info.facts.version) >= (4, 3):
+        return 0
+    scan = find_latest_scan(broker.pk, info.record.vhost, info.record.name)
+    if scan is None:
+        return None
+    try:
+        selected = select_messages(scan, Selection())
+        rows = selected.rows[:: selected.count // _SAMPLES + 1].tolist()
+        sizes = [len(message.raw.properties) for message in iter_messages(scan, selected.index, rows)]
+    except ScanUnavailableError:
+        return None
+    return sum(sizes) // len(sizes) if sizes else None
 
 
 def _round_down(count: int) -> int:
