@@ -17,18 +17,22 @@ from django.db import DatabaseError, connections
 from django.http import Http404
 
 from brokers import clock
+from brokers.auto_scans.collected import is_collected
+from brokers.auto_scans.models import FollowMode
 from brokers.collect.models import PollState
 from brokers.rabbitmq.operations.table import OPERATIONS
 from brokers.registry.models import Broker
 from brokers.series.models import Snapshot
 from brokers.timeline.annotations.models import Annotation
 from dashboard.accounts.audit import ActionRefusedError, Actor, get_startup_actor
+from dashboard.accounts.models import AuditEntry
 from dashboard.common.confirmations.contract import UNCHECKED
 from dashboard.demo import captures
 from dashboard.demo.history import extend_history_to_first_poll
 from dashboard.demo.mail import start_mail_server
 from dashboard.demo.seed import BROKER_NAME
-from dashboard.demo.topology import CAPTURE_POLICY, SHOP
+from dashboard.demo.topology import CAPTURE_POLICY, COLLECTED_QUEUE, SHOP
+from dashboard.messages.actions import auto_scans
 from dashboard.operations.actions import operations
 from dashboard.timeline.actions import add_note as add_annotation
 from dashboard.timeline.annotations.document import NoteDocument
@@ -91,6 +95,16 @@ def _wait_until(condition: Callable[[], bool]) -> None:
         clock.sleep(0.5)
 
 
+def _start_collecting(broker: Broker, _folder: Path) -> None:
+    """Collect the incident's dead letters, unless a visitor has stopped that."""
+    if is_collected(broker.pk, SHOP, COLLECTED_QUEUE):
+        return
+    if not AuditEntry.objects.filter(action="collecting.stop", subject=COLLECTED_QUEUE).exists():
+        rule = auto_scans.load_rule(broker, SHOP, COLLECTED_QUEUE)
+        rule.mode = FollowMode.COLLECT
+        auto_scans.save_rule(_MAYA, rule, [(SHOP, COLLECTED_QUEUE)], allow_policy=True)
+
+
 def _change_policy(broker: Broker, _folder: Path) -> None:
     values = {"vhost": SHOP, "name": CAPTURE_POLICY, "definition": {"delivery-limit": 10}}
     operations.run(_LEO, broker, OPERATIONS["policy.set"], values, UNCHECKED)
@@ -114,6 +128,7 @@ def _add_note(actor: Actor, broker: Broker, kind: str, text: str) -> None:
 _OPENING: Final[tuple[tuple[int, Step], ...]] = (
     (0, _complete_history),
     (12, _wait_for_definitions),
+    (0, _start_collecting),
     (5, _change_policy),
     (35, _deploy_faulty_version),
 )

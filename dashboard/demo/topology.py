@@ -21,6 +21,7 @@ from dashboard.demo.local_rabbitmq import LocalBroker
 SHOP = "shop"
 TENANTS = ("tenant-acme", "tenant-birch", "tenant-cedar")
 CAPTURE_POLICY = "payments-quorum"
+COLLECTED_QUEUE = "payments.capture.dlq"
 EVENT_QUEUE = "warren.usage.demo"
 WATCHER = "warren-watch"
 # The management user. It reads and moves messages for replays, declares queues, and edits permissions.
@@ -95,7 +96,11 @@ SHOP_QUEUES = (
     _build_retry_queue(5),
     _build_retry_queue(30),
     Queue("orders.dlq", (("dead-letters", "orders"),), _MESSAGES),
-    Queue("payments.capture.dlq", (("dead-letters", "capture"), ("dead-letters", "refund")), _MESSAGES),
+    Queue(
+        COLLECTED_QUEUE,
+        (("dead-letters", "capture"), ("dead-letters", "refund")),
+        {"x-queue-type": "quorum", **_MESSAGES},
+    ),
     Queue("payments.webhook.dlq", (("dead-letters", "webhook"),), _MESSAGES),
     Queue("payments.payout.dlq", (("dead-letters", "payout"),), _MESSAGES),
 )
@@ -202,7 +207,13 @@ def _declare_objects(broker: LocalBroker, vhost: str, exchanges: dict[str, str],
         for name, kind in exchanges.items():
             channel.exchange_declare(name, kind, durable=True)
         for queue in queues:
-            channel.queue_declare(queue.name, durable=True, arguments=queue.arguments)
+            try:
+                channel.queue_declare(queue.name, durable=True, arguments=queue.arguments)
+            except pika.exceptions.ChannelClosedByBroker as error:
+                if error.reply_code != pika.spec.PRECONDITION_FAILED:
+                    raise
+                # A visitor or an earlier release declared the queue with other arguments. Keep it and its messages.
+                channel = connection.channel()
             for exchange, key in queue.routes:
                 channel.queue_bind(queue.name, exchange, key)
     finally:

@@ -87,6 +87,7 @@ def test_demo_declares_the_sample_topology(demo: DashboardServer, folder: Path) 
     assert exchanges["orders"] == "topic"
     assert {vhost for vhost, _ in queues} >= {"shop", "tenant-acme", "tenant-birch", "tenant-cedar"}
     assert queues["shop", "orders.fulfilment"]["type"] == "quorum"
+    assert queues["shop", "payments.capture.dlq"]["type"] == "quorum"
     assert queues["shop", "orders.audit"]["type"] == "stream"
     assert queues["shop", "payments.retry.5s"]["arguments"]["x-message-ttl"] == 5000
     assert queues["shop", "payments.capture"]["arguments"]["x-dead-letter-exchange"] == "dead-letters"
@@ -224,6 +225,14 @@ def test_bad_deploy_is_one_row_whose_page_shows_the_cause_without_scrolling(demo
         assert find_axe_violations(page) == []
     summary.get_by_role("link", name="Replay").click()
     expect(page.locator("dialog[open]")).to_contain_text("payments.capture")
+
+
+def test_demo_collects_the_incidents_dead_letters(demo: DashboardServer, folder: Path) -> None:
+    def is_collected() -> bool:
+        queue = fetch_from_rabbitmq(folder, "queues/shop/payments.capture.dlq")
+        return queue.get("message_stats", {}).get("ack", 0) > 0 and queue["messages"] == 0
+
+    wait_until(is_collected, 300, "Warren has emptied the queue", lambda: demo.log[-4000:])
 
 
 def test_bad_deploy_notifies_its_team_as_one_incident_and_ownerless_problems_notify_too(demo: DashboardServer) -> None:
