@@ -16,6 +16,7 @@ from brokers.alerts.links import get_problem_url
 from brokers.alerts.message import deserialize_notification
 from brokers.alerts.models import Attempt, Channel, Notification
 from brokers.auto_scans import safety
+from brokers.auto_scans.collecting import checks
 from brokers.clock import DAY_MS, now_ms
 from brokers.content.models import FailureMapping, MaskingRule
 from brokers.detection.registry import get_detectors
@@ -326,6 +327,21 @@ def test_owner_hears_that_scans_stopped_until_they_resume(scene):
         "Open dead letters" in Page.open(scene.admin, get_problem_url(Occurrence.objects.get().problem_identity)).text
     )
     assert notify(safety.REPLAYING) == []
+    assert notify(safety.Obstacle("", ""))[0]["title"].startswith("Resolved")
+
+
+def test_owner_hears_that_collecting_stopped_until_it_resumes(scene):
+    def notify(obstacle):
+        rule.collected.update(**obstacle._asdict())
+        detect_problems(scene.broker)
+        record_new_and_resolved_problems(now_ms())
+        return scene.notify()
+
+    rule = scene.broker.auto_scan_rules.create(mode="collect")
+    rule.collected.create(broker=scene.broker, vhost=scene.vhost, queue="dead")
+    assert notify(checks.CONSUMERS) == []
+    [sent] = notify(checks.DISK_FULL)
+    assert all(part in str(sent) for part in ("Ops", "Collecting stopped", *checks.DISK_FULL))
     assert notify(safety.Obstacle("", ""))[0]["title"].startswith("Resolved")
 
 

@@ -159,7 +159,7 @@ def _prepare_scans(actor: Actor, rule: AutoScanRule, queue: QueuePreview) -> Non
         apply_limit_policy(actor, rule.broker, *queue.key)
     obstacle = queue.scan.obstacle or Obstacle("", "")
     values = {"attempted_ms": 0, "fingerprint": "", **obstacle._asdict()}
-    rule.broker.auto_scan_queues.update_or_create(values, vhost=queue.vhost, queue=queue.name)
+    rule.broker.auto_scan_queues.update_or_create(defaults=values, vhost=queue.vhost, queue=queue.name)
 
 
 def _stop_collecting(actor: Actor, rule: AutoScanRule) -> list[QueueKey]:
